@@ -2,13 +2,14 @@
 
 use std::net::IpAddr;
 
+use message::record::View;
 use message::topic;
 use protocol::RemotingCommand;
 
 use crate::accounts::Acl;
 use crate::rights::Right;
 use crate::signature::{ACCESS_KEY, is_signed};
-use crate::wants::{Resource, Wants, wants};
+use crate::wants::{Resource, Wants, wants, wants_of_message};
 
 /// Why a request is denied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +41,30 @@ impl Acl {
     /// # Errors
     /// Why it is not.
     pub fn check(&self, request: &RemotingCommand, peer: IpAddr) -> Result<(), Denied> {
+        self.check_for(request, peer, || wants(request))
+    }
+
+    /// Whether `request` may read or decide `message`, which it names by its offset in the log.
+    ///
+    /// # Errors
+    /// Why it may not.
+    pub fn check_message(
+        &self,
+        request: &RemotingCommand,
+        peer: IpAddr,
+        message: &View<'_>,
+    ) -> Result<(), Denied> {
+        let wanted = wants_of_message(request.request_code(), message);
+        self.check_for(request, peer, || Wants::Rights(vec![wanted]))
+    }
+
+    /// `wants` may parse the body, so it is called only once the signature is verified.
+    fn check_for(
+        &self,
+        request: &RemotingCommand,
+        peer: IpAddr,
+        wants: impl FnOnce() -> Wants,
+    ) -> Result<(), Denied> {
         if self.trusted.contain(peer) {
             return Ok(());
         }
@@ -58,7 +83,7 @@ impl Acl {
         if is_trusted {
             return Ok(());
         }
-        match wants(request) {
+        match wants() {
             Wants::Account => Ok(()),
             Wants::Admin if account.is_admin => Ok(()),
             Wants::Admin => Err(Denied::NoAdmin(access_key.to_owned())),

@@ -6,8 +6,12 @@
 
 use std::fmt;
 
-use message::topic;
-use protocol::body::{HeartbeatData, LockBatchRequestBody, UnlockBatchRequestBody};
+use message::record::View;
+use message::{property, topic};
+use protocol::body::{
+    BatchAck, BatchAckMessageRequestBody, HeartbeatData, LockBatchRequestBody,
+    UnlockBatchRequestBody,
+};
 use protocol::{RemotingCommand, RequestCode};
 
 use crate::rights::Right;
@@ -65,12 +69,13 @@ pub fn wants(request: &RemotingCommand) -> Wants {
     let rights =
         |all: &[Option<(Resource, Right)>]| Wants::Rights(all.iter().flatten().cloned().collect());
     match request.request_code() {
+        // The broker reads long and short field names under each of these codes.
         RequestCode::SEND_MESSAGE
-        | RequestCode::SEND_REPLY_MESSAGE
-        | RequestCode::RECALL_MESSAGE => rights(&[to_topic("topic")]),
-        RequestCode::SEND_MESSAGE_V2
+        | RequestCode::SEND_MESSAGE_V2
         | RequestCode::SEND_BATCH_MESSAGE
-        | RequestCode::SEND_REPLY_MESSAGE_V2 => rights(&[to_topic("b")]),
+        | RequestCode::SEND_REPLY_MESSAGE
+        | RequestCode::SEND_REPLY_MESSAGE_V2 => rights(&[to_topic("topic"), to_topic("b")]),
+        RequestCode::RECALL_MESSAGE => rights(&[to_topic("topic")]),
         RequestCode::QUERY_MESSAGE => rights(&[of_topic()]),
         RequestCode::CONSUMER_SEND_MSG_BACK => rights(&[of_group("group")]),
         RequestCode::PULL_MESSAGE
@@ -103,14 +108,23 @@ pub fn wants(request: &RemotingCommand) -> Wants {
             Ok(lock) => rights(&[Some((Resource::group(&lock.consumer_group), Right::Sub))]),
             Err(_) => Wants::Account,
         },
-        // They read, or decide what the same producer has sent.
+        RequestCode::BATCH_ACK_MESSAGE => match BatchAckMessageRequestBody::decode(&request.body) {
+            Ok(body) => {
+                let named = |ack: &BatchAck| {
+                    [Resource::topic(&ack.topic), Resource::group(&ack.consumer_group)]
+                };
+                Wants::Rights(body.acks.iter().flat_map(named).map(|it| (it, Right::Sub)).collect())
+            }
+            Err(_) => Wants::Account,
+        },
+        // The message decides: see `wants_of_message`.
+        RequestCode::VIEW_MESSAGE_BY_ID | RequestCode::END_TRANSACTION => Wants::Account,
+        // They read figures and settings, and no message.
         RequestCode::QUERY_CONSUMER_OFFSET
         | RequestCode::SEARCH_OFFSET_BY_TIMESTAMP
         | RequestCode::GET_MAX_OFFSET
         | RequestCode::GET_MIN_OFFSET
         | RequestCode::GET_EARLIEST_MSG_STORETIME
-        | RequestCode::VIEW_MESSAGE_BY_ID
-        | RequestCode::END_TRANSACTION
         | RequestCode::CHECK_CLIENT_CONFIG
         | RequestCode::GET_ALL_CONSUMER_OFFSET
         | RequestCode::GET_ALL_DELAY_OFFSET
@@ -139,9 +153,20 @@ pub fn wants(request: &RemotingCommand) -> Wants {
         | RequestCode::GET_TOPIC_CONFIG
         | RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG
         | RequestCode::VIEW_BROKER_STATS_DATA
-        | RequestCode::POLLING_INFO
-        | RequestCode::BATCH_ACK_MESSAGE => Wants::Account,
+        | RequestCode::POLLING_INFO => Wants::Account,
         _ => Wants::Admin,
+    }
+}
+
+/// What a request needs besides [`wants`] when it names a message by its offset in the log. Offsets are
+/// easy to guess, so knowing one proves nothing.
+pub(crate) fn wants_of_message(code: RequestCode, message: &View<'_>) -> (Resource, Right) {
+    let waits = [topic::SCHEDULE, topic::TIMER, topic::TRANS_HALF].contains(&message.topic);
+    let meant_for = message.property(property::REAL_TOPIC).filter(|_| waits);
+    let name = meant_for.and_then(|name| std::str::from_utf8(name).ok()).unwrap_or(message.topic);
+    match code {
+        RequestCode::END_TRANSACTION => sends(Resource::topic(name)),
+        _ => (Resource::topic(name), Right::Sub),
     }
 }
 

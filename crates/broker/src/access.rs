@@ -2,17 +2,29 @@
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use acl::{Acl, AclError, AclFile, EditError};
 use bytes::Bytes;
-use protocol::{RemotingCommand, ResponseCode};
-use runtime::Disk;
+use message::record::View;
+use message::{PhysicalOffset, message_id};
+use protocol::header::{
+    ConsumeMessageDirectlyRequestHeader, ConsumerSendMsgBackRequestHeader,
+    EndTransactionRequestHeader, ViewMessageRequestHeader,
+};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use runtime::{Clock, Disk};
+use store::Store;
 
 use crate::error::StartError;
 use crate::refusal::Refusal;
 
+/// How long the check of a request waits for the message that it names to become visible.
+const MESSAGE_WAIT_MAX: Duration = Duration::from_millis(500);
+
 /// The accounts, and where they stand.
 pub(crate) struct Access {
+    clock: Clock,
     path: String,
     in_force: Mutex<InForce>,
     /// One change at a time.
@@ -28,7 +40,7 @@ struct InForce {
 
 impl Access {
     /// Reads the accounts. Without them the broker does not start: it would serve nobody, or everybody.
-    pub(crate) async fn open(disk: &Disk, path: &str) -> Result<Self, StartError> {
+    pub(crate) async fn open(disk: &Disk, clock: Clock, path: &str) -> Result<Self, StartError> {
         let text = disk.read(path).await;
         let text = text.map_err(|source| StartError::Disk { path: path.to_owned(), source })?;
         let acl = Acl::parse(&text).map_err(|error| StartError::Config {
@@ -38,7 +50,7 @@ impl Access {
         })?;
         let in_force = InForce { acl: Arc::new(acl), text: Some(text) };
         let (path, in_force) = (path.to_owned(), Mutex::new(in_force));
-        Ok(Self { path, in_force, changing: tokio::sync::Mutex::default() })
+        Ok(Self { clock, path, in_force, changing: tokio::sync::Mutex::default() })
     }
 
     /// Where the accounts stand.
@@ -89,12 +101,30 @@ impl Access {
     }
 
     /// Whether `peer` may have this request served.
-    pub(crate) fn check(&self, request: &RemotingCommand, peer: IpAddr) -> Result<(), Refusal> {
+    pub(crate) async fn check(
+        &self,
+        store: &Store,
+        request: &RemotingCommand,
+        peer: IpAddr,
+    ) -> Result<(), Refusal> {
         let acl = self.now();
         let refuse = |denied: acl::Denied| {
             Refusal::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}"))
         };
-        acl.check(request, peer).map_err(refuse)
+        acl.check(request, peer).map_err(refuse)?;
+        let Some(offset) = named_message(request) else { return Ok(()) };
+        // A follower that passes the request on learns a moment after its leader that the message is there.
+        let _ = self
+            .clock
+            .timeout(MESSAGE_WAIT_MAX, store.visible().wait(offset.0.saturating_add(1)))
+            .await;
+        let unknown = |cause: String| Refusal::new(ResponseCode::SYSTEM_ERROR, cause);
+        let record = store.message_at(offset).await.map_err(|error| unknown(error.to_string()))?;
+        // Refused here: by the time the request is served, there may be a message at that offset.
+        let message = record.as_deref().and_then(|record| View::parse(record).ok());
+        let message = message
+            .ok_or_else(|| unknown(format!("can not find message by the offset, {offset}")))?;
+        acl.check_message(request, peer, &message).map_err(refuse)
     }
 
     /// Takes the file over if it has changed. One that cannot be read or understood changes nothing.
@@ -120,4 +150,25 @@ impl Access {
             }
         }
     }
+}
+
+/// The message that a request names by its offset in the log, if it does.
+fn named_message(request: &RemotingCommand) -> Option<PhysicalOffset> {
+    let offset = match request.request_code() {
+        RequestCode::VIEW_MESSAGE_BY_ID => {
+            request.header::<ViewMessageRequestHeader>().ok()?.offset
+        }
+        RequestCode::CONSUMER_SEND_MSG_BACK => {
+            request.header::<ConsumerSendMsgBackRequestHeader>().ok()?.offset
+        }
+        RequestCode::END_TRANSACTION => {
+            request.header::<EndTransactionRequestHeader>().ok()?.commit_log_offset
+        }
+        RequestCode::CONSUME_MESSAGE_DIRECTLY => {
+            let id = request.header::<ConsumeMessageDirectlyRequestHeader>().ok()?.msg_id?;
+            return message_id::decode(&id).ok().map(|(_, offset)| offset);
+        }
+        _ => return None,
+    };
+    offset.try_into().ok().map(PhysicalOffset)
 }

@@ -353,7 +353,7 @@ async fn open_state(
         .await
         .map_err(|source| StartError::Disk { path: dir.clone(), source })?;
     let access = match &config.acl_file {
-        Some(path) => Some(Access::open(&runtime.disk, path).await?),
+        Some(path) => Some(Access::open(&runtime.disk, runtime.clock.clone(), path).await?),
         None => None,
     };
     let tables = Tables::open(&runtime.disk, &runtime.clock, &config).await?;

@@ -60,8 +60,26 @@ pub(crate) async fn serve(
     connection: Connection,
     request: RemotingCommand,
 ) -> Option<Reply> {
+    let needs_silence = send_back::takes_refusal_for_success(&request);
+    let reply = answer(state, connection, request).await?;
+    if needs_silence && reply.command.response_code() != ResponseCode::SUCCESS {
+        tracing::warn!(
+            cause = reply.command.remark,
+            "a message was not taken back; its Go client is not answered"
+        );
+        return None;
+    }
+    Some(reply)
+}
+
+async fn answer(
+    state: Arc<State>,
+    connection: Connection,
+    request: RemotingCommand,
+) -> Option<Reply> {
     if let Some(access) = &state.access
-        && let Err(refusal) = access.check(&request, connection.peer_addr().ip())
+        && let Err(refusal) =
+            access.check(&state.store, &request, connection.peer_addr().ip()).await
     {
         let (code, peer) = (request.request_code(), connection.peer_addr());
         tracing::debug!(%code, %peer, cause = refusal.remark, "denied");
@@ -69,10 +87,6 @@ pub(crate) async fn serve(
     }
     if replication::passes_on(&state, request.request_code()) {
         return replication::pass_on(&state, request).await;
-    }
-    if request.request_code() == RequestCode::CONSUMER_SEND_MSG_BACK {
-        // Some clients are better off without an answer.
-        return send_back::serve(&state, &request).await;
     }
     let answer = dispatch(&state, &connection, &request).await;
     if request.is_oneway() {
@@ -117,6 +131,7 @@ async fn dispatch(state: &State, connection: &Connection, request: &RemotingComm
         RequestCode::GET_EARLIEST_MSG_STORETIME => {
             queue_offset::earliest_time(state, request).await
         }
+        RequestCode::CONSUMER_SEND_MSG_BACK => send_back::serve(state, request).await,
         RequestCode::QUERY_MESSAGE => query_message::serve(state, request).await,
         RequestCode::VIEW_MESSAGE_BY_ID => view_message::serve(state, request).await,
         RequestCode::HEART_BEAT => heartbeat::serve(state, connection, request).await,

@@ -8,10 +8,9 @@ use message::record::View;
 use message::{PhysicalOffset, TransactionType, message_id, property, topic};
 use protocol::body::SubscriptionGroupConfig;
 use protocol::header::ConsumerSendMsgBackRequestHeader;
-use protocol::{Language, RemotingCommand, ResponseCode};
-use remoting::Reply;
+use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 
-use super::answer::success;
+use super::answer::{Answer, success};
 use crate::delay::{self, Due};
 use crate::handed_back::Claimed;
 use crate::put::{self, Put};
@@ -32,18 +31,16 @@ const LEFT_OUT: [&str; 6] = [
 
 /// Serves one request. SUCCESS comes when the copy is as durable as promised, and not before: the
 /// client commits past the message then.
-///
-/// A Go client takes every answer for success, also a refusal, and would lose the message. It gets
-/// none instead: it waits, and consumes the message again.
-pub(super) async fn serve(state: &State, request: &RemotingCommand) -> Option<Reply> {
-    match hand_back(state, request).await {
-        Ok(()) => Some(success(request).into()),
-        Err(refusal) if request.language == Language::GO => {
-            tracing::warn!(?refusal, "a message was not taken back; its Go client is not answered");
-            None
-        }
-        Err(refusal) => Some(refusal.reply_to(request).into()),
-    }
+pub(super) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
+    hand_back(state, request).await?;
+    Ok(success(request).into())
+}
+
+/// A Go client takes every answer to this request for success, also a refusal, and would lose the message.
+/// It gets none instead, whatever refuses it: it waits, and consumes the message again.
+pub(super) fn takes_refusal_for_success(request: &RemotingCommand) -> bool {
+    request.request_code() == RequestCode::CONSUMER_SEND_MSG_BACK
+        && request.language == Language::GO
 }
 
 async fn hand_back(state: &State, request: &RemotingCommand) -> Result<(), Refusal> {

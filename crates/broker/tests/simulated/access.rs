@@ -2,16 +2,18 @@
 
 use broker::BrokerConfig;
 use hotfire_client::{Client, ClientConfig, Credentials, Producer, ProducerConfig};
-use message::Message;
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use message::{Message, message_id};
+use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 use store::FlushMode;
 
-use crate::scene::{SECOND, Scene, TOPIC, config, run_with_file};
+use crate::scene::{SECOND, Scene, TOPIC, config, run_with_file, send_header};
+use crate::transactions::{COMMIT, ending, half_header};
 
 const FILE: &str = "accounts.yml";
 const ACCOUNTS: &str = "accounts:
 - {accessKey: the-shop, secretKey: 12345678, topicPerms: [TopicTest=PUB]}
 - {accessKey: the-office, secretKey: 12345678, topicPerms: [TopicTest=SUB], groupPerms: [CG=SUB]}
+- {accessKey: the-guest, secretKey: 12345678, topicPerms: [Own=PUB|SUB], groupPerms: [guests=SUB]}
 ";
 
 fn closed<F: Future<Output = ()>>(seed: u64, scenario: impl FnOnce(Scene) -> F) {
@@ -73,5 +75,73 @@ fn our_own_client_signs() {
             let sent = producer.expect("a valid name").send(Message::new(TOPIC, "x")).await;
             assert_eq!(sent.is_ok(), expected, "{sent:?}");
         }
+    });
+}
+
+fn request(code: RequestCode, fields: &[(&str, &str)]) -> RemotingCommand {
+    let ext_fields = fields.iter().copied().collect();
+    RemotingCommand { ext_fields, ..RemotingCommand::request_without_header(code) }
+}
+
+async fn assert_denied(client: &Scene, request: RemotingCommand, right: &str) {
+    let remark = client.ask(request.clone()).await.remark.unwrap_or_default();
+    assert!(remark.contains(&format!("no right {right}")), "{request:?}: {remark}");
+}
+
+#[test]
+fn a_send_needs_its_right_whichever_field_names_it_uses() {
+    closed(704, async |scene| {
+        let guest = scene.signing_client("the-guest", "12345678");
+        for code in [10, 310, 320, 324, 325] {
+            for names_of in [RequestCode::SEND_MESSAGE, RequestCode::SEND_MESSAGE_V2] {
+                let send = RemotingCommand::request(names_of, &send_header("")).with_body("x");
+                assert_denied(&guest, RemotingCommand { code, ..send }, "PUB").await;
+            }
+        }
+    });
+}
+
+#[test]
+fn the_offset_of_a_message_gives_no_right_to_it() {
+    closed(705, async |scene| {
+        let [shop, office, guest] = ["the-shop", "the-office", "the-guest"]
+            .map(|key| scene.signing_client(key, "12345678"));
+        for properties in ["", "DELAY\u{1}9"] {
+            let sent = shop.send_as(&send_header(properties), "private").await;
+            let id = sent.header.expect("it is stored").msg_id;
+            let offset = message_id::decode(&id).expect("an id").1.to_string();
+            let view = request(RequestCode::VIEW_MESSAGE_BY_ID, &[("offset", &offset)]);
+            assert_eq!(office.ask(view.clone()).await.response_code(), ResponseCode::SUCCESS);
+            let back = [("offset", &*offset), ("group", "guests"), ("delayLevel", "1")];
+            let back = request(RequestCode::CONSUMER_SEND_MSG_BACK, &back);
+            let direct = [("msgId", &*id), ("consumerGroup", "guests")];
+            let direct = request(RequestCode::CONSUME_MESSAGE_DIRECTLY, &direct);
+            for request in [view, back, direct] {
+                assert_denied(&guest, request, "SUB to topic TopicTest").await;
+            }
+        }
+        let half = shop.send_as(&half_header(""), "half").await;
+        let commit = RemotingCommand::request(RequestCode::END_TRANSACTION, &ending(&half, COMMIT));
+        assert_denied(&guest, commit.clone(), "PUB to topic TopicTest").await;
+        assert_eq!(shop.ask(commit).await.remark, None, "it is the first decision");
+    });
+}
+
+#[test]
+fn nobody_acknowledges_a_batch_for_another_group() {
+    closed(706, async |scene| {
+        let acks = r#"{"acks":[{"c":"guests","t":"Own"},{"c":"CG","t":"Own"}]}"#;
+        let acks = request(RequestCode::BATCH_ACK_MESSAGE, &[]).with_body(acks);
+        assert_denied(&scene.signing_client("the-guest", "12345678"), acks, "SUB to group CG")
+            .await;
+    });
+}
+
+#[test]
+fn a_go_client_that_may_not_hand_a_message_back_does_not_lose_it() {
+    closed(707, async |scene| {
+        let back = request(RequestCode::CONSUMER_SEND_MSG_BACK, &[("group", "CG")]);
+        let back = RemotingCommand { language: Language::GO, ..back };
+        assert_eq!(scene.try_ask(back).await, None, "it takes any answer for success");
     });
 }
