@@ -26,7 +26,7 @@ pub enum EditError {
 
 /// The text of `plain_acl.yml`, to be changed. Comments do not outlive a change.
 #[derive(Clone)]
-pub struct AclFile(Page);
+pub struct AclFile(pub(crate) Page);
 
 impl AclFile {
     /// Reads it.
@@ -67,7 +67,7 @@ impl AclFile {
         self.entry(access_key).ok_or_else(|| EditError::Unknown(access_key.to_owned()))
     }
 
-    fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.0.accounts.iter().flatten()
     }
 
@@ -254,7 +254,7 @@ fn is_true(text: &Option<Text>) -> bool {
 }
 
 /// The name in `User:NAME`.
-fn user_of(subject: &str) -> &str {
+pub(crate) fn user_of(subject: &str) -> &str {
     subject.strip_prefix("User:").unwrap_or(subject)
 }
 

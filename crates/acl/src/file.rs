@@ -26,6 +26,14 @@ pub enum AclError {
         /// What is wrong, and what would be right.
         cause: String,
     },
+    /// What is wrong in one of several files.
+    #[error("{path}: {cause}")]
+    File {
+        /// Which.
+        path: String,
+        /// What is wrong.
+        cause: Box<AclError>,
+    },
     /// What stands in `globalWhiteRemoteAddresses`.
     #[error("globalWhiteRemoteAddresses: {0}")]
     Trusted(#[from] crate::addresses::AddressError),
@@ -109,7 +117,10 @@ impl Acl {
     /// # Errors
     /// What is wrong in it, and where.
     pub fn parse(text: &[u8]) -> Result<Self, AclError> {
-        let page = Page::parse(text)?;
+        Self::of(Page::parse(text)?)
+    }
+
+    pub(crate) fn of(page: Page) -> Result<Self, AclError> {
         let trusted: Vec<String> = page
             .global_white_remote_addresses
             .unwrap_or_default()

@@ -1,10 +1,12 @@
-//! Who may use this broker: the accounts in force, and the file that they are read from.
+//! Who may use this broker: the accounts in force, and the files that they are read from.
 
+use std::collections::BTreeMap;
+use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acl::{Acl, AclError, AclFile, EditError};
+use acl::{Acl, AclError, AclFile, AclFiles, EditError};
 use bytes::Bytes;
 use message::record::View;
 use message::{PhysicalOffset, message_id};
@@ -13,7 +15,7 @@ use protocol::header::{
     EndTransactionRequestHeader, ViewMessageRequestHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use runtime::{Clock, Disk};
+use runtime::{Clock, Disk, EntryKind};
 use store::Store;
 
 use crate::error::StartError;
@@ -31,63 +33,83 @@ pub(crate) struct Access {
     changing: tokio::sync::Mutex<()>,
 }
 
+/// The files of the accounts, by path.
+type Texts = BTreeMap<String, Bytes>;
+
 struct InForce {
     acl: Arc<Acl>,
-    /// What the file held when it was last looked at; also when it was refused, so that each fault is
-    /// told once.
-    text: Option<Bytes>,
+    /// What the files held when they were last read; also when that was refused, so that each fault is
+    /// logged once.
+    texts: Option<Texts>,
+}
+
+/// Which file a change is made in.
+pub(crate) enum Target<'a> {
+    /// The one that has this account; the main file for a new one.
+    Account(&'a str),
+    /// The one with this path; the main file without a path.
+    File(Option<&'a str>),
 }
 
 impl Access {
     /// Reads the accounts. Without them the broker does not start: it would serve nobody, or everybody.
     pub(crate) async fn open(disk: &Disk, clock: Clock, path: &str) -> Result<Self, StartError> {
-        let text = disk.read(path).await;
-        let text = text.map_err(|source| StartError::Disk { path: path.to_owned(), source })?;
-        let acl = Acl::parse(&text).map_err(|error| StartError::Config {
+        let texts = read(disk, path).await;
+        let texts = texts.map_err(|source| StartError::Disk { path: path.to_owned(), source })?;
+        let acl = parse(&texts).map_err(|error| StartError::Config {
             setting: "aclFile",
             value: path.to_owned(),
             cause: error.to_string(),
         })?;
-        let in_force = InForce { acl: Arc::new(acl), text: Some(text) };
+        let in_force = InForce { acl: Arc::new(acl), texts: Some(texts) };
         let (path, in_force) = (path.to_owned(), Mutex::new(in_force));
         Ok(Self { clock, path, in_force, changing: tokio::sync::Mutex::default() })
     }
 
-    /// Where the accounts stand.
+    /// The main file.
     pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
-    /// The file as it is now.
-    pub(crate) async fn file(&self, disk: &Disk) -> Result<AclFile, EditError> {
-        let text = disk.read(&self.path).await.map_err(|error| self.refused("read", &error))?;
-        Ok(AclFile::parse(&text)?)
+    /// The files as they are now.
+    pub(crate) async fn files(&self, disk: &Disk) -> Result<AclFiles, EditError> {
+        Ok(AclFiles::parse(&read(disk, &self.path).await.map_err(refused)?)?)
     }
 
-    fn refused(&self, what: &str, error: &std::io::Error) -> EditError {
-        EditError::Refused(format!("{} cannot be {what}: {error}", self.path))
-    }
-
-    /// Changes the file, in which the change is durable before it is in force. What stood there is kept beside
+    /// Changes one file, in which the change is durable before it is in force. The old text is kept beside
     /// it: a change costs the comments.
     pub(crate) async fn change(
         &self,
         disk: &Disk,
-        now_ms: i64,
+        target: Target<'_>,
         how: impl FnOnce(&mut AclFile) -> Result<(), EditError>,
     ) -> Result<(), EditError> {
         let _one = self.changing.lock().await;
-        // As it is on the disk: somebody may have edited it a moment ago.
-        let before = disk.read(&self.path).await.map_err(|error| self.refused("read", &error))?;
+        // As they are on the disk: somebody may have edited one a moment ago.
+        let mut texts = read(disk, &self.path).await.map_err(refused)?;
+        let files = AclFiles::parse(&texts)?;
+        // No file is created: a new one would not have the mode that keeps the others secret.
+        let paths = || files.iter().map(|(path, _)| path);
+        let main = paths().find(|path| *path == self.path).or(paths().next());
+        let path = match target {
+            Target::Account(name) => files.path_of(name).or(main),
+            Target::File(None) => main,
+            Target::File(Some(named)) => paths().find(|path| *path == named),
+        };
+        let path = path.ok_or_else(|| {
+            let known = paths().collect::<Vec<_>>().join(", ");
+            EditError::Refused(format!("no such file of accounts; there are: {known}"))
+        })?;
+        let before = texts[path].clone();
         let mut file = AclFile::parse(&before)?;
         how(&mut file)?;
-        let (text, acl) = file.finish(now_ms)?;
-        let written = async {
-            disk.replace(&format!("{}.bak", self.path), &before).await?;
-            disk.replace(&self.path, text.as_bytes()).await
-        };
-        written.await.map_err(|error| self.refused("written", &error))?;
-        *self.in_force() = InForce { acl: Arc::new(acl), text: Some(text.into()) };
+        let (text, _) = file.finish(self.clock.now_ms() as i64)?;
+        texts.insert(path.to_owned(), text.into());
+        let acl = parse(&texts)?;
+        disk.replace(&format!("{path}.bak"), &before).await.map_err(refused)?;
+        disk.replace(path, &texts[path]).await.map_err(refused)?;
+        tracing::info!(path, "a tool changed the accounts");
+        *self.in_force() = InForce { acl: Arc::new(acl), texts: Some(texts) };
         Ok(())
     }
 
@@ -127,19 +149,20 @@ impl Access {
         acl.check_message(request, peer, &message).map_err(refuse)
     }
 
-    /// Takes the file over if it has changed. One that cannot be read or understood changes nothing.
+    /// Takes the files over if they have changed. If one cannot be read or understood, nothing changes.
     pub(crate) async fn reload(&self, disk: &Disk) {
-        let text = disk.read(&self.path).await;
-        let last = self.in_force().text.clone();
-        if text.as_ref().ok() == last.as_ref() {
+        // Or what was read just before a tool's change would undo it for a moment.
+        let _one = self.changing.lock().await;
+        let texts = read(disk, &self.path).await;
+        if texts.as_ref().ok() == self.in_force().texts.as_ref() {
             return;
         }
-        let parsed = match &text {
-            Ok(text) => Acl::parse(text),
+        let parsed = match &texts {
+            Ok(texts) => parse(texts),
             Err(error) => Err(AclError::Yaml(error.to_string())),
         };
         let mut in_force = self.in_force();
-        in_force.text = text.ok();
+        in_force.texts = texts.ok();
         match parsed {
             Ok(acl) => {
                 tracing::info!(path = self.path, accounts = acl.accounts.len(), "accounts changed");
@@ -150,6 +173,34 @@ impl Access {
             }
         }
     }
+}
+
+/// Reads the main file and those in the directory beside it; with any of these, it may be missing.
+pub async fn read(disk: &Disk, main: &str) -> io::Result<BTreeMap<String, Bytes>> {
+    let (mut texts, directory) = (Texts::new(), AclFiles::directory_beside(main));
+    let entries = match disk.walk(&directory).await {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Vec::new(),
+        entries => entries?,
+    };
+    for entry in entries {
+        if entry.kind == EntryKind::File && AclFiles::includes(&entry.name) {
+            let path = format!("{directory}/{}", entry.name);
+            texts.insert(path.clone(), disk.read(&path).await?);
+        }
+    }
+    match disk.read(main).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !texts.is_empty() => {}
+        text => drop(texts.insert(main.to_owned(), text?)),
+    }
+    Ok(texts)
+}
+
+fn parse(texts: &Texts) -> Result<Acl, AclError> {
+    AclFiles::parse(texts)?.acl()
+}
+
+fn refused(error: io::Error) -> EditError {
+    EditError::Refused(format!("the accounts are not accessible: {error}"))
 }
 
 /// The message that a request names by its offset in the log, if it does.

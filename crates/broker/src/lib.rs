@@ -63,6 +63,7 @@ mod topics;
 mod transactions;
 mod undecided;
 
+pub use access::read as read_accounts;
 pub use broker::Broker;
 pub use config::{BrokerConfig, Peers, Role};
 pub use error::{ShutdownError, StartError};

@@ -1,19 +1,28 @@
 //! `hotfire acl`: what the accounts of a file may do.
 
-use acl::{Acl, Resource, Right};
+use std::path::Path;
+
+use acl::{Acl, AclFiles, Resource, Right};
+use runtime_tokio::TokioRuntime;
 
 use crate::cli::{AclCommand, AclTestArgs};
 use crate::failure::Failure;
 use crate::output;
 
-/// Reads the file and says what it means.
-pub(crate) fn run(command: AclCommand) -> Result<(), Failure> {
+/// Reads the files as a broker does, and says what they mean.
+pub(crate) async fn run(command: AclCommand) -> Result<(), Failure> {
     let AclCommand::Test(args) = command;
     let failed = |error: &dyn std::error::Error| {
         Failure::from_error(format!("{} is no list of accounts", args.file.display()), error)
     };
-    let text = std::fs::read(&args.file).map_err(|error| failed(&error))?;
-    let acl = Acl::parse(&text).map_err(|error| failed(&error))?;
+    let texts = async {
+        let file = std::path::absolute(&args.file)?;
+        let beside = Vec::from_iter(file.parent().map(Path::to_owned));
+        let disk = TokioRuntime::open_with(Path::new("."), &beside)?.disk;
+        broker::read_accounts(&disk, &file.to_string_lossy()).await
+    };
+    let files = AclFiles::parse(&texts.await.map_err(|error| failed(&error))?);
+    let acl = files.and_then(|files| files.acl()).map_err(|error| failed(&error))?;
     let (may, why) = answer(&acl, &args)?;
     let word = if may { "yes" } else { "no" };
     output::write(format!("{word}: {why}\n").as_bytes())?;

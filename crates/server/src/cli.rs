@@ -870,7 +870,7 @@ pub(crate) struct AclTestArgs {
     /// From where it asks: some rights are for some addresses only
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) from: Option<std::net::IpAddr>,
-    /// The file of the accounts
+    /// The file of the accounts; those in the directory acl beside it count, too
     #[arg(short, long, default_value = "plain_acl.yml")]
     pub(crate) file: PathBuf,
 }

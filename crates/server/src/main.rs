@@ -136,7 +136,7 @@ async fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Delayed(command) => delayed::run(command).await,
         Command::Tx(command) => tx::run(command).await,
         Command::Dlq(command) => dlq::run(command).await,
-        Command::Acl(command) => acl::run(command),
+        Command::Acl(command) => acl::run(command).await,
         Command::Replicas(args) => replicas::list(args).await,
         Command::Promote(args) => replicas::promote(args).await,
         Command::Bench(BenchCommand::Produce(args)) => bench::produce(args).await,

@@ -81,7 +81,7 @@ pub(crate) async fn standalone(args: StandaloneArgs, stop: &StopSignals) -> Resu
     config.namesrv = vec![reachable(&address)];
     let all = [(runtime.clone(), config.clone())].into_iter().map(Ok);
     let all = all.chain(others.into_iter().map(|(directory, other)| {
-        let runtime = open(&data.join(directory), &StorePaths::default(), &None)?;
+        let runtime = open(&data.join(directory), &StorePaths::default(), &other.acl_file)?;
         let runtime = tls_settings::over(&tls, runtime, &[&other.metrics_listen]);
         Ok((runtime, BrokerConfig { namesrv: config.namesrv.clone(), ..other }))
     }));

@@ -11,7 +11,7 @@ use protocol::header::{
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
 use super::answer::{Answer, success};
-use crate::access::Access;
+use crate::access::{Access, Target};
 use crate::refusal::Refusal;
 use crate::state::State;
 
@@ -32,16 +32,14 @@ fn refused(error: EditError) -> Refusal {
 
 async fn change(
     state: &State,
+    target: Target<'_>,
     how: impl FnOnce(&mut AclFile) -> Result<(), EditError>,
 ) -> Result<(), Refusal> {
-    let access = access(state)?;
-    access.change(&state.disk, state.clock.now_ms() as i64, how).await.map_err(refused)?;
-    tracing::info!(path = access.path(), "a tool changed the accounts");
-    Ok(())
+    access(state)?.change(&state.disk, target, how).await.map_err(refused)
 }
 
 async fn file(state: &State) -> Result<AclFile, Refusal> {
-    access(state)?.file(&state.disk).await.map_err(refused)
+    Ok(access(state)?.files(&state.disk).await.map_err(refused)?.joined())
 }
 
 /// As `mqadmin` 4.9 asks.
@@ -49,7 +47,7 @@ pub(super) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     match request.request_code() {
         RequestCode::UPDATE_AND_CREATE_ACL_CONFIG => {
             let header: CreateAccessConfigRequestHeader = request.header()?;
-            change(state, |file| {
+            change(state, Target::Account(&header.access_key), |file| {
                 file.put(&header);
                 Ok(())
             })
@@ -57,11 +55,15 @@ pub(super) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
         }
         RequestCode::DELETE_ACL_CONFIG => {
             let header: DeleteAccessConfigRequestHeader = request.header()?;
-            change(state, |file| file.remove(&header.access_key)).await?;
+            change(state, Target::Account(&header.access_key), |file| {
+                file.remove(&header.access_key)
+            })
+            .await?;
         }
         RequestCode::UPDATE_GLOBAL_WHITE_ADDRS_CONFIG => {
             let header: UpdateGlobalWhiteAddrsConfigRequestHeader = request.header()?;
-            change(state, |file| {
+            let path = request.ext_fields.get("aclFileFullPath").filter(|path| !path.is_empty());
+            change(state, Target::File(path), |file| {
                 file.trust(&header.global_white_addrs);
                 Ok(())
             })
@@ -71,9 +73,12 @@ pub(super) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
             return Ok(success(request).with_body(file(state).await?.config().encode()).into());
         }
         _ => {
-            let version = file(state).await?.version();
+            let files = access(state)?.files(&state.disk).await.map_err(refused)?;
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-            let by_file: BTreeMap<&str, DataVersion> = [(access(state)?.path(), version)].into();
+            let by_file: BTreeMap<&str, DataVersion> =
+                files.iter().map(|(path, file)| (path, file.version())).collect();
+            let main = by_file.get(access(state)?.path()).or(by_file.values().next());
+            let version = main.copied().unwrap_or_default();
             let by_file = serde_json::to_vec(&by_file).unwrap_or_default();
             let header = GetBrokerAclConfigResponseHeader {
                 version: text(&version.encode()),
@@ -101,11 +106,12 @@ pub(super) async fn serve_users(state: &State, request: &RemotingCommand) -> Ans
         code @ (RequestCode::AUTH_CREATE_USER | RequestCode::AUTH_UPDATE_USER) => {
             let user = UserInfo { username: name, ..UserInfo::decode(&request.body).map_err(bad)? };
             let is_new = code == RequestCode::AUTH_CREATE_USER;
-            change(state, |file| file.put_user(&user, is_new)).await?;
+            change(state, Target::Account(&user.username), |file| file.put_user(&user, is_new))
+                .await?;
             None
         }
         RequestCode::AUTH_DELETE_USER => {
-            change(state, |file| file.remove(&name)).await?;
+            change(state, Target::Account(&name), |file| file.remove(&name)).await?;
             None
         }
         RequestCode::AUTH_GET_USER => {
@@ -115,12 +121,13 @@ pub(super) async fn serve_users(state: &State, request: &RemotingCommand) -> Ans
         RequestCode::AUTH_LIST_USER => Some(encode_list(&file(state).await?.users(&filter))),
         RequestCode::AUTH_CREATE_ACL | RequestCode::AUTH_UPDATE_ACL => {
             let rules = AclInfo { subject, ..AclInfo::decode(&request.body).map_err(bad)? };
-            change(state, |file| file.put_rules(&rules)).await?;
+            change(state, Target::Account(&rules.subject), |file| file.put_rules(&rules)).await?;
             None
         }
         RequestCode::AUTH_DELETE_ACL => {
             let resource = rules.resource.unwrap_or_default();
-            change(state, |file| file.remove_rules(&subject, &resource)).await?;
+            change(state, Target::Account(&subject), |file| file.remove_rules(&subject, &resource))
+                .await?;
             None
         }
         RequestCode::AUTH_GET_ACL => {

@@ -145,3 +145,30 @@ fn a_go_client_that_may_not_hand_a_message_back_does_not_lose_it() {
         assert_eq!(scene.try_ask(back).await, None, "it takes any answer for success");
     });
 }
+
+#[test]
+fn accounts_in_the_directory_beside_the_file_count_and_are_changed_where_they_are() {
+    closed(708, async |scene| {
+        let root = scene.signing_client("the-root", "12345678");
+        assert_eq!(root.send("a").await.code, ResponseCode::NO_PERMISSION);
+        scene.lay_file(
+            "acl/team/root.yaml",
+            "accounts: [{accessKey: the-root, secretKey: 12345678, admin: true}]",
+        );
+        scene.control.sleep(3 * SECOND).await;
+        assert_eq!(root.send("b").await.code, ResponseCode::SUCCESS);
+        let trust = [("globalWhiteAddrs", "*"), ("aclFileFullPath", "store/checkpoint")];
+        let refused =
+            root.ask(request(RequestCode::UPDATE_GLOBAL_WHITE_ADDRS_CONFIG, &trust)).await;
+        assert!(refused.remark.is_some_and(|remark| remark.contains("no such file")));
+        let delete = request(RequestCode::DELETE_ACL_CONFIG, &[("accessKey", "the-root")]);
+        assert_eq!(root.ask(delete).await.response_code(), ResponseCode::SUCCESS);
+        scene.control.sleep(3 * SECOND).await;
+        assert_eq!(
+            root.send("c").await.code,
+            ResponseCode::NO_PERMISSION,
+            "its backup does not count"
+        );
+        assert_eq!(scene.control.disk_image(&scene.broker).cache[FILE], ACCOUNTS.as_bytes());
+    });
+}
