@@ -3,12 +3,13 @@
 //! Every system call that may wait for the device runs on tokio's blocking threads; only copies
 //! into a mapping and views of it happen where the caller is.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::file::MachineFile;
 use crate::memory::Advice;
+use crate::ring::{self, OpenRing, Ring};
 use crate::segment::Segment;
 use crate::sparse::Sparse;
 use crate::{directory, limits, lock, memory};
@@ -33,6 +35,8 @@ pub(crate) struct MachineDisk {
     /// failed write since this descriptor was opened, also one that somebody else's sync was told
     /// before.
     opened: Vec<Arc<File>>,
+    /// By the directory of their segments.
+    rings: Arc<Mutex<BTreeMap<PathBuf, Weak<Ring>>>>,
     handle: Handle,
 }
 
@@ -53,7 +57,7 @@ impl MachineDisk {
                 opened.push(Arc::new(file));
             }
         }
-        Ok(Self { root, directories: others.to_vec(), opened, handle })
+        Ok(Self { root, directories: others.to_vec(), opened, rings: Arc::default(), handle })
     }
 
     /// Does `work` with the real path on a blocking thread; errors name it. Too many open files are
@@ -97,6 +101,22 @@ impl MachineDisk {
         })
     }
 
+    /// The segment that `open` maps, with the ring of its directory.
+    fn mapped<'a>(
+        &'a self,
+        verb: &'static str,
+        path: &str,
+        open: impl Fn(&Path) -> io::Result<Segment> + Send + Sync + 'static,
+    ) -> Boxed<'a, io::Result<SegmentFile>> {
+        let (handle, rings) = (self.handle.clone(), self.rings.clone());
+        self.blocking(verb, path, move |path| {
+            let segment = open(path)?;
+            let rings = rings.lock().unwrap_or_else(PoisonError::into_inner);
+            let ring = path.parent().and_then(|directory| rings.get(directory)?.upgrade());
+            Ok(SegmentFile::new(MachineSegment::new(segment.through(ring, path), handle.clone())))
+        })
+    }
+
     /// The real path of a name below the root, or below one of the other directories.
     fn resolve(&self, path: &str) -> io::Result<PathBuf> {
         let named = Path::new(path);
@@ -113,11 +133,7 @@ impl MachineDisk {
 
 impl DiskBackend for MachineDisk {
     fn create_segment<'a>(&'a self, path: &'a str, len: u64) -> Boxed<'a, io::Result<SegmentFile>> {
-        let handle = self.handle.clone();
-        self.blocking("create the segment", path, move |path| {
-            let segment = Segment::create(path, len, len)?;
-            Ok(SegmentFile::new(MachineSegment::new(segment, handle.clone())))
-        })
+        self.create_growing(path, len, len)
     }
 
     fn create_growing<'a>(
@@ -126,17 +142,38 @@ impl DiskBackend for MachineDisk {
         len: u64,
         allocated: u64,
     ) -> Boxed<'a, io::Result<SegmentFile>> {
-        let handle = self.handle.clone();
-        self.blocking("create the segment", path, move |path| {
-            let segment = Segment::create(path, len, allocated)?;
-            Ok(SegmentFile::new(MachineSegment::new(segment, handle.clone())))
-        })
+        self.mapped("create the segment", path, move |path| Segment::create(path, len, allocated))
     }
 
     fn open_segment<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<SegmentFile>> {
-        let handle = self.handle.clone();
-        self.blocking("open the segment", path, move |path| {
-            Ok(SegmentFile::new(MachineSegment::new(Segment::open(path)?, handle.clone())))
+        self.mapped("open the segment", path, Segment::open)
+    }
+
+    fn open_ring<'a>(
+        &'a self,
+        path: &'a str,
+        directory: &'a str,
+        len: u64,
+    ) -> Boxed<'a, io::Result<DiskLock>> {
+        Box::pin(async move {
+            let (directory, rings) = (self.resolve(directory)?, self.rings.clone());
+            let open = move |path: &Path| {
+                ring::replay(path, &directory)?;
+                let open = match (len > 0).then(|| OpenRing::create(path, len)).transpose() {
+                    Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                        tracing::warn!(%error, "no room for the ring; going on without direct I/O");
+                        None
+                    }
+                    open => open?,
+                };
+                let ring = open.as_ref().map(|open| Arc::downgrade(&open.ring)).unwrap_or_default();
+                rings
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert(directory.clone(), ring);
+                Ok(DiskLock::new(open))
+            };
+            self.blocking("open the ring", path, open).await
         })
     }
 
@@ -274,6 +311,10 @@ impl<S: MachineFile> SegmentBackend for MachineSegment<S> {
 
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.segment.write_at(offset, parts)
+    }
+
+    fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.segment.append(offset, parts)
     }
 
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes> {

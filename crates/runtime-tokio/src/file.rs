@@ -56,10 +56,37 @@ fn write_gathered(file: &File, offset: u64, parts: &[&[u8]]) -> io::Result<u64> 
     }
 }
 
+/// Gives these bytes of the file real blocks; what they hold stays.
+pub(crate) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
+    let number = |number| {
+        let too_long = |_| io::Error::new(io::ErrorKind::InvalidInput, "longer than a file can be");
+        libc::off_t::try_from(number).map_err(too_long)
+    };
+    let (from, len) = (number(range.start)?, number(range.end.saturating_sub(range.start))?);
+    if len == 0 {
+        return Ok(());
+    }
+    loop {
+        #[expect(unsafe_code, reason = "std has no form of it")]
+        // SAFETY: it takes numbers only, and the descriptor is open while `file` is borrowed.
+        let code = unsafe { libc::posix_fallocate(file.as_raw_fd(), from, len) };
+        match code {
+            0 => return Ok(()),
+            libc::EINTR => {}
+            // A quota is a disk that is full for this user.
+            libc::EDQUOT => return Err(io::Error::from_raw_os_error(libc::ENOSPC)),
+            code => return Err(io::Error::from_raw_os_error(code)),
+        }
+    }
+}
+
 /// A file of this machine behind the door's segments. Clones are the same file.
 pub(crate) trait MachineFile: Clone + Send + Sync + 'static {
     fn len(&self) -> u64;
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
+    fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.write_at(offset, parts)
+    }
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes>;
     /// Waits until the range has reached the device, where the caller is.
     fn sync(&self, range: Range<u64>) -> io::Result<()>;

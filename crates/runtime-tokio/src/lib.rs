@@ -15,6 +15,7 @@ mod limits;
 mod lock;
 mod memory;
 mod net;
+mod ring;
 mod rng;
 mod segment;
 mod signal;

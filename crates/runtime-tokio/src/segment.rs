@@ -17,8 +17,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw};
 
-use crate::file::{MachineFile, write_parts};
+use crate::file::{MachineFile, allocate, write_parts};
 use crate::memory::{self, Advice};
+use crate::ring::{InRing, Ring};
 
 /// The unit of `st_blocks`, whatever the file system's own block is.
 const STAT_BLOCK: u64 = 512;
@@ -39,6 +40,8 @@ pub(crate) struct Segment {
     mapping: Arc<MmapRaw>,
     /// The view of all of it, from which the others are cut: one count per view, no allocation.
     whole: Bytes,
+    /// With direct I/O: where its newest bytes are.
+    in_ring: Option<Arc<InRing>>,
 }
 
 impl Segment {
@@ -70,7 +73,24 @@ impl Segment {
         let mapping = Arc::new(MmapOptions::new().map_raw_read_only(&file)?);
         let whole = Bytes::from_owner(View(mapping.clone()));
         let allocated = Arc::new(AtomicU64::new(allocated));
-        Ok(Self { file: Arc::new(file), allocated, mapping, whole })
+        Ok(Self { file: Arc::new(file), allocated, mapping, whole, in_ring: None })
+    }
+
+    /// The same, with appends that go through `ring`, if there is one.
+    pub(crate) fn through(self, ring: Option<Arc<Ring>>, path: &Path) -> Self {
+        let in_ring = ring.and_then(|ring| InRing::new(ring, path, self.mapping.len()));
+        Self { in_ring: in_ring.map(Arc::new), ..self }
+    }
+
+    /// Where the parts go, if the segment has blocks there.
+    fn room_for(&self, offset: u64, parts: &[&[u8]]) -> io::Result<Range<usize>> {
+        let len = parts.iter().map(|part| part.len()).sum();
+        let range = self.inside(offset, len)?;
+        if range.end as u64 > self.allocated() {
+            let what = format!("{len} bytes at {offset} pass the blocks that the segment has");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, what));
+        }
+        Ok(range)
     }
 
     /// The range in this process' numbers, if the segment has it.
@@ -92,18 +112,30 @@ impl MachineFile for Segment {
     }
 
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
-        let len = parts.iter().map(|part| part.len()).sum();
-        let range = self.inside(offset, len)?;
-        if range.end as u64 > self.allocated() {
-            let what = format!("{len} bytes at {offset} pass the blocks that the segment has");
-            return Err(io::Error::new(io::ErrorKind::StorageFull, what));
+        let range = self.room_for(offset, parts)?;
+        if let Some(ring) = &self.in_ring {
+            ring.check_outside(range)?;
         }
         write_parts(&self.file, offset, parts)
     }
 
+    fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        let Some(ring) = &self.in_ring else { return self.write_at(offset, parts) };
+        let mut at = self.room_for(offset, parts)?.start;
+        for part in parts {
+            ring.append(&self.file, at, part)?;
+            at += part.len();
+        }
+        Ok(())
+    }
+
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
-        Ok(self.whole.slice(self.inside(offset, len)?))
+        let range = self.inside(offset, len)?;
+        Ok(match &self.in_ring {
+            Some(ring) => ring.slice(&self.whole, range),
+            None => self.whole.slice(range),
+        })
     }
 
     /// Waits until the range has reached the device.
@@ -112,6 +144,9 @@ impl MachineFile for Segment {
         let range = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
         if range.is_empty() {
             return Ok(());
+        }
+        if let Some(ring) = &self.in_ring {
+            ring.write(range.clone())?;
         }
         // A little at a time, so that whoever reads meanwhile does not stand behind all of it.
         // The next piece is on its way before anybody waits for the one before.
@@ -156,8 +191,12 @@ impl MachineFile for Segment {
     /// Whether all of the range is in memory.
     fn is_loaded(&self, range: Range<u64>) -> bool {
         let len = range.end.saturating_sub(range.start);
-        self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX))
-            .is_ok_and(|range| memory::is_loaded(&self.mapping, range))
+        let is_loaded = |range| memory::is_loaded(&self.mapping, range);
+        let range = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX));
+        range.is_ok_and(|range| match &self.in_ring {
+            Some(ring) => ring.outside(range).all(is_loaded),
+            None => is_loaded(range),
+        })
     }
 
     fn pin(&self, pinned: bool) -> io::Result<()> {
@@ -200,30 +239,6 @@ fn write_back(file: &File, from: usize, how: libc::c_uint) -> io::Result<()> {
             }
             error => Err(error),
         },
-    }
-}
-
-/// Gives these bytes of the file real blocks; what they hold stays.
-fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
-    let number = |number| {
-        let too_long = |_| io::Error::new(io::ErrorKind::InvalidInput, "longer than a file can be");
-        libc::off_t::try_from(number).map_err(too_long)
-    };
-    let (from, len) = (number(range.start)?, number(range.end.saturating_sub(range.start))?);
-    if len == 0 {
-        return Ok(());
-    }
-    loop {
-        #[expect(unsafe_code, reason = "std has no form of it")]
-        // SAFETY: it takes numbers only, and the descriptor is open while `file` is borrowed.
-        let code = unsafe { libc::posix_fallocate(file.as_raw_fd(), from, len) };
-        match code {
-            0 => return Ok(()),
-            libc::EINTR => {}
-            // A quota is a disk that is full for this user.
-            libc::EDQUOT => return Err(io::Error::from_raw_os_error(libc::ENOSPC)),
-            code => return Err(io::Error::from_raw_os_error(code)),
-        }
     }
 }
 

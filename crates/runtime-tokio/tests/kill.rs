@@ -1,6 +1,6 @@
 //! A process that is killed keeps what it wrote: the page cache is the kernel's.
 //!
-//! The child appends numbered records, syncs every tenth, and tells each on its standard output.
+//! The child appends numbered records, syncs now and then, and tells each on its standard output.
 //! The parent kills it in the middle, with a signal that cannot be caught, and reads the file. The
 //! simulated twin's *kill* (as opposed to its *power loss*) is modelled on what this shows.
 
@@ -12,7 +12,9 @@ use runtime_tokio::TokioRuntime;
 
 /// Where the child works; its absence says that we are not the child.
 const ROOT: &str = "HOTFIRE_KILL_TEST_ROOT";
-const SEGMENT_LEN: u64 = 16 << 20;
+/// The length of its ring, if it is to have one.
+const RING: &str = "HOTFIRE_KILL_TEST_RING";
+const SEGMENT_LEN: u64 = 32 << 20;
 const RECORD_LEN: u64 = 1000;
 
 /// The bytes of a record, different for each number.
@@ -26,13 +28,15 @@ async fn the_child_appends_until_it_is_killed() {
     let disk = TokioRuntime::open(Path::new(&root)).unwrap().disk;
     let _lock = disk.lock("lock").await.unwrap();
     disk.create_dir("log").await.unwrap();
+    let ring_len = std::env::var(RING).map_or(0, |len| len.parse().unwrap());
+    let _ring = disk.open_ring("ring", "log", ring_len).await.unwrap();
     let segment = disk.create_segment("log/0", SEGMENT_LEN).await.unwrap();
     disk.sync_dir("log").await.unwrap();
     let mut out = std::io::stdout();
     for number in 0..SEGMENT_LEN / RECORD_LEN {
         let (begin, bytes) = (number * RECORD_LEN, record(number));
-        segment.write_at(begin, &[&bytes[..1], &bytes[1..]]).unwrap();
-        if number % 10 == 9 {
+        segment.append(begin, &[&bytes[..1], &bytes[1..]]).unwrap();
+        if number % 1000 == 9 {
             segment.sync(begin + RECORD_LEN - 10 * RECORD_LEN..begin + RECORD_LEN).await.unwrap();
         }
         writeln!(out, "appended {number}").unwrap();
@@ -41,10 +45,11 @@ async fn the_child_appends_until_it_is_killed() {
 }
 
 /// Runs the child, kills it once it has told of `kill_after`, and returns the last it told.
-fn run_and_kill(root: &Path, kill_after: u64) -> u64 {
+fn run_and_kill(root: &Path, ring_len: u64, kill_after: u64) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "the_child_appends_until_it_is_killed", "--nocapture"])
         .env(ROOT, root)
+        .env(RING, ring_len.to_string())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -65,13 +70,16 @@ fn run_and_kill(root: &Path, kill_after: u64) -> u64 {
 
 #[tokio::test]
 async fn everything_told_before_a_sigkill_is_there() {
-    for kill_after in [0, 9, 1234] {
+    // With a ring of two blocks: all over three of its rounds.
+    let with_ring = (0..20).map(|round| (4 << 20, round * 699));
+    for (ring_len, kill_after) in [(0, 0), (0, 9), (0, 1234)].into_iter().chain(with_ring) {
         let root = tempfile::tempdir().unwrap();
-        let last = run_and_kill(root.path(), kill_after);
+        let last = run_and_kill(root.path(), ring_len, kill_after);
         assert!(last >= kill_after);
         let disk = TokioRuntime::open(root.path()).unwrap().disk;
         // The dead hold no locks.
         let _lock = disk.lock("lock").await.unwrap();
+        disk.open_ring("ring", "log", 0).await.unwrap();
         let segment = disk.open_segment("log/0").await.unwrap();
         for number in 0..=last {
             let stored = segment.slice(number * RECORD_LEN, RECORD_LEN).unwrap();

@@ -58,6 +58,15 @@ pub trait DiskBackend: Send + Sync {
     }
     /// See [`Disk::open_segment`].
     fn open_segment<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<SegmentFile>>;
+    /// See [`Disk::open_ring`]. No ring is the default.
+    fn open_ring<'a>(
+        &'a self,
+        _path: &'a str,
+        _directory: &'a str,
+        _len: u64,
+    ) -> Boxed<'a, io::Result<DiskLock>> {
+        Box::pin(std::future::ready(Ok(DiskLock::new(()))))
+    }
     /// See [`Disk::create_sparse`].
     fn create_sparse<'a>(&'a self, path: &'a str, len: u64) -> Boxed<'a, io::Result<SegmentFile>>;
     /// See [`Disk::open_sparse`].
@@ -105,6 +114,10 @@ pub trait SegmentBackend: Send + Sync {
     fn len(&self) -> u64;
     /// See [`SegmentFile::write_at`].
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
+    /// See [`SegmentFile::append`].
+    fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.write_at(offset, parts)
+    }
     /// See [`SegmentFile::slice`].
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes>;
     /// See [`SegmentFile::sync`].
@@ -173,6 +186,16 @@ impl Disk {
     /// `NotFound`, or what the operating system says.
     pub async fn open_segment(&self, path: &str) -> io::Result<SegmentFile> {
         self.0.open_segment(path).await
+    }
+
+    /// Completes the segments in `directory` with what a killed process left in the ring at `path`. Then,
+    /// unless `len` is 0, [`SegmentFile::append`] to those that are opened later may bypass the page cache
+    /// through a ring of `len` bytes, until the result is dropped. Guarantees are the same either way.
+    ///
+    /// # Errors
+    /// What the operating system says; the segments may lack their newest bytes then.
+    pub async fn open_ring(&self, path: &str, directory: &str, len: u64) -> io::Result<DiskLock> {
+        self.0.open_ring(path, directory, len).await
     }
 
     /// Creates a sparse segment: `len` zero bytes whose blocks come with the first write into them.
@@ -422,6 +445,16 @@ impl SegmentFile {
     /// What the operating system says otherwise.
     pub fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.backend.write_at(offset, parts)
+    }
+
+    /// [`SegmentFile::write_at`] for the end of a log: there are only zeros from `offset` on, and from now on
+    /// the segments of this directory are written only after these parts, by `append`, or before the first
+    /// append. Another opening of the file sees them after a sync or [`Disk::open_ring`].
+    ///
+    /// # Errors
+    /// As for [`SegmentFile::write_at`].
+    pub fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.backend.append(offset, parts)
     }
 
     /// The bytes `offset .. offset + len`. In production a view of the mapping, not a copy.

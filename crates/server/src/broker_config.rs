@@ -144,6 +144,7 @@ fn store_config(settings: &Settings) -> Result<StoreConfig, ConfigError> {
         retention: retention(settings)?,
         pool: settings.flag("transientStorePoolEnable").then(|| pool_config(settings)),
         warm: settings.flag("warmMapedFileEnable"),
+        ring_len: ring_len(settings)?,
         delay_levels: delay_levels(settings)?,
         delays_in_memory_max: settings.number("delaysInMemoryMax"),
         lock_held_ms_max: settings.number("osPageCacheBusyTimeOutMills"),
@@ -343,6 +344,21 @@ fn small(settings: &Settings, name: &str) -> u32 {
 
 fn count(settings: &Settings, name: &str) -> usize {
     usize::try_from(settings.number(name)).unwrap_or(usize::MAX)
+}
+
+/// The length of the ring for direct I/O; 0 without.
+fn ring_len(settings: &Settings) -> Result<u64, ConfigError> {
+    if !settings.flag("directIo") {
+        return Ok(0);
+    }
+    match ["transientStorePoolEnable", "warmMapedFileEnable"]
+        .into_iter()
+        .find(|key| settings.flag(key))
+    {
+        Some(key) => Err(settings
+            .refuse(key, "expected false: directIo bypasses the page cache, which this fills")),
+        None => Ok(settings.number("directIoRingSize")),
+    }
 }
 
 #[cfg(test)]

@@ -92,6 +92,9 @@ pub struct StoreConfig {
     /// `warmMapedFileEnable`: whether all pages of the next segment are made and pinned when it is
     /// prepared. Without it, those of the next 32 MiB are made.
     pub warm: bool,
+    /// `directIoRingSize`, with `directIo`: appends bypass the page cache through a ring of this many bytes.
+    /// 0: they go to the page cache.
+    pub ring_len: u64,
     /// Flow control, cause `FLUSH`: the most bytes that may be appended and not yet durable.
     pub unflushed_bytes_max: u64,
     /// Flow control, cause `FLUSH`: a sync that lasts longer than this, in milliseconds, says that
@@ -161,6 +164,7 @@ impl Default for StoreConfig {
             message_size_max: 4 << 20,
             pool: None,
             warm: false,
+            ring_len: 0,
             disk_read_count_max: 8,
             disk_read_bytes_max: 64 << 10,
             cold_reads_max: 4,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::deleted::Deleter;
 use crate::disk_guard::Partition;
 use crate::index::{Gather, Index};
 use crate::layout::BLANK_HEAD_LEN;
+use crate::segment_set::Segment;
 
 /// How many bytes of the log are read at once.
 const CHUNK_LEN_MAX: u64 = 1 << 20;
@@ -400,7 +402,7 @@ impl Dispatcher {
                 }
                 Err(RecordError::Short { .. }) if at > 0 => return Ok(()),
                 Err(RecordError::Short { needed, .. }) => {
-                    chunk = self.longer(&segment.slice(from..end)?, needed)?;
+                    chunk = self.longer(&segment, from..end, needed as u64)?;
                 }
                 Err(RecordError::Blank { .. }) => {
                     self.at.position = segment.end();
@@ -413,11 +415,16 @@ impl Dispatcher {
     }
 
     /// The first `needed` bytes of `rest`, for a record that is longer than a chunk.
-    fn longer(&self, rest: &Bytes, needed: usize) -> Result<Bytes, DispatchError> {
-        if needed > rest.len() || needed as u64 <= CHUNK_LEN_MAX {
+    fn longer(
+        &self,
+        segment: &Segment,
+        rest: Range<u64>,
+        needed: u64,
+    ) -> Result<Bytes, DispatchError> {
+        if needed > rest.end - rest.start || needed <= CHUNK_LEN_MAX {
             return Err(self.damaged("the record is longer than what is promised"));
         }
-        Ok(rest.slice(..needed))
+        Ok(segment.slice(rest.start..rest.start + needed)?)
     }
 
     /// Puts one record into its queue.

@@ -115,6 +115,11 @@ impl Layout {
         join(&self.root, "cut-to")
     }
 
+    /// With direct I/O: the newest part of the log, until it is in its segments.
+    pub(crate) fn ring(&self) -> String {
+        join(&self.root, "ring")
+    }
+
     /// Where what is cut off a log is kept.
     pub(crate) fn cut(&self) -> String {
         join(&self.root, "cut")

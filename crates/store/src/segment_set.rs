@@ -43,6 +43,11 @@ impl Segment {
         self.file.write_at(offset - self.base, parts)
     }
 
+    /// Writes the parts at the end of the log, which lies in this segment.
+    pub(crate) fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.file.append(offset - self.base, parts)
+    }
+
     /// Syncs the part of `range` that lies in this segment.
     pub(crate) async fn sync(&self, range: Range<u64>) -> io::Result<()> {
         let (from, to) = (range.start.max(self.base), range.end.min(self.end()));

@@ -72,7 +72,7 @@ struct Shared {
     voucher: Arc<Voucher>,
     cleaner: Arc<Cleaner>,
     running: Running,
-    /// Given back by a shutdown: that of the store and, when it is elsewhere, that of its log.
+    /// Given back by a shutdown: the ring, the lock of the store and, when it is elsewhere, that of its log.
     locks: Mutex<Vec<DiskLock>>,
 }
 
@@ -113,6 +113,10 @@ impl Store {
             made.map_err(|error| OpenError::disk(&directory, error))?;
             locks.push(lock(&disk, directory).await?);
         }
+        // Also without direct I/O: the last process may have had it.
+        let ring = disk.open_ring(&layout.ring(), &layout.commit_log(), config.ring_len).await;
+        // First, so that it is closed before another process can open the store.
+        locks.insert(0, ring.map_err(|error| OpenError::disk(&layout.ring(), error))?);
         let ground = Ground { disk, clock, layout, config };
         let recovered = recover(&ground).await?;
         let Ground { disk, clock, layout, config } = ground;

@@ -20,6 +20,9 @@ pub(super) async fn suite(disk: &Disk) {
     a_growing_one_is_written_where_it_has_blocks(disk).await;
     holes_stay_holes(disk).await;
     everything_is_walked(disk).await;
+    for ring_len in [0, 6 << 20] {
+        appends_read_the_same_with_a_ring_and_without(disk, ring_len).await;
+    }
 }
 
 async fn creation(disk: &Disk) {
@@ -163,4 +166,39 @@ async fn everything_is_walked(disk: &Disk) {
     let names: Vec<_> = found.iter().map(|entry| (entry.name.as_str(), entry.len)).collect();
     assert_eq!(names, [("a", 20), ("b", 0), ("b/c", 0), ("b/c/file", 10)]);
     assert_eq!(disk.walk("not-there").await.expect("walk what is not there"), []);
+}
+
+/// Several times round the ring, with gaps, syncs amid pages, and readers who never let go.
+async fn appends_read_the_same_with_a_ring_and_without(disk: &Disk, ring_len: u64) {
+    const LEN: u64 = 24 << 20;
+    disk.create_dir("log").await.expect("create a directory");
+    let ring = disk.open_ring("ring", "log", ring_len).await.expect("open the ring");
+    let segment = disk.create_segment("log/0", LEN).await.expect("create a segment");
+    let other = disk.open_segment("log/0").await.expect("open it again");
+    let (mut log, mut held, mut synced) = (Vec::new(), Vec::new(), 0);
+    for number in 1..=200_u8 {
+        let before = log.len();
+        log.resize(before + usize::from(number % 7 == 0) * 5_000, 0);
+        let bytes = vec![number; usize::from(number) * 48_271 % 230_003];
+        segment.append(log.len() as u64, &[&bytes[..1], &bytes[1..]]).expect("append");
+        log.extend_from_slice(&bytes);
+        let end = log.len() as u64;
+        let slice = segment.slice(before as u64, end - before as u64).expect("read");
+        assert!(slice == log[before..], "append {number} reads differently");
+        assert_eq!(segment.slice(end - 1, 3).expect("read")[..], [number, 0, 0]);
+        if number % 50 == 1 {
+            held.push((before, slice));
+        }
+        if number % 4 == 0 {
+            segment.sync(synced..end).await.expect("sync");
+            let file = other.slice(synced, end - synced + 100).expect("read");
+            assert!(file == [&log[synced as usize..], &[0; 100]].concat(), "sync {number}");
+            synced = end;
+        }
+    }
+    assert!(held.iter().all(|(at, slice)| log[*at..].starts_with(slice)), "a slice changed");
+    assert!(segment.slice(0, synced).expect("read") == log);
+    drop(ring);
+    assert_eq!(refused(disk.read("ring").await, "read a closed ring"), ErrorKind::NotFound);
+    disk.remove_file("log/0").await.expect("remove");
 }

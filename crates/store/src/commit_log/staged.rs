@@ -28,7 +28,7 @@ impl Staged {
         if self.bytes.len() + len > GATHERED_MAX {
             self.write(segment)?;
             if len > GATHERED_MAX {
-                return segment.write(at, parts);
+                return segment.append(at, parts);
             }
         }
         if self.bytes.is_empty() {
@@ -46,7 +46,7 @@ impl Staged {
         if self.bytes.is_empty() {
             return Ok(());
         }
-        let written = segment.write(self.from, &[&self.bytes]);
+        let written = segment.append(self.from, &[&self.bytes]);
         self.bytes.clear();
         written
     }

@@ -324,6 +324,11 @@ fn check_names(survey: &Survey, report: &mut Report) {
         let what = "the abort file is there: the broker runs, or its process was killed";
         report.add(Severity::Note, Kind::Unclean, place, what);
     }
+    if survey.has_ring {
+        let what = "the newest messages may be only here (directIo): if no broker runs, start and stop \
+                    hotfire before the store is dumped or given to RocketMQ";
+        report.add(Severity::Warning, Kind::Unclean, (survey.layout.ring(), None), what);
+    }
     for pair in survey.log.windows(2) {
         let (end, next) = (pair[0].end(), pair[1].base);
         let place = (pair[1].path.clone(), None);

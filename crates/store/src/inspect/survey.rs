@@ -47,6 +47,8 @@ pub struct Survey {
     pub(super) configs: Vec<Entry>,
     /// Whether the abort file is there.
     pub(super) unclean: bool,
+    /// Whether the ring of direct I/O is there.
+    pub(super) has_ring: bool,
     /// Files of sequences that have no bytes.
     pub(super) empty: Vec<String>,
     /// What has a name that no file of a store has.
@@ -81,6 +83,7 @@ impl Survey {
             indexes: Vec::new(),
             configs: Vec::new(),
             unclean: false,
+            has_ring: false,
             empty: Vec::new(),
             foreign: Vec::new(),
             unchecked: Vec::new(),
@@ -123,6 +126,7 @@ impl Survey {
             // What they hold is computed from the log.
             ("delay", true) => {}
             ("commitlog" | "consumequeue", true) | ("checkpoint" | "lock" | "queues", false) => {}
+            ("ring", false) => self.has_ring = true,
             ("abort", false) => self.unclean = true,
             // What a configured one has taken the place of is no part of the store.
             ("index", true) if path == self.layout.index() => {

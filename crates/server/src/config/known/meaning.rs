@@ -235,6 +235,8 @@ const MEANINGS: &[(&str, &str)] = &[
     ("checkCRCOnRecover", "Whether recovery verifies checksums; it always does."),
     ("flushLeastPagesWhenWarmMapedFile", "Pages after which a file that is prepared is synced."),
     ("warmMapedFileEnable", "Whether new files of the CommitLog are prepared in memory."),
+    ("directIo", "Whether the CommitLog is written past the page cache, through a ring."),
+    ("directIoRingSize", "Bytes of that ring: the newest part of the CommitLog, kept in memory."),
     ("maxTransferBytesOnMessageInMemory", "Bytes in one answer to a pull from memory."),
     ("maxTransferCountOnMessageInMemory", "Messages in one answer to a pull from memory."),
     ("maxTransferBytesOnMessageInDisk", "Bytes in one answer to a pull from the disk."),

@@ -50,6 +50,8 @@ pub(crate) const KEYS: &[Key] = &[
     Key::flag("checkCRCOnRecover", "true").moot(),
     Key::number("flushLeastPagesWhenWarmMapedFile", "4096").moot(),
     Key::flag("warmMapedFileEnable", "false").acts(),
+    Key::flag("directIo", "false").acts(),
+    Key::number("directIoRingSize", "134217728").within(64 << 20, 1 << 30).acts(),
     Key::number("maxTransferBytesOnMessageInMemory", "262144").acts(),
     Key::number("maxTransferCountOnMessageInMemory", "32").acts(),
     Key::number("maxTransferBytesOnMessageInDisk", "65536").acts(),
