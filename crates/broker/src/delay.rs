@@ -8,6 +8,7 @@ use message::delay::{self, Levels};
 use message::{property, topic};
 use protocol::ResponseCode;
 
+use crate::properties::pairs;
 use crate::refusal::Refusal;
 
 /// The longest time that a message may wait: ten years of 366 days.
@@ -158,14 +159,13 @@ pub(crate) fn set(properties: &mut Vec<u8>, name: &str, value: &str) {
 /// Takes these properties out, however often they are there.
 pub(crate) fn remove(properties: &mut Vec<u8>, names: &[&str]) {
     let is_named = |pair: &[u8]| {
-        let name = pair.split(|byte| *byte == NAME_END).next().unwrap_or_default();
-        names.iter().any(|removed| removed.as_bytes() == name)
+        let ends = |name: &str| pair.get(name.len()).is_none_or(|byte| *byte == NAME_END);
+        names.iter().any(|name| ends(name) && pair.starts_with(name.as_bytes()))
     };
-    if !properties.split(|byte| *byte == PAIR_END).any(is_named) {
+    if !pairs(properties).any(is_named) {
         return;
     }
-    let kept: Vec<&[u8]> =
-        properties.split(|byte| *byte == PAIR_END).filter(|pair| !is_named(pair)).collect();
+    let kept: Vec<&[u8]> = pairs(properties).filter(|pair| !is_named(pair)).collect();
     *properties = kept.join(&PAIR_END);
 }
 

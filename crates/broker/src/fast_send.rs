@@ -3,8 +3,8 @@
 //! Headers are read in place, properties go through one buffer that is kept, bodies are copied
 //! once, from the frame into the log, and all appends of a read happen under one lock. No task,
 //! timer, lock or allocation is spent on a message. Whatever is unusual about a send (a topic not
-//! seen yet, a queue left open, batch, an illegal size, a full segment) stays in `frames`: the ordinary
-//! path does the same, in full. Delayed messages, half messages and the ends of their transactions go
+//! seen yet, a queue left open, an illegal size, a full segment) stays in `frames`: the ordinary
+//! path does the same, in full. Batches, delayed messages, half messages and the ends of their transactions go
 //! the fast way, too.
 
 use std::net::SocketAddr;
@@ -13,18 +13,21 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use message::record::body_crc;
-use message::{PhysicalOffset, SysFlag, TransactionType, property, topic};
+use message::{PhysicalOffset, SysFlag, TransactionType, batch, property, topic};
 use protocol::fast::{LastSend, SendView, end_transaction};
 use protocol::frame::Frame;
-use protocol::{RemotingCommand, RequestCode, SerializeType};
+use protocol::{RemotingCommand, SerializeType};
 use remoting::{Connection, FastPath, Outbox};
-use store::{Append, AppendError, Appended, QueueHandle};
+use store::{AppendError, Appended, QueueHandle};
 
 use crate::admission;
 use crate::commit;
+use crate::completion;
 use crate::delay;
-use crate::owed::{Owed, OwedReplies, Subject, Ticket, answer_broken, answer_refused};
-use crate::processor::{end_transaction_now, recall_handle};
+use crate::owed::{Owed, OwedReplies, Subject, Ticket, answer_refused};
+use crate::processor::{decision_of, recall_handle};
+use crate::properties::Asked;
+use crate::put::Put;
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::undecided::{QUEUE, immunity_ms};
@@ -54,6 +57,7 @@ pub(crate) struct FastSend {
     last: LastSend,
     /// The sends of the read at hand that can be appended.
     prepared: Vec<Prepared>,
+    items: Vec<Item>,
     /// The positions in `frames` of those that were, or were answered in another way.
     appended: Vec<usize>,
     owed: OwedReplies,
@@ -71,8 +75,8 @@ struct Target {
 struct Prepared {
     /// Its position in `frames`, where its body is.
     frame: usize,
-    /// [`body_crc`] of its body.
-    body_crc: u32,
+    /// Its messages, in `items`: one, unless it is a batch.
+    items: Range<usize>,
     /// Its position in `targets`.
     target: usize,
     queue_id: u32,
@@ -80,14 +84,22 @@ struct Prepared {
     oneway: bool,
     no_wait: bool,
     serialize_type: SerializeType,
-    message_flag: i32,
     sys_flag: SysFlag,
     born_timestamp: u64,
     reconsume_times: u32,
-    /// Its stored properties, in `arena`.
-    properties: Range<usize>,
     /// Where it waits, and for what.
     waits: Waits,
+}
+
+/// One message of a send.
+struct Item {
+    flag: i32,
+    /// In the body of its frame.
+    body: Range<usize>,
+    /// [`body_crc`] of that.
+    body_crc: u32,
+    /// Its stored properties, in `arena`.
+    properties: Range<usize>,
 }
 
 /// What a message waits for before consumers may have it.
@@ -129,6 +141,7 @@ impl FastSend {
             halves: None,
             last: LastSend::default(),
             prepared: Vec::new(),
+            items: Vec::new(),
             appended: Vec::new(),
             owed: OwedReplies::new(state.clone(), store_host),
             state,
@@ -164,46 +177,90 @@ impl FastSend {
     }
 
     fn prepare_view(&mut self, at: usize, frame: &Frame, view: &SendView<'_>) -> Option<Prepared> {
-        if view.batch || frame.body.len() > self.state.config.body_size_max {
+        if frame.body.len() > self.state.config.body_size_max {
             return None;
         }
         let queue_id = u32::try_from(view.queue_id).ok()?;
         let target = self.target(view.topic, queue_id)?;
-        let start = self.arena.len();
-        let cluster = &self.state.config.cluster;
-        let asked = properties::store_single(view.properties, cluster, &mut self.arena);
-        let waits = match (asked.delayed, asked.transactional) {
-            _ if admission::check_kind(asked, view.sys_flag).is_err() => None,
-            (false, false) => Some(Waits::No),
-            (true, false) => self.park(start, (target, queue_id)),
-            (false, true) => self.begin_half(start, (target, queue_id)),
-            (true, true) => None,
+        let (start, first) = (self.arena.len(), self.items.len());
+        let taken = match view.batch {
+            true => self.take_batch(frame, view),
+            false => self.take_single(frame, view, (target, queue_id)),
         };
-        let properties = start..self.arena.len();
-        let Some(waits) = waits.filter(|_| properties.len() <= property::LEN_MAX) else {
+        let Some((asked, waits)) = taken else {
             self.arena.truncate(start);
+            self.items.truncate(first);
             return None;
         };
         let sys_flag = SysFlag(view.sys_flag as u32 | self.targets[target].sys_flag);
         Some(Prepared {
             frame: at,
-            body_crc: body_crc(&frame.body),
+            items: first..self.items.len(),
             target,
             queue_id,
             opaque: view.opaque,
             oneway: view.flag & RemotingCommand::ONEWAY_FLAG != 0,
             no_wait: asked.no_wait,
             serialize_type: frame.serialize_type,
-            message_flag: view.message_flag,
             sys_flag: match waits {
                 Waits::ForDecision { .. } => sys_flag.with_transaction(TransactionType::None),
                 Waits::No | Waits::ToBeDue(_) => sys_flag,
             },
             born_timestamp: view.born_timestamp,
             reconsume_times: u32::try_from(view.reconsume_times).ok()?,
-            properties,
             waits,
         })
+    }
+
+    /// Adds the one message of a send to `items`.
+    fn take_single(
+        &mut self,
+        frame: &Frame,
+        view: &SendView<'_>,
+        to: (usize, u32),
+    ) -> Option<(Asked, Waits)> {
+        let start = self.arena.len();
+        let asked =
+            properties::store_single(view.properties, &self.state.config.cluster, &mut self.arena);
+        admission::check_kind(asked, view.sys_flag).ok()?;
+        let waits = match (asked.delayed, asked.transactional) {
+            (false, false) => Waits::No,
+            (true, false) => self.park(start, to)?,
+            (false, true) => self.begin_half(start, to)?,
+            (true, true) => return None,
+        };
+        self.items.push(Item {
+            flag: view.message_flag,
+            body: 0..frame.body.len(),
+            body_crc: body_crc(&frame.body),
+            properties: start..self.arena.len(),
+        });
+        (self.arena.len() - start <= property::LEN_MAX).then_some((asked, waits))
+    }
+
+    /// Adds the messages of a batch to `items`, if none of them waits for anything.
+    fn take_batch(&mut self, frame: &Frame, view: &SendView<'_>) -> Option<(Asked, Waits)> {
+        admission::check_kind(Asked::default(), view.sys_flag).ok()?;
+        let cluster = &self.state.config.cluster;
+        for item in batch::iter(&frame.body) {
+            let (item, start) = (item.ok()?, self.arena.len());
+            properties::store_batched(item.properties, view.properties, cluster, &mut self.arena);
+            let stored = &self.arena[start..];
+            let asked = properties::asked(stored);
+            // The properties of the request are stored with each message, however many there are.
+            let is_long = stored.len() > property::LEN_MAX || start > ARENA_KEPT_MAX;
+            if asked.delayed || asked.transactional || is_long || property::has_zero(stored) {
+                return None;
+            }
+            let at = item.body.as_ptr().addr() - frame.body.as_ptr().addr();
+            self.items.push(Item {
+                flag: item.flag,
+                body: at..at + item.body.len(),
+                body_crc: body_crc(item.body),
+                properties: start..self.arena.len(),
+            });
+        }
+        (!frame.body.is_empty()).then(|| (properties::asked(view.properties), Waits::No))
     }
 
     /// Gives the properties from `start` on those with which a delayed message waits; `None` leaves it to
@@ -236,13 +293,8 @@ impl FastSend {
             self.halves = Some(state.store.queue(topic::TRANS_HALF, QUEUE));
         }
         let own = &self.arena[start..];
-        property::find(own, property::PGROUP)?;
-        if [property::REAL_TOPIC, property::REAL_QID]
-            .iter()
-            .any(|it| property::find(own, it).is_some())
-        {
-            return None;
-        }
+        let names = [property::PGROUP, property::REAL_TOPIC, property::REAL_QID];
+        let [Some(_), None, None] = property::find_all(own, names) else { return None };
         let immunity_ms = immunity_ms(&state.config, own);
         let topic = &self.targets[target].topic;
         properties::append(start, property::REAL_TOPIC, topic, &mut self.arena);
@@ -296,45 +348,54 @@ impl FastSend {
         let (mut begun, mut unwaited) = (false, Vec::new());
         for send in &self.prepared {
             let Some(queue) = send.queue(&self.targets, &self.halves) else { continue };
-            let place = appender.append(&Append {
+            let put = |item: &Item| Put {
                 queue,
-                flag: send.message_flag,
+                flag: item.flag,
                 sys_flag: send.sys_flag,
                 born_timestamp: send.born_timestamp,
                 born_host: self.born_host,
                 store_host: self.store_host,
                 reconsume_times: send.reconsume_times,
                 prepared_transaction_offset: PhysicalOffset(0),
-                body: &frames[send.frame].body,
-                body_crc: send.body_crc,
-                properties: &[&self.arena[send.properties.clone()]],
-            });
-            let place = match place {
-                Ok(place) => Ok(place),
-                // The disk failed in this write: some of it may be there.
-                Err(AppendError::Poisoned(closed)) => Err(closed),
-                Err(_) => break,
+                body: &frames[send.frame].body[item.body.clone()],
+                body_crc: item.body_crc,
+                properties: &self.arena[item.properties.clone()],
+            };
+            let stored = match &self.items[send.items.clone()] {
+                [item] => match put(item).append(&mut appender) {
+                    Ok(place) => Ok((place, self.subject(send, item, &place))),
+                    // The disk failed in this write: some of it may be there.
+                    Err(AppendError::Poisoned(closed)) => Err(completion::broken(&closed.reason)),
+                    Err(_) => break,
+                },
+                batch => {
+                    let puts: Vec<Put<'_>> = batch.iter().map(put).collect();
+                    let places = put::append_all(&mut appender, &puts, &mut |_| ());
+                    let Some(places) = places.transpose() else { break };
+                    places.map(|places| {
+                        let all = Appended { end: places[batch.len() - 1].end, ..places[0] };
+                        (all, Subject::Batch(send.queue_id, places.into()))
+                    })
+                }
             };
             self.appended.push(send.frame);
-            if let (Ok(place), Waits::ForDecision { immunity_ms }) = (&place, &send.waits) {
-                transactions::begun(&state, place, *immunity_ms);
-                begun = true;
+            if let (Ok((place, _)), Waits::ForDecision { immunity_ms }) = (&stored, &send.waits) {
+                begun |= transactions::begun(&state, place, *immunity_ms);
             }
             if send.oneway {
                 continue;
             }
             let ticket = Ticket { opaque: send.opaque, serialize_type: send.serialize_type };
-            match place {
-                Ok(place) => {
-                    let subject = self.subject(send, &place);
+            match stored {
+                Ok((place, subject)) => {
                     let owed = Owed { place, ticket, subject, due };
                     match send.no_wait {
                         true => unwaited.push(owed),
                         false => self.owed.owe(owed),
                     }
                 }
-                Err(closed) => {
-                    answer_broken(ticket, &closed, out);
+                Err(refusal) => {
+                    answer_refused(ticket, &refusal, out);
                     break;
                 }
             }
@@ -347,8 +408,8 @@ impl FastSend {
     }
 
     /// What the answer to a message at `place` is about.
-    fn subject(&self, send: &Prepared, place: &Appended) -> Subject {
-        let properties = &self.arena[send.properties.clone()];
+    fn subject(&self, send: &Prepared, item: &Item, place: &Appended) -> Subject {
+        let properties = &self.arena[item.properties.clone()];
         let subject = match &send.waits {
             Waits::No => None,
             Waits::ToBeDue(queue) => {
@@ -363,16 +424,30 @@ impl FastSend {
         subject.unwrap_or(Subject::Message(send.queue_id))
     }
 
-    /// Carries out a decision about a half message, if it can be done at once; says whether it did.
-    fn end_transaction(&mut self, frame: &Frame) -> bool {
-        let Some(request) = end_transaction(frame) else { return false };
-        let Some(place) = end_transaction_now(&self.state, &request) else { return false };
-        if request.flag & RemotingCommand::ONEWAY_FLAG == 0 {
+    /// Carries out the decisions about half messages among `frames` for which that can be done at once.
+    fn end_transactions(&mut self, frames: &[Frame]) {
+        let (mut decisions, mut requests) = (Vec::new(), Vec::new());
+        for (at, frame) in frames.iter().enumerate() {
+            let Some(request) = end_transaction(frame) else { continue };
+            let Some(decision) = decision_of(&request) else { continue };
             let ticket = Ticket { opaque: request.opaque, serialize_type: frame.serialize_type };
-            let due = self.state.clock.monotonic() + self.state.sync_flush_timeout();
-            self.owed.owe(Owed { place, ticket, subject: Subject::Decision, due });
+            decisions.push(decision);
+            requests
+                .push((at, (request.flag & RemotingCommand::ONEWAY_FLAG == 0).then_some(ticket)));
         }
-        true
+        if decisions.is_empty() || self.state.is_slave() {
+            return;
+        }
+        let due = self.state.clock.monotonic() + self.state.sync_flush_timeout();
+        for ((at, ticket), place) in
+            requests.into_iter().zip(transactions::decide_now(&self.state, &decisions))
+        {
+            let Some(place) = place else { continue };
+            self.appended.push(at);
+            if let Some(ticket) = ticket {
+                self.owed.owe(Owed { place, ticket, subject: Subject::Decision, due });
+            }
+        }
     }
 
     /// Flow control: answers everything that is prepared, at once and without a task.
@@ -415,20 +490,21 @@ impl FastPath for FastSend {
             self.append(frames, out);
             self.prepared.clear();
             self.take_out(frames);
-            self.arena.clear();
-            self.arena.shrink_to(ARENA_KEPT_MAX);
             self.owed.answer_kept(out);
         }
-        let state = self.state.clone();
-        let before = self.owed.len();
-        frames.retain(|frame| match commit::request_code(frame) {
-            Some(RequestCode::END_TRANSACTION) => state.is_slave() || !self.end_transaction(frame),
-            Some(code) => !commit::take_in_order(&state, code, frame, out),
-            None => true,
+        self.arena.clear();
+        self.arena.shrink_to(ARENA_KEPT_MAX);
+        self.items.clear();
+        self.items.shrink_to(ARENA_KEPT_MAX / size_of::<Item>());
+        self.end_transactions(frames);
+        if !self.appended.is_empty() {
+            self.take_out(frames);
+            self.owed.answer_kept(out);
+        }
+        frames.retain(|frame| {
+            !commit::request_code(frame)
+                .is_some_and(|code| commit::take_in_order(&self.state, code, frame, out))
         });
-        if self.owed.len() > before {
-            self.owed.answer_kept(out);
-        }
         frames.extend(denied);
     }
 

@@ -17,9 +17,9 @@ use runtime::sync::{Closed, Wait};
 use runtime::{Boxed, Monotonic};
 use store::Appended;
 
-use crate::completion;
 use crate::refusal::Refusal;
 use crate::state::State;
+use crate::{completion, put};
 
 /// Replies given at one go, so that they can be written in between.
 const BATCH_MAX: usize = 1024;
@@ -46,6 +46,8 @@ impl Ticket {
 pub(crate) enum Subject {
     /// A message, in this queue.
     Message(u32),
+    /// The messages of a batch, in this queue.
+    Batch(u32, Box<[Appended]>),
     /// A half message, with its unique key.
     Half(u32, Box<str>),
     /// A message for this queue that waits until it is due, with what takes it back.
@@ -221,9 +223,10 @@ impl OwedReplies {
             return answer_refused(owed.ticket, &completion::unconfirmed(), out);
         }
         let queue_id = match &owed.subject {
-            Subject::Message(queue) | Subject::Half(queue, _) | Subject::Delayed(queue, _) => {
-                *queue
-            }
+            Subject::Message(queue)
+            | Subject::Batch(queue, _)
+            | Subject::Half(queue, _)
+            | Subject::Delayed(queue, _) => *queue,
             Subject::Decision if code == ResponseCode::SUCCESS => {
                 let request = owed.ticket.request(RequestCode::END_TRANSACTION);
                 let answer = match self.state.check_copies(owed.place.end) {
@@ -250,13 +253,17 @@ impl OwedReplies {
         match &owed.subject {
             Subject::Half(_, unique_key) => encode_half_reply(&reply, unique_key, out.buffer()),
             Subject::Delayed(_, handle) => encode_delayed_reply(&reply, handle, out.buffer()),
+            Subject::Batch(_, places) => {
+                let message_id = &put::message_ids(self.store_host, places);
+                encode_send_reply(&SendReply { message_id, ..reply }, out.buffer());
+            }
             Subject::Message(_) | Subject::Decision => encode_send_reply(&reply, out.buffer()),
         }
     }
 }
 
 /// Answers a message that was appended, or half of it, before the store failed.
-pub(crate) fn answer_broken(ticket: Ticket, closed: &Closed, out: &mut Outbox) {
+fn answer_broken(ticket: Ticket, closed: &Closed, out: &mut Outbox) {
     answer_refused(ticket, &completion::broken(&closed.reason), out);
 }
 

@@ -81,7 +81,7 @@ pub(crate) fn asked(raw: &[u8]) -> Asked {
 }
 
 /// The pairs, with an empty one where a separator ends them.
-fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(raw);
     std::iter::from_fn(move || {
         let all = rest?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use message::{PhysicalOffset, SysFlag, message_id};
 use protocol::ResponseCode;
-use store::{Append, AppendError, Appended, Busy, QueueHandle};
+use store::{Append, AppendError, Appended, Appender, Busy, QueueHandle};
 
 use crate::completion;
 use crate::refusal::Refusal;
@@ -45,10 +45,7 @@ impl Put<'_> {
     }
 
     /// Appends it under `appender`.
-    pub(crate) fn append(
-        &self,
-        appender: &mut store::Appender<'_>,
-    ) -> Result<Appended, AppendError> {
+    pub(crate) fn append(&self, appender: &mut Appender<'_>) -> Result<Appended, AppendError> {
         appender.append(&Append {
             queue: self.queue,
             flag: self.flag,
@@ -97,7 +94,7 @@ pub(crate) async fn put_then(
     no_wait: bool,
     mut then: impl FnMut(&[Appended]) + Send,
 ) -> Result<Stored, Refusal> {
-    let places = append(state, messages, &mut then).await?;
+    let places = append(state, |appender| append_all(appender, messages, &mut then)).await?;
     let end = places.last().map_or(0, |last| last.end);
     let code = match no_wait {
         // It stands in the log, or the store has failed.
@@ -122,15 +119,15 @@ pub(crate) async fn put_kept(
     Ok(end)
 }
 
-/// Appends them, waiting for the next segment where it is not ready yet.
+/// Calls `attempt` under the append lock, and again each time that it needs a segment that is not ready yet.
 async fn append(
     state: &State,
-    messages: &[Put<'_>],
-    then: &mut (impl FnMut(&[Appended]) + Send),
+    mut attempt: impl FnMut(&mut Appender<'_>) -> Result<Option<Vec<Appended>>, Refusal> + Send,
 ) -> Result<Vec<Appended>, Refusal> {
     let deadline = state.clock.monotonic() + SEGMENT_WAIT_MAX;
     loop {
-        match append_now(state, messages, then)? {
+        let appended = attempt(&mut state.store.admit().map_err(|busy| refuse(&busy))?)?;
+        match appended {
             Some(places) => return Ok(places),
             None => {
                 runtime::sometimes!("broker: a send waited for the next segment");
@@ -145,15 +142,14 @@ async fn append(
     }
 }
 
-/// Appends them under one lock; `None` when the next segment must be waited for. Only a disk that
+/// Appends all of them or none; `None` when the next segment must be waited for. Only a disk that
 /// fails in mid-write leaves a part of them behind, and then nobody says that they were rejected:
 /// an append that finds no room behind another one would break what `has_room` says.
-pub(crate) fn append_now(
-    state: &State,
+pub(crate) fn append_all(
+    appender: &mut Appender<'_>,
     messages: &[Put<'_>],
     then: &mut impl FnMut(&[Appended]),
 ) -> Result<Option<Vec<Appended>>, Refusal> {
-    let mut appender = state.store.admit().map_err(|busy| refuse(&busy))?;
     // One message goes in whole or not at all by itself; only a batch must ask.
     let room = match messages {
         [_] => 0,
@@ -166,7 +162,7 @@ pub(crate) fn append_now(
     }
     let mut places = Vec::with_capacity(messages.len());
     for message in messages {
-        match message.append(&mut appender) {
+        match message.append(appender) {
             Ok(place) => places.push(place),
             Err(AppendError::Poisoned(closed)) => return Err(completion::broken(&closed.reason)),
             Err(AppendError::SegmentNotReady) if places.is_empty() => return Ok(None),

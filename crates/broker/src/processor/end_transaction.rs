@@ -3,7 +3,6 @@
 use protocol::fast::EndTransaction;
 use protocol::header::EndTransactionRequestHeader;
 use protocol::{RemotingCommand, ResponseCode};
-use store::Appended;
 
 use super::answer::{Answer, success};
 use crate::refusal::Refusal;
@@ -15,9 +14,8 @@ const COMMIT: i32 = 0x8;
 /// Rolls back.
 const ROLL_BACK: i32 = 0xC;
 
-/// Carries a decision out within the connection's own task, if nothing has to be waited for: gives the
-/// place of what says so, or leaves the request to [`serve`].
-pub(crate) fn serve_now(state: &State, request: &EndTransaction<'_>) -> Option<Appended> {
+/// What a request decides, for the fast path; `None` leaves it to [`serve`].
+pub(crate) fn decision_of<'a>(request: &EndTransaction<'a>) -> Option<(HalfName<'a>, Decision)> {
     let decision = match i32::try_from(request.decision).ok()? {
         COMMIT => Decision::Commit,
         ROLL_BACK => Decision::RollBack,
@@ -29,7 +27,7 @@ pub(crate) fn serve_now(state: &State, request: &EndTransaction<'_>) -> Option<A
         group: request.group,
         unique_key: request.unique_key,
     };
-    transactions::decide_now(state, half, decision)
+    Some((half, decision))
 }
 
 /// Carries the decision out. "Unknown" is none: the producer is asked later.

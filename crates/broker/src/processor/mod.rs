@@ -39,7 +39,7 @@ pub(crate) mod update_config;
 mod view_message;
 
 pub(crate) use delayed::recall_handle;
-pub(crate) use end_transaction::serve_now as end_transaction_now;
+pub(crate) use end_transaction::decision_of;
 pub(crate) use progress::consumed;
 pub(crate) use runtime_info::figures as runtime_figures;
 pub(crate) use send::Send;

@@ -4,15 +4,18 @@
 use std::ops::Range;
 
 use message::batch::{self, BatchItem};
-use message::topic;
+use message::{property, topic};
 use protocol::ResponseCode;
-use store::QueueHandle;
+use store::{AppendError, QueueHandle};
 
 use super::send::Send;
 use crate::put::{self, Put, Stored};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::{admission, properties};
+
+/// The most bytes of properties in one batch as it is stored, where each message has those of the request, too.
+const PROPERTIES_LEN_MAX: usize = 32 << 20;
 
 /// Explodes the body and stores each message of it, or none.
 pub(crate) async fn store(state: &State, send: &Send<'_>) -> Result<Stored, Refusal> {
@@ -50,7 +53,8 @@ fn stored(
 ) -> Result<(Vec<u8>, Vec<InStore>), Refusal> {
     let request = send.header.properties.as_bytes();
     let own: usize = items.iter().map(|item| item.properties.len() + request.len() + 32).sum();
-    let (mut properties, mut all) = (Vec::with_capacity(own), Vec::with_capacity(items.len()));
+    let (mut properties, mut all) =
+        (Vec::with_capacity(own.min(PROPERTIES_LEN_MAX)), Vec::with_capacity(items.len()));
     let mut stored = Vec::new();
     for item in items {
         stored.clear();
@@ -63,6 +67,15 @@ fn stored(
         }
         let parked = send.park(state, asked.delayed, &mut stored)?;
         admission::check_size(&state.config, item.body.len(), stored.len())?;
+        // The store would refuse it only after it has taken the messages before it.
+        if property::has_zero(&stored) {
+            return Err(put::refuse(&AppendError::ZeroByte));
+        }
+        if properties.len() > PROPERTIES_LEN_MAX {
+            return Err(illegal(
+                "its messages have more than 32 MiB of properties; send fewer at once",
+            ));
+        }
         let start = properties.len();
         properties.extend_from_slice(&stored);
         all.push((start..properties.len(), parked));

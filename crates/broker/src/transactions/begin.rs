@@ -41,18 +41,24 @@ pub(crate) async fn store_half(
     let message = send.put(send.header.flag, send.body, &properties);
     let sys_flag = message.sys_flag.with_transaction(TransactionType::None);
     let message = Put { queue: &queue, sys_flag, ..message };
-    let known = |places: &[store::Appended]| begun(state, &places[0], immunity_ms);
+    let known = |places: &[store::Appended]| {
+        begun(state, &places[0], immunity_ms);
+    };
     let stored = put::put_then(state, &[message], no_wait, known).await?;
     state.transactions.wake();
     Ok(stored)
 }
 
-/// Remembers a half message that was just stored. Call it under the append lock.
-pub(crate) fn begun(state: &State, place: &store::Appended, immunity_ms: u64) {
+/// Remembers a half message that was just stored. Call it under the append lock. Whether its check
+/// is the next one, so that the checks have to be woken.
+pub(crate) fn begun(state: &State, place: &store::Appended, immunity_ms: u64) -> bool {
     // One more: both clocks leave out what is less than a millisecond.
     let check_ms = steady_ms(&state.clock).saturating_add(immunity_ms).saturating_add(1);
     let half = Half::new(place.physical.0, check_ms);
-    state.transactions.halves().append(place.queue_offset.0, half);
+    let mut halves = state.transactions.halves();
+    let is_next = halves.next_check_ms().is_none_or(|next_ms| check_ms < next_ms);
+    halves.append(place.queue_offset.0, half);
+    is_next
 }
 
 /// The queue of one of the topics of transactions, which is made when it is first needed.

@@ -117,28 +117,55 @@ impl Drop for Claimed<'_> {
     }
 }
 
-/// Decides a half message if nothing has to be waited for, and gives the place of what says so: the answer
-/// may say it once that is as durable as configured. `None`: nothing has happened, and [`decide`] does
-/// all of it.
+/// Carries out those decisions for which nothing has to be waited for, in one write, and gives for each
+/// where the record is that says so: the answer may say it once that is as durable as configured. `None`:
+/// nothing has happened, and [`decide`] does all of it.
 pub(crate) fn decide_now(
     state: &State,
+    decisions: &[(HalfName<'_>, Decision)],
+) -> Vec<Option<Appended>> {
+    let read = |(half, _): &(HalfName<'_>, _)| {
+        state.store.recent_message_at(PhysicalOffset(half.physical))
+    };
+    let halves: Vec<Option<Bytes>> = decisions.iter().map(read).collect();
+    let mut ready: Vec<Option<Ready<'_>>> = decisions
+        .iter()
+        .zip(&halves)
+        .map(|((half, decision), record)| prepare(state, *half, *decision, record.as_ref()?))
+        .collect();
+    let mut appender = state.store.admit().ok();
+    let append = |ready: &mut Option<Ready<'_>>| {
+        let Ready { records, claim } = ready.as_mut()?;
+        put::append_all(appender.as_mut()?, &records.puts(), &mut claim.decided()).ok()??.pop()
+    };
+    ready.iter_mut().map(append).collect()
+}
+
+/// A decision that only has to be appended.
+struct Ready<'a> {
+    records: Records<'a>,
+    claim: Claimed<'a>,
+}
+
+/// All that can be done for a decision before the append lock is taken.
+fn prepare<'a>(
+    state: &'a State,
     half: HalfName<'_>,
     decision: Decision,
-) -> Option<Appended> {
+    record: &'a Bytes,
+) -> Option<Ready<'a>> {
     let transactions = &state.transactions;
     if half.queue_offset < transactions.found_to && transactions.loaded.reached() == 0 {
         return None;
     }
-    let record = state.store.recent_message_at(PhysicalOffset(half.physical))?;
-    let view = View::parse(&record).ok()?;
+    let view = View::parse(record).ok()?;
     check(&view, half).ok()?;
     let records = Records::new(state, half, decision, view).ok()?;
     if transactions.halves().claim(half.queue_offset) != Claim::Granted {
         return None;
     }
-    let mut claim = Claimed { state, queue_offset: Some(half.queue_offset) };
-    let places = put::append_now(state, &records.puts(), &mut claim.decided()).ok()??;
-    places.last().copied()
+    let claim = Claimed { state, queue_offset: Some(half.queue_offset) };
+    Some(Ready { records, claim })
 }
 
 /// What is stored to carry a decision out.
@@ -166,9 +193,13 @@ impl<'a> Records<'a> {
                 let mut properties = view.properties.to_vec();
                 delay::remove(&mut properties, &CHECKING);
                 // A delay counts from the commit: before it, nothing was sent.
-                let due =
-                    delay::due(&properties, &state.config.store.delay_levels, state.clock.now_ms())
-                        .unwrap_or(Due::Now);
+                let levels = &state.config.store.delay_levels;
+                let due = match crate::properties::asked(&properties).delayed {
+                    true => {
+                        delay::due(&properties, levels, state.clock.now_ms()).unwrap_or(Due::Now)
+                    }
+                    false => Due::Now,
+                };
                 let parked = delay::park(due, (topic, queue_id), &mut properties);
                 let (topic, queue_id) = parked.unwrap_or((topic, queue_id));
                 Some((state.store.queue(topic, queue_id), properties))

@@ -316,3 +316,26 @@ fn messages_of_a_topic_with_several_tags_say_so() {
         assert_eq!(flags, [SysFlag::MULTI_TAGS; 2]);
     });
 }
+
+#[test]
+fn a_batch_with_one_illegal_message_is_refused_whole() {
+    run(41, config(FlushMode::Async), async |scene| {
+        scene.send("first").await;
+        let good = message::Message::new(TOPIC, "good");
+        let with_zero = vec![good.clone(), good.clone().with_keys("a\0b")];
+        let long = format!("long\u{1}{}", "x".repeat(30_000));
+        for (messages, properties, cause) in
+            [(with_zero, "", "zero"), (vec![good; 2_000], &long, "32 MiB")]
+        {
+            let batch =
+                RemotingCommand::request(RequestCode::SEND_BATCH_MESSAGE, &send_header(properties));
+            let sent =
+                Sent::of(scene.ask(batch.with_body(message::batch::encode(&messages))).await);
+            assert!(
+                sent.code == ResponseCode::MESSAGE_ILLEGAL && sent.remark.contains(cause),
+                "{sent:?}"
+            );
+        }
+        assert_eq!(scene.send("second").await.queue_offset(), 1);
+    });
+}
