@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use runtime::sync::{Either, race};
+use runtime::sync::{Either, give_way, race};
 use store::{AppendError, CopyError, Part};
-use tokio::io::{AsyncRead, AsyncWrite, split};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, split};
 
 use crate::epochs::Epochs;
 use crate::frame::{self, Frame, Hello, Refused, Welcome};
@@ -230,6 +230,7 @@ impl Ha {
     ) -> Result<(), Trouble> {
         let Self(shared) = self;
         let (store, clock) = (&shared.store, &shared.handles.clock);
+        let from = &mut BufReader::new(from);
         while to.is_none_or(|to| store.copied_to() < to) {
             let heard = clock.timeout(shared.config.silence_max, frame::read(from)).await;
             let now_agreed = match heard.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
@@ -256,6 +257,8 @@ impl Ha {
             };
             agreed.fetch_max(now_agreed, Ordering::AcqRel);
             store.agree(now_agreed);
+            // This task confirms, too: not only when nothing more has come.
+            give_way().await;
         }
         Ok(())
     }

@@ -21,6 +21,8 @@ use crate::epochs::{Epoch, Epochs};
 pub(crate) const VERSION: u32 = 1;
 /// No frame is longer: one record, or a table.
 const LEN_MAX: u32 = 256 << 20;
+/// Room for this many bytes of a frame is made before they have come.
+const RESERVED_MAX: u32 = 2 << 20;
 
 /// What a slave says first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -209,11 +211,13 @@ pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Fram
     if !(1..=11).contains(&kind) || len > LEN_MAX {
         return Err(garbage("no frame of this protocol"));
     }
-    let mut payload = Vec::new();
-    // Grows with what comes, not with what is promised.
-    from.take(u64::from(len)).read_to_end(&mut payload).await?;
-    if payload.len() < len as usize {
-        return Err(io::ErrorKind::UnexpectedEof.into());
+    // Beyond that it grows with what comes, not with what is promised.
+    let mut payload = Vec::with_capacity(len.min(RESERVED_MAX) as usize);
+    let mut rest = from.take(u64::from(len));
+    while payload.len() < len as usize {
+        if rest.read_buf(&mut payload).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
     }
     Frame::parse(kind, payload.into())
 }

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use runtime::sync::{Either, Watermark, race};
+use runtime::sync::{Either, Watermark, give_way, race};
 use runtime::{Listener, Stream};
 use store::Part;
-use tokio::io::{AsyncWrite, split};
+use tokio::io::{AsyncWrite, BufReader, split};
 
 use crate::election::Election;
 use crate::epochs::Epochs;
@@ -17,8 +17,8 @@ use crate::node::{ANSWER_WAIT_MAX, Ha, Table, peer};
 
 /// So many bytes may be on their way to a slave, of which it has not said that it holds them.
 const WINDOW_LEN: u64 = 32 << 20;
-/// The most records in one frame, in bytes.
-const PART_LEN: u64 = 1 << 20;
+/// The most records in one frame, in bytes: the slave confirms one while the next is on its way.
+const PART_LEN: u64 = 256 << 10;
 /// How often committed offsets are sent, at the most.
 const OFFSETS_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a slave that is not read from waits to hear what may be seen.
@@ -176,7 +176,8 @@ impl Ha {
     async fn feed(&self, stream: Stream, hello: &Hello) -> io::Result<()> {
         let replicas = &self.0.replicas;
         let connection = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
-        let (mut from, mut to) = split(stream);
+        let (from, mut to) = split(stream);
+        let mut from = BufReader::new(from);
         let acked = Watermark::new(hello.end);
         if !hello.takes_back {
             replicas.join(connection, hello.id, &hello.address, hello.end);
@@ -270,6 +271,8 @@ impl Ha {
             if !is_last {
                 // The peer's silence ends the wait.
                 let _ = acked.wait(at.saturating_sub(WINDOW_LEN)).await;
+                // The slave's confirmations are read by this task, and sends wait for them.
+                give_way().await;
                 continue;
             }
             if told_agreed != Some(agreed) || now >= beat_at {

@@ -18,7 +18,7 @@ use crate::commit_log::{
     keep_warm,
 };
 use crate::config::StoreConfig;
-use crate::consume_queue::{Moment, QueueHandle, Queues, encode_ends};
+use crate::consume_queue::{Known, Moment, QueueHandle, Queues, encode_ends};
 use crate::delay::{SaveError, Saver};
 use crate::deleted::{Deleted, Deleter};
 use crate::disk_guard::Partition;
@@ -410,8 +410,9 @@ impl Store {
             Part::Damaged { from, to } => return log.copy_damage(*from, *to).await,
             Part::Records { from, bytes, .. } => (*from, &bytes[..]),
         };
+        let mut queues = Known::new(self.0.queues.clone());
         while !rest.is_empty() {
-            let taken = log.copy_some(&self.0.queues, from, rest)?;
+            let taken = log.copy_some(&mut queues, from, rest)?;
             rest = &rest[taken.len..];
             from = log.copied_to();
             if let Some(len) = taken.damaged {

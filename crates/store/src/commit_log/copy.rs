@@ -13,7 +13,7 @@ use message::record::{MAGIC_BLANK, RecordError, View};
 use super::append::{Appender, takes_place};
 use super::log::CommitLog;
 use super::read::{Found, check, next_at};
-use crate::consume_queue::Queues;
+use crate::consume_queue::Known;
 use crate::error::{AppendError, CopyError};
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
@@ -95,7 +95,10 @@ impl CommitLog {
         if !is_recent && !segment.is_loaded(from..end.min(from + bytes_max)) {
             self.load(&segment, from..end.min(from + bytes_max)).await;
         }
-        let (mut at, mut next) = (from, None);
+        // A copy that keeps up takes all there is, which ends where a record ends.
+        let is_all = is_recent && end - from <= bytes_max && end + BLANK_HEAD_LEN <= segment.end();
+        let is_all = is_all && !self.quarantine().all().iter().any(|damage| damage.to > from);
+        let (mut at, mut next) = (if is_all { end } else { from }, None);
         while at < end && next.is_none() {
             if segment.end() - at < BLANK_HEAD_LEN || self.quarantine().end_of(at).is_some() {
                 break;
@@ -148,7 +151,7 @@ impl CommitLog {
     /// [`CopyError`]; what stands before the record that caused it was taken.
     pub(crate) fn copy_some(
         &self,
-        queues: &Queues,
+        queues: &mut Known,
         from: u64,
         bytes: &[u8],
     ) -> Result<Taken, CopyError> {
@@ -204,7 +207,7 @@ impl CommitLog {
 
 impl Appender<'_> {
     /// Takes the record, or the head of a blank, that `bytes` begin with; gives its length.
-    fn copy_one(&mut self, queues: &Queues, bytes: &[u8]) -> Result<usize, CopyError> {
+    fn copy_one(&mut self, queues: &mut Known, bytes: &[u8]) -> Result<usize, CopyError> {
         self.leave_full_segment()?;
         let (at, segment_end) = (self.tail.end, self.tail.segment.end());
         let view = match View::parse(bytes) {
@@ -249,7 +252,7 @@ impl Appender<'_> {
 
 /// The length of the record that `bytes` begin with, when its place in the queue must be damaged: no
 /// checksum covers it.
-fn far_record(queues: &Queues, bytes: &[u8]) -> Option<u64> {
+fn far_record(queues: &mut Known, bytes: &[u8]) -> Option<u64> {
     let view = View::parse(bytes).ok().filter(|view| takes_place(view.sys_flag))?;
     let queue = queues.get(view.topic, view.queue_id);
     queue.is_far(view.queue_offset.0).then_some(u64::from(view.store_size))
