@@ -30,6 +30,12 @@ const KEPT_BEHIND_MAX: u64 = 64 << 20;
 /// How many readers are remembered; the one that was not seen for the longest is forgotten first.
 const READERS_MAX: usize = 64;
 
+/// For this long, what the kernel said is in memory counts as being there: it has just been read, so it is
+/// the last to be evicted.
+const RESIDENT_FOR: Duration = Duration::from_millis(100);
+/// How many bytes the kernel is asked about for readers that catch up.
+const RESIDENT_LEN: u64 = 2 << 20;
+
 /// The cold reads of one log.
 pub(crate) struct ColdReads {
     clock: Clock,
@@ -45,6 +51,8 @@ pub(crate) struct ColdReads {
     /// Wakes who waits for the load of another.
     finished: Notify,
     readers: Mutex<VecDeque<Reader>>,
+    /// The kernel's last answers, oldest first: until when each counts, the range, whether it is in memory.
+    answers: Mutex<VecDeque<(Monotonic, Range<u64>, bool)>>,
 }
 
 /// When the budget is paid off.
@@ -92,12 +100,32 @@ impl ColdReads {
             loading: Mutex::default(),
             finished: Notify::new(),
             readers: Mutex::default(),
+            answers: Mutex::default(),
         }
     }
 
     /// Everything from here on to the end of the log, which is `end`, is surely in memory.
     pub(crate) fn recent_from(&self, end: u64) -> u64 {
         self.opened_at.max(end.saturating_sub(RECENT_MAX))
+    }
+
+    /// A range around `offset` of which all is in memory, if there is a long one. The kernel is asked once
+    /// for many pulls, of all queues.
+    pub(crate) fn resident_around(&self, segment: &Segment, offset: u64) -> Option<Range<u64>> {
+        let start = offset / RESIDENT_LEN * RESIDENT_LEN;
+        let range = start.max(segment.base)..segment.end().min(start + RESIDENT_LEN);
+        let now = self.clock.monotonic();
+        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = answers.iter().rfind(|(until, asked, _)| *asked == range && now < *until);
+        let is_resident = known.map(|(.., is_resident)| *is_resident).unwrap_or_else(|| {
+            if answers.len() == READERS_MAX {
+                answers.pop_front();
+            }
+            let is_resident = segment.is_loaded(range.clone());
+            answers.push_back((now + RESIDENT_FOR, range.clone(), is_resident));
+            is_resident
+        });
+        is_resident.then_some(range)
     }
 
     /// Loads `needed`, and ahead of it what the reader will ask for next; `end` is the end of the

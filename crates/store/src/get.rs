@@ -416,6 +416,12 @@ impl<'a> Gathered<'a> {
         if self.loaded.start <= range.start && range.end <= self.loaded.end {
             return false;
         }
+        if let Some(resident) = self.log.resident_around(segment, range.start)
+            && range.end <= resident.end
+        {
+            self.loaded = resident;
+            return false;
+        }
         let ahead = range.start..segment.end().min(range.start + STEP_MIN).max(range.end);
         if segment.is_loaded(ahead.clone()) {
             self.loaded = ahead;

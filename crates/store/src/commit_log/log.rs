@@ -222,6 +222,11 @@ impl CommitLog {
         self.cold.recent_from(end)..end
     }
 
+    /// See [`ColdReads::resident_around`].
+    pub(crate) fn resident_around(&self, segment: &Segment, offset: u64) -> Option<Range<u64>> {
+        self.cold.resident_around(segment, offset)
+    }
+
     /// Reads `range`, and some of what follows, into memory, when it is its turn.
     pub(crate) async fn load(&self, segment: &Segment, range: Range<u64>) {
         self.cold.load(&self.segments, segment, range, self.committed.reached()).await;

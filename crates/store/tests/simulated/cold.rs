@@ -57,6 +57,8 @@ fn what_is_read_from_the_device_comes_in_smaller_pieces() {
         let segment = first_segment(&world, &node).await;
         assert_eq!(get(&store, &queue, 0).await.count, 32, "recovery has just read it");
         segment.release(0..segment.len());
+        // What the kernel said a moment ago still counts.
+        world.control().sleep(Duration::from_millis(100)).await;
         let cold = get(&store, &queue, 0).await;
         assert_eq!((cold.status, cold.count, cold.next_begin.0), (GetStatus::Found, 8, 8));
         let end = store.appended().reached();
