@@ -29,6 +29,7 @@ use crate::processor::update_config;
 use crate::queue_locks::QueueLocks;
 use crate::replication::{self, SlaveTables};
 use crate::request_modes::{self, RequestModes};
+use crate::send_times::SendTimes;
 use crate::serving::Serving;
 use crate::state::{Began, State};
 use crate::statistics::Statistics;
@@ -400,6 +401,8 @@ async fn open_state(
     let queues = store.queues();
     let ends = queues.iter().map(|queue| (queue.topic(), queue.known_end().0));
     let statistics = Mutex::new(Statistics::new(ends, began.at));
+    let send_times = SendTimes::default();
+    send_times.sample(&store, began.at);
     Ok(State {
         clock: runtime.clock.clone(),
         disk: runtime.disk.clone(),
@@ -421,6 +424,7 @@ async fn open_state(
         handed_back: HandedBack::default(),
         transactions,
         statistics,
+        send_times,
         began,
         changed_settings: tokio::sync::Mutex::new(changed),
         draining: Stop::new(),

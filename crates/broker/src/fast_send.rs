@@ -29,6 +29,7 @@ use crate::processor::{decision_of, recall_handle};
 use crate::properties::Asked;
 use crate::put::Put;
 use crate::refusal::Refusal;
+use crate::send_times::Stages;
 use crate::state::State;
 use crate::undecided::{QUEUE, immunity_ms};
 use crate::{properties, put, topics, transactions};
@@ -479,6 +480,7 @@ impl FastPath for FastSend {
             // The ordinary path says so.
             return;
         }
+        let read = Some(self.state.clock.monotonic());
         let denied = self.take_denied(frames);
         self.refresh();
         for (at, frame) in frames.iter().enumerate() {
@@ -487,7 +489,10 @@ impl FastPath for FastSend {
             }
         }
         if !self.prepared.is_empty() {
+            let (decoded, before) = (self.state.clock.monotonic(), self.owed.len());
             self.append(frames, out);
+            let appended = self.state.clock.monotonic();
+            self.owed.time(self.owed.len() - before, Stages { read, decoded, appended });
             self.prepared.clear();
             self.take_out(frames);
             self.owed.answer_kept(out);

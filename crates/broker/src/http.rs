@@ -43,7 +43,11 @@ pub(crate) async fn start(
 
 async fn answer(state: &State, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     let (status, text) = match (request.method(), request.uri().path()) {
-        (&Method::GET | &Method::HEAD, "/metrics") => (StatusCode::OK, metrics::page(state).await),
+        (&Method::GET | &Method::HEAD, "/metrics") => {
+            let mut query = request.uri().query().unwrap_or_default().split('&');
+            let without_exporter = query.any(|it| it.eq_ignore_ascii_case("exporter=false"));
+            (StatusCode::OK, metrics::page(state, without_exporter).await)
+        }
         // It answers.
         (&Method::GET | &Method::HEAD, "/healthz") => (StatusCode::OK, "alive\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/readyz") => match hindrance(state) {

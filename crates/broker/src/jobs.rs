@@ -58,6 +58,7 @@ pub(crate) async fn keep_counting(state: Arc<State>) {
         let now_ms = state.clock.now_ms();
         let local_ms = (now_ms as i64).saturating_add(state.clock.utc_offset_ms(now_ms));
         state.statistics_now().sample(local_ms, state.clock.monotonic());
+        state.send_times.sample(&state.store, state.clock.monotonic());
     }
 }
 

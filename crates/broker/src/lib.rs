@@ -52,6 +52,7 @@ mod registration;
 mod replication;
 mod request_modes;
 mod retry;
+mod send_times;
 mod serving;
 mod settings;
 mod state;

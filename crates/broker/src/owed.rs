@@ -18,6 +18,7 @@ use runtime::{Boxed, Monotonic};
 use store::Appended;
 
 use crate::refusal::Refusal;
+use crate::send_times::Stages;
 use crate::state::State;
 use crate::{completion, put};
 
@@ -74,6 +75,8 @@ pub(crate) struct OwedReplies {
     queue: VecDeque<Owed>,
     /// Decisions that were not kept in time; all end before those in `queue`.
     late: VecDeque<Owed>,
+    /// For each read with sends in `queue`: the end of its last one, how many they are, and their times.
+    reads: VecDeque<(u64, u64, Stages)>,
     /// The wait for the front's end, and that end.
     wait: Option<(u64, Wait)>,
     /// Fires at the due time of what was the front when it was set, or of a later front.
@@ -88,6 +91,7 @@ impl OwedReplies {
             store_host,
             queue: VecDeque::new(),
             late: VecDeque::new(),
+            reads: VecDeque::new(),
             wait: None,
             timer: None,
         }
@@ -103,6 +107,13 @@ impl OwedReplies {
         let in_order = self.queue.back().is_none_or(|last| last.place.end < owed.place.end);
         assert!(in_order, "only the front is looked at, so the queue is ordered by end");
         self.queue.push_back(owed);
+    }
+
+    /// Notes the times of the last `count` sends that are pending.
+    pub(crate) fn time(&mut self, count: usize, stages: Stages) {
+        if let Some(last) = self.queue.back().filter(|_| count > 0) {
+            self.reads.push_back((last.place.end, count as u64, stages));
+        }
     }
 
     /// Gives a reply that waits for no promise, once the append lock is given back: only then its message
@@ -207,6 +218,10 @@ impl OwedReplies {
             };
             self.put(owed, code, out);
             given += 1;
+        }
+        let next = self.queue.front().map_or(u64::MAX, |next| next.place.end);
+        while let Some((_, count, stages)) = self.reads.pop_front_if(|(end, ..)| *end < next) {
+            self.state.send_times.record(stages, self.state.clock.monotonic(), count);
         }
         given > 0
     }

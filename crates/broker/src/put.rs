@@ -9,6 +9,7 @@ use store::{Append, AppendError, Appended, Appender, Busy, QueueHandle};
 
 use crate::completion;
 use crate::refusal::Refusal;
+use crate::send_times::Stages;
 use crate::state::State;
 
 /// How long a send waits for a segment that is still being made. Producers give up after 3 s unless
@@ -94,6 +95,7 @@ pub(crate) async fn put_then(
     no_wait: bool,
     mut then: impl FnMut(&[Appended]) + Send,
 ) -> Result<Stored, Refusal> {
+    let decoded = state.clock.monotonic();
     let places = append(state, |appender| append_all(appender, messages, &mut then)).await?;
     let end = places.last().map_or(0, |last| last.end);
     let code = match no_wait {
@@ -101,7 +103,12 @@ pub(crate) async fn put_then(
         true => {
             completion::kept(end, state.store.appended()).await.map(|()| ResponseCode::SUCCESS)?
         }
-        false => completion::wait(state, end).await?,
+        false => {
+            let stages = Stages { read: None, decoded, appended: state.clock.monotonic() };
+            let code = completion::wait(state, end).await;
+            state.send_times.record(stages, state.clock.monotonic(), 1);
+            code?
+        }
     };
     Ok(Stored { code, places })
 }

@@ -25,6 +25,7 @@ use crate::pops::Pops;
 use crate::queue_locks::QueueLocks;
 use crate::refusal::Refusal;
 use crate::request_modes::RequestModes;
+use crate::send_times::SendTimes;
 use crate::statistics::Statistics;
 use crate::tables::Tables;
 use crate::undecided::Transactions;
@@ -75,6 +76,8 @@ pub(crate) struct State {
     pub(crate) transactions: Transactions,
     /// What passed through.
     pub(crate) statistics: Mutex<Statistics>,
+    /// How long sends took.
+    pub(crate) send_times: SendTimes,
     /// When it started, and where its log ended then.
     pub(crate) began: Began,
     /// Raised when the broker ends: what is held is answered, what waits for work stops.

@@ -252,7 +252,12 @@ impl Store {
                     continue;
                 }
                 match append_copy(&mut appender, entry, record, queue) {
-                    Ok(()) => {}
+                    // When it was due is unknown.
+                    Ok(()) if entry.due_ms == 0 => {}
+                    Ok(()) => {
+                        let late_ms = appender.store_timestamp().saturating_sub(entry.due_ms);
+                        self.timings().lateness.record(Duration::from_millis(late_ms), 1);
+                    }
                     Err(
                         error @ (AppendError::TooLarge { .. }
                         | AppendError::ZeroByte

@@ -25,6 +25,7 @@ use crate::disk_guard::Partition;
 use crate::dispatch::Progress;
 use crate::error::{AppendError, CopyError, DeleteError, OpenError, ReadError, ShutdownError};
 use crate::get::{GetRequest, GetResult, RecordFilter, get};
+use crate::histogram::Timings;
 use crate::index::{Index, QueryRequest, QueryResult, query};
 use crate::layout::{Layout, join, parent};
 use crate::quarantine::Quarantined;
@@ -562,6 +563,11 @@ impl Store {
     /// [`Closed`] when a removal could not be made durable: the store has failed.
     pub async fn clean_queues(&self) -> Result<(), Closed> {
         self.0.cleaner.follow().await
+    }
+
+    /// How long things took.
+    pub fn timings(&self) -> &Timings {
+        &self.0.log.timings
     }
 
     /// For how long an append has been under way, in ms; 0 while there is none.

@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 
 use message::topic::{DLQ_PREFIX, RETRY_PREFIX};
 use protocol::body::BrokerStatsData;
-use store::QueueHandle;
+use store::{Histogram, QueueHandle};
 
 use crate::processor::{consumed, runtime_figures};
+use crate::send_times::Sample;
 use crate::state::State;
 use page::Page;
 
@@ -20,9 +21,11 @@ use page::Page;
 const CLUSTERING: &str = "1";
 const BROADCASTING: &str = "0";
 
-/// All figures of now.
-pub(crate) async fn page(state: &State) -> String {
-    let mut page = Page::default();
+/// All figures of now; `without_exporter` leaves out those of rocketmq-exporter, whose names and labels do not
+/// follow Prometheus' conventions.
+pub(crate) async fn page(state: &State, without_exporter: bool) -> String {
+    let mut page = Page::new(without_exporter);
+    durations(state, &mut page);
     of_the_broker(state, &mut page);
     runtime(state, &mut page).await;
     of_topics(state, &mut page);
@@ -32,6 +35,23 @@ pub(crate) async fn page(state: &State) -> String {
         of_group(state, &group, &mut page).await;
     }
     page.text()
+}
+
+fn durations(state: &State, page: &mut Page) {
+    let (sends, store) = (&state.send_times, state.store.timings());
+    let labels @ [cluster, kind, id] = node(state);
+    page.put_histogram("hotfire_send_seconds", &labels, &sends.total);
+    for (stage, times) in
+        [("decode", &sends.decode), ("append", &sends.append), ("wait", &sends.wait)]
+    {
+        page.put_histogram(
+            "hotfire_send_stage_seconds",
+            &[cluster, kind, id, ("stage", stage)],
+            times,
+        );
+    }
+    page.put_histogram("hotfire_flush_seconds", &labels, &store.flush);
+    page.put_histogram("hotfire_delay_lateness_seconds", &labels, &store.lateness);
 }
 
 /// A number that is a text of request 28: the word at `place` of it.
@@ -58,6 +78,15 @@ async fn runtime(state: &State, page: &mut Page) {
     for (name, figure, place) in names::RUNTIME {
         if let Some(value) = word(&figures, figure, *place) {
             page.put(name, &labels, value);
+        }
+    }
+    if let Some((_, recent)) = state.send_times.recent(&state.store) {
+        let bounds = Histogram::BOUNDS_MICROS.into_iter().chain([u64::MAX]);
+        let mut buckets = bounds.zip(recent.sends).peekable();
+        for (name, ms_max) in names::SEND_TIMES {
+            let within =
+                std::iter::from_fn(|| buckets.next_if(|(micros, _)| micros / 1_000 <= *ms_max));
+            page.put(name, &labels, within.map(|(_, count)| count).sum::<u64>() as f64);
         }
     }
     if let Ok(space) = state.store.disk_space() {
@@ -124,6 +153,8 @@ fn of_topics(state: &State, page: &mut Page) {
         *ends.entry(queue.topic().to_owned()).or_default() += queue.known_end().0;
     }
     let now = state.clock.monotonic();
+    let (all, recent) =
+        (state.send_times.until_now(&state.store), state.send_times.recent(&state.store));
     let statistics = state.statistics();
     for (topic, end) in &ends {
         let place = [("cluster", state.config.cluster.as_str()), ("broker", &state.config.name)];
@@ -139,9 +170,18 @@ fn of_topics(state: &State, page: &mut Page) {
         }
         let data = statistics.view("TOPIC_PUT_NUMS", topic, now).unwrap_or_default();
         page.put("rocketmq_producer_tps", &labels, data.stats_minute.tps);
+        let bytes = |sample: &Sample| sample.bytes.get(topic).copied().unwrap_or(0) as f64;
+        if let Some((since, recent)) = recent.as_ref().filter(|(since, _)| *since < now) {
+            page.put(
+                "rocketmq_producer_message_size",
+                &labels,
+                bytes(recent) / now.since(*since).as_secs_f64(),
+            );
+        }
         let [cluster, kind, id] = node(state);
         let labels = [cluster, kind, id, ("topic", topic.as_str())];
         page.put("rocketmq_messages_in_total", &labels, statistics.stored_of(topic) as f64);
+        page.put("rocketmq_throughput_in_total", &labels, bytes(&all));
     }
 }
 
@@ -160,7 +200,12 @@ fn of_replicas(state: &State, page: &mut Page) {
     let Some(ha) = &state.ha else { return };
     let cluster = ("cluster", state.config.cluster.as_str());
     let name = ("broker", state.config.name.as_str());
-    for replica in ha.status().replicas {
+    let (status, own) = (ha.status(), node(state));
+    page.put("hotfire_leader", &own, f64::from(u8::from(status.leads)));
+    page.put("hotfire_epoch", &own, status.epoch as f64);
+    for replica in status.replicas {
+        let labels = [&own[..], &[("replica", &replica.address)]].concat();
+        page.put("hotfire_replica_behind_bytes", &labels, replica.behind_bytes as f64);
         let labels = [cluster, ("brokerIP", &replica.address), name];
         page.put("rocketmq_broker_commitlog_diff", &labels, replica.behind_bytes as f64);
         page.put("hotfire_replica_behind_milliseconds", &labels, replica.behind_ms as f64);

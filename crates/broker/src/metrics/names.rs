@@ -23,6 +23,21 @@ pub(super) const RUNTIME: &[(&str, &str, usize)] = &[
     ("rocketmq_brokeruntime_send_threadpoolqueue_capacity", "sendThreadPoolQueueCapacity", 0),
     ("rocketmq_brokeruntime_pull_threadpoolqueue_size", "pullThreadPoolQueueSize", 0),
     ("rocketmq_brokeruntime_pull_threadpoolqueue_capacity", "pullThreadPoolQueueCapacity", 0),
+    (
+        "rocketmq_brokeruntime_send_threadpoolqueue_headwait_timemills",
+        "sendThreadPoolQueueHeadWaitTimeMills",
+        0,
+    ),
+    (
+        "rocketmq_brokeruntime_pull_threadpoolqueue_headwait_timemills",
+        "pullThreadPoolQueueHeadWaitTimeMills",
+        0,
+    ),
+    (
+        "rocketmq_brokeruntime_query_threadpoolqueue_headwait_timemills",
+        "queryThreadPoolQueueHeadWaitTimeMills",
+        0,
+    ),
     ("rocketmq_brokeruntime_put_tps10", "putTps", 0),
     ("rocketmq_brokeruntime_put_tps60", "putTps", 1),
     ("rocketmq_brokeruntime_put_tps600", "putTps", 2),
@@ -40,13 +55,37 @@ pub(super) const RUNTIME: &[(&str, &str, usize)] = &[
     ("rocketmq_brokeruntime_gettransfered_tps600", "getTransferedTps", 2),
 ];
 
+/// The exporter's buckets for the time of a send, each with its upper bound in ms.
+pub(super) const SEND_TIMES: &[(&str, u64)] = &[
+    ("rocketmq_brokeruntime_pmdt_0ms", 1),
+    ("rocketmq_brokeruntime_pmdt_0to10ms", 10),
+    ("rocketmq_brokeruntime_pmdt_10to50ms", 50),
+    ("rocketmq_brokeruntime_pmdt_50to100ms", 100),
+    ("rocketmq_brokeruntime_pmdt_100to200ms", 200),
+    ("rocketmq_brokeruntime_pmdt_200to500ms", 500),
+    ("rocketmq_brokeruntime_pmdt_500to1s", 1_000),
+    ("rocketmq_brokeruntime_pmdt_1to2s", 2_000),
+    ("rocketmq_brokeruntime_pmdt_2to3s", 3_000),
+    ("rocketmq_brokeruntime_pmdt_3to4s", 4_000),
+    ("rocketmq_brokeruntime_pmdt_4to5s", 5_000),
+    ("rocketmq_brokeruntime_pmdt_5to10s", 10_000),
+    ("rocketmq_brokeruntime_pmdt_10stomore", u64::MAX),
+];
+
 /// What the other names mean.
 const MEANINGS: &[(&str, &str)] = &[
     ("hotfire_connections", "Open connections of clients."),
+    ("hotfire_delay_lateness_seconds", "From when a delayed message was due until it was stored."),
     ("hotfire_delayed_set_aside", "Delayed messages that could not be delivered when due."),
     ("hotfire_disk_full", "1 while sends are refused because the disk is full."),
+    ("hotfire_epoch", "The number of the log's epoch: it rises with each new leader."),
+    ("hotfire_flush_seconds", "Syncs of the CommitLog."),
+    ("hotfire_leader", "1 at the master or leader, 0 at those that copy it."),
+    ("hotfire_replica_behind_bytes", "Bytes of the log that a slave lacks."),
     ("hotfire_replica_behind_milliseconds", "For how long a slave has lacked a part of the log."),
     ("hotfire_replica_in_sync", "1 while messages may wait for this slave."),
+    ("hotfire_send_seconds", "From reading a send to answering it."),
+    ("hotfire_send_stage_seconds", "Stages of a send: decode, append, wait for flush and copies."),
     ("hotfire_store_failed", "1 after a sync or write has failed: nothing more is stored."),
     ("rocketmq_broker_commitlog_diff", "Bytes of the log that a slave lacks."),
     ("rocketmq_broker_permission", "4 readable, 2 writeable, 6 both."),
@@ -75,12 +114,14 @@ const MEANINGS: &[(&str, &str)] = &[
     ("rocketmq_messages_in_total", "Messages stored since the broker's start."),
     ("rocketmq_messages_out_total", "Messages given to a group since the broker's start."),
     ("rocketmq_producer_count", "Members of a producer group that are connected."),
+    ("rocketmq_producer_message_size", "Bytes stored a second, over a minute."),
     ("rocketmq_producer_offset", "Sum of the ends of a topic's queues."),
     ("rocketmq_producer_tps", "Messages stored a second, over a minute."),
     ("rocketmq_send_back_nums", "Messages that a group handed back within a minute."),
     ("rocketmq_storage_dispatch_behind_bytes", "Bytes of the log that no queue shows yet."),
     ("rocketmq_storage_flush_behind_bytes", "Bytes that are not durable yet."),
     ("rocketmq_storage_size", "Bytes of the log."),
+    ("rocketmq_throughput_in_total", "Bytes stored since the broker's start."),
     ("rocketmq_timing_messages", "Delayed messages that wait for their time."),
     ("rocketmq_topic_dlq_offset", "Dead letters of a group, ever."),
     ("rocketmq_topic_number", "Topics."),
@@ -94,6 +135,7 @@ pub(super) fn about(name: &str) -> String {
     match (meaning, runtime()) {
         (Some((_, meaning)), _) => (*meaning).to_owned(),
         (None, Some((_, figure, _))) => format!("{figure} of brokerStatus."),
+        _ if name.contains("_pmdt_") => "Sends of the last minute that took this long.".to_owned(),
         (None, None) => String::new(),
     }
 }

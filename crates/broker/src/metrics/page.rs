@@ -3,17 +3,60 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use store::Histogram;
+
 use super::names::about;
 
 /// Figures, those of one name together.
 #[derive(Default)]
-pub(super) struct Page(BTreeMap<&'static str, String>);
+pub(super) struct Page {
+    /// By name: the type, and the lines.
+    families: BTreeMap<&'static str, (&'static str, String)>,
+    /// Whether figures with rocketmq-exporter's names and labels are left out.
+    without_exporter: bool,
+}
 
 impl Page {
+    pub(super) fn new(without_exporter: bool) -> Self {
+        Self { without_exporter, ..Self::default() }
+    }
+
     /// Adds a figure; labels say whose it is.
     pub(super) fn put(&mut self, name: &'static str, labels: &[(&str, &str)], value: f64) {
-        let lines = self.0.entry(name).or_default();
-        lines.push_str(name);
+        // All others have RocketMQ 5's labels.
+        if !self.without_exporter || labels.iter().any(|(label, _)| *label == "node_id") {
+            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+            self.line((name, kind), "", labels, value);
+        }
+    }
+
+    /// Adds a histogram, in seconds.
+    pub(super) fn put_histogram(
+        &mut self,
+        name: &'static str,
+        labels: &[(&str, &str)],
+        histogram: &Histogram,
+    ) {
+        let (family, mut count) = ((name, "histogram"), 0);
+        let bounds =
+            Histogram::BOUNDS_MICROS.iter().map(|micros| (*micros as f64 / 1e6).to_string());
+        for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(histogram.counts()) {
+            count += more;
+            self.line(family, "_bucket", &[labels, &[("le", &bound)]].concat(), count as f64);
+        }
+        self.line(family, "_sum", labels, histogram.sum().as_secs_f64());
+        self.line(family, "_count", labels, count as f64);
+    }
+
+    fn line(
+        &mut self,
+        (name, kind): (&'static str, &'static str),
+        suffix: &str,
+        labels: &[(&str, &str)],
+        value: f64,
+    ) {
+        let (_, lines) = self.families.entry(name).or_insert((kind, String::new()));
+        lines.extend([name, suffix]);
         for (place, (label, text)) in labels.iter().enumerate() {
             lines.push(if place == 0 { '{' } else { ',' });
             lines.push_str(label);
@@ -35,8 +78,7 @@ impl Page {
     /// All of it, with what each name means.
     pub(super) fn text(self) -> String {
         let mut text = String::new();
-        for (name, lines) in self.0 {
-            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        for (name, (kind, lines)) in self.families {
             let about = about(name);
             write!(text, "# HELP {name} {about}\n# TYPE {name} {kind}\n{lines}")
                 .expect("memory takes it");

@@ -4,7 +4,7 @@ use broker::BrokerConfig;
 use store::FlushMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::scene::{SECOND, Scene, TOPIC, config, run};
+use crate::scene::{SECOND, Scene, TOPIC, config, run, send_header};
 
 fn watched() -> BrokerConfig {
     BrokerConfig { metrics_listen: Some("broker:5557".to_owned()), ..config(FlushMode::Sync) }
@@ -81,5 +81,46 @@ fn a_broker_that_can_store_nothing_is_alive_and_not_ready() {
         let (_, page) = get(&scene, "/metrics").await;
         assert_eq!(figure(&page, "hotfire_store_failed", ""), Some(1.0));
         assert_eq!(get(&scene, "/").await.0, 404);
+    });
+}
+
+#[test]
+fn each_send_is_timed_once_and_under_sync_flush_the_wait_is_its_time() {
+    run(3, watched(), async |scene| {
+        for _ in 0..5 {
+            scene.send("body").await;
+        }
+        let (_, page) = get(&scene, "/metrics").await;
+        let sum = |page: &str, part: &str, label: &str| -> f64 {
+            let lines = page.lines().filter(|line| line.starts_with(part) && line.contains(label));
+            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        };
+        assert_eq!(sum(&page, "hotfire_send_seconds_bucket", "+Inf"), 5.0);
+        assert_eq!(sum(&page, "rocketmq_brokeruntime_pmdt_", ""), 5.0);
+        let flushed = sum(&page, "hotfire_flush_seconds_sum", "");
+        assert!(flushed > 0.0 && sum(&page, "hotfire_send_stage_seconds_sum", "wait") >= flushed);
+        assert_eq!(
+            figure(&page, "rocketmq_throughput_in_total", TOPIC),
+            figure(&page, "rocketmq_storage_size", "")
+        );
+        scene.control.sleep(80 * SECOND).await;
+        let (_, page) = get(&scene, "/metrics").await;
+        assert_eq!(sum(&page, "rocketmq_brokeruntime_pmdt_", ""), 0.0, "a minute has passed");
+        let (_, page) = get(&scene, "/metrics?exporter=false").await;
+        assert!(page.contains("rocketmq_messages_in_total") && !page.contains("brokerIP"));
+    });
+}
+
+#[test]
+fn a_message_that_became_due_while_the_broker_was_down_counts_as_late() {
+    run(4, watched(), async |scene| {
+        scene.send_as(&send_header("TIMER_DELAY_SEC\u{1}10"), "later").await;
+        scene.control.kill(&scene.broker);
+        scene.control.sleep(40 * SECOND).await;
+        let _running = scene.restart().await;
+        scene.control.sleep(5 * SECOND).await;
+        let (_, page) = get(&scene, "/metrics").await;
+        let late = figure(&page, "hotfire_delay_lateness_seconds_sum", "");
+        assert!(late.is_some_and(|seconds| (30.0..35.0).contains(&seconds)), "{late:?}");
     });
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -227,6 +228,7 @@ impl Appender<'_> {
         if takes_place {
             queue.assign_from(fields.queue_offset.0 + 1);
         }
+        queue.appended_bytes.fetch_add(len, Ordering::Relaxed);
         Ok(Appended {
             physical: fields.physical_offset,
             end: self.tail.end,

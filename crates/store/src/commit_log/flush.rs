@@ -51,9 +51,11 @@ impl CommitLog {
     pub(crate) async fn flush(&self) -> Result<(), Closed> {
         let (from, to) = (self.flushed.reached(), self.committed.reached());
         for segment in self.segments.within(from..to) {
-            self.syncing.begin(self.clock.monotonic());
+            let began = self.clock.monotonic();
+            self.syncing.begin(began);
             let synced = segment.sync(from..to).await;
             self.syncing.end();
+            self.timings.flush.record(self.clock.monotonic().since(began), 1);
             if let Err(error) = synced {
                 let base = segment.base;
                 return Err(self.poison(&format!("CommitLog segment {base}: sync failed: {error}")));

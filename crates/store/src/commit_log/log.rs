@@ -18,6 +18,7 @@ use crate::cold::ColdReads;
 use crate::config::{Copies, FlushMode, StoreConfig};
 use crate::disk_guard::Guard;
 use crate::flow::Since;
+use crate::histogram::Timings;
 use crate::quarantine::Quarantine;
 use crate::segment_set::{RemoveError, Segment, SegmentSet};
 
@@ -64,6 +65,7 @@ pub(crate) struct CommitLog {
     min: AtomicU64,
     /// Whether the disk has room for more.
     guard: Guard,
+    pub(crate) timings: Timings,
 }
 
 /// Where the next record goes.
@@ -156,6 +158,7 @@ impl CommitLog {
             syncing: Since::default(),
             min: AtomicU64::new(first),
             guard: Guard::default(),
+            timings: Timings::default(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use message::QueueOffset;
 use runtime::sync::{Closed, Watermark};
@@ -36,6 +37,11 @@ impl QueueHandle {
     /// the looks into memory overlap, instead of following each other under the lock.
     pub fn touch(&self) {
         self.0.touch();
+    }
+
+    /// The bytes of the records that were appended since the store was opened.
+    pub fn appended_bytes(&self) -> u64 {
+        self.0.appended_bytes.load(Ordering::Relaxed)
     }
 
     /// The first message that is still stored.

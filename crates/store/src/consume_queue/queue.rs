@@ -68,6 +68,8 @@ impl Span {
 pub(crate) struct Queue {
     /// The place of the next message; written only under the append lock.
     next: AtomicU64,
+    /// The bytes of the records that this process has appended.
+    pub(crate) appended_bytes: AtomicU64,
     topic: Arc<str>,
     queue_id: u32,
     /// Its number on the shelf.
@@ -106,6 +108,7 @@ impl Queue {
             unwritten: AtomicBool::new(false),
             listed: AtomicBool::new(false),
             next: AtomicU64::new(0),
+            appended_bytes: AtomicU64::new(0),
             min: AtomicU64::new(0),
             found: AtomicU64::new(0),
             dispatched: Watermark::default(),
