@@ -17,6 +17,7 @@ pub mod probe;
 pub mod produce;
 mod reader;
 mod recorder;
+pub mod resend;
 pub mod scenario;
 pub mod settle;
 pub mod smaller;

@@ -113,6 +113,9 @@ pub struct Cluster {
     /// Whether brokers serve only whom they know. The first producer has a wrong key.
     #[serde(default)]
     pub accounts: bool,
+    /// `duplicateSendWindow` of each broker in ms.
+    #[serde(default)]
+    pub duplicate_window_ms: Option<u64>,
 }
 
 impl Cluster {
@@ -263,6 +266,8 @@ pub enum Run {
         /// Messages and questions of each.
         operations: Span,
     },
+    /// A producer that sends messages again, which are to be stored once.
+    Resend,
     /// Those who create topics and groups.
     Create {
         /// How many.
@@ -478,7 +483,7 @@ mod tests {
             assert!(
                 scenario.runs.iter().any(|run| matches!(
                     run,
-                    Run::Produce { .. } | Run::Delay { .. } | Run::Transact { .. }
+                    Run::Produce { .. } | Run::Resend | Run::Delay { .. } | Run::Transact { .. }
                 )),
                 "{name}"
             );

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::scenario::{Run, Scenario, Span};
 use crate::smaller::{Number, Planned};
 use crate::stage::Workload;
-use crate::{consume, create, delay, delete, lookup, pop, produce, transact, watch};
+use crate::{consume, create, delay, delete, lookup, pop, produce, resend, transact, watch};
 
 /// Topics of a run that does not say.
 const TOPICS: Span = Span { low: 1, high: 2 };
@@ -54,6 +54,8 @@ traffic! {
     Pop(pop::Plan),
     /// Users who look messages up.
     Lookup(lookup::Plan),
+    /// A producer that sends messages again.
+    Resend(resend::Plan),
     /// Those who create topics and groups.
     Create(create::Plan),
     /// Those who delete topics.
@@ -178,6 +180,7 @@ pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
                 let knobs = consume::Knobs { stubborn: true, ..plain };
                 Traffic::Consume(consume::plan(&rng, &knobs))
             }
+            Run::Resend => Traffic::Resend(resend::plan(&rng, number(at), &topics[0], lasts_ms)),
             Run::Watch { watchers } => Traffic::Watch(watch::plan(&rng, number(at), watchers)),
             Run::Pop { groups, members } => {
                 let knobs = pop::Knobs { first: number(at), groups, members, topics };

@@ -15,7 +15,8 @@ use store::{Store, StoreHandles};
 
 use crate::access::Access;
 use crate::carried::Carried;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, Role};
+use crate::duplicates::Duplicates;
 use crate::durable_table::DurableTable;
 use crate::error::{ShutdownError, StartError};
 use crate::gate::Gate;
@@ -393,6 +394,13 @@ async fn open_state(
     let request_modes = DurableTable::new(&runtime.disk, modes_path, modes.unwrap_or_default());
     let asked_before = transactions::read_checks(&runtime.disk, &config).await?;
     let transactions = Transactions::new(&store, asked_before);
+    let mut duplicates = None;
+    if config.duplicate_window_ms > 0 && config.role != Role::Slave {
+        let window = Duration::from_millis(config.duplicate_window_ms);
+        let loaded = Duplicates::load(&store, runtime.clock.clone(), window).await;
+        duplicates =
+            Some(loaded.map_err(|source| StartError::Disk { path: "commitlog".into(), source })?);
+    }
     let began = Began {
         wall_ms: runtime.clock.now_ms(),
         at: runtime.clock.monotonic(),
@@ -421,6 +429,7 @@ async fn open_state(
         registered: config.namesrv.iter().map(|_| Watermark::default()).collect(),
         pops: Pops::default(),
         request_modes,
+        duplicates,
         handed_back: HandedBack::default(),
         transactions,
         statistics,

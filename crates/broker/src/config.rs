@@ -71,6 +71,8 @@ pub struct BrokerConfig {
     /// `brokerPermission`: 4 readable, 2 writeable, 6 both. What it lacks, the routes of all topics
     /// lack, so that clients turn to other brokers.
     pub permission: u32,
+    /// `duplicateSendWindow`: a message that is sent again within this many ms is stored once. 0: each time.
+    pub duplicate_window_ms: u64,
     /// `rejectTransactionMessage`: whether transactional messages are refused.
     pub reject_transactions: bool,
     /// `transactionTimeOut`: a producer is asked about a half message that it said nothing about for
@@ -200,6 +202,7 @@ impl BrokerConfig {
             auto_create_group: true,
             default_topic_queue_nums: 8,
             permission: message::permission::READ | message::permission::WRITE,
+            duplicate_window_ms: 0,
             reject_transactions: false,
             transaction_timeout_ms: 6_000,
             transaction_check_interval_ms: 60_000,

@@ -24,6 +24,7 @@ use crate::admission;
 use crate::commit;
 use crate::completion;
 use crate::delay;
+use crate::duplicates::Fingerprint;
 use crate::owed::{Owed, OwedReplies, Subject, Ticket, answer_refused};
 use crate::processor::{decision_of, recall_handle};
 use crate::properties::Asked;
@@ -78,6 +79,8 @@ struct Prepared {
     frame: usize,
     /// Its messages, in `items`: one, unless it is a batch.
     items: Range<usize>,
+    /// Of its one message, where repetitions are stored once.
+    fingerprint: Option<Fingerprint>,
     /// Its position in `targets`.
     target: usize,
     queue_id: u32,
@@ -185,6 +188,7 @@ impl FastSend {
         let target = self.target(view.topic, queue_id)?;
         let (start, first) = (self.arena.len(), self.items.len());
         let taken = match view.batch {
+            true if self.state.duplicates.is_some() => None,
             true => self.take_batch(frame, view),
             false => self.take_single(frame, view, (target, queue_id)),
         };
@@ -197,6 +201,13 @@ impl FastSend {
         Some(Prepared {
             frame: at,
             items: first..self.items.len(),
+            fingerprint: self.state.duplicates.as_ref().and_then(|_| {
+                Fingerprint::of(
+                    &self.targets[target].topic,
+                    self.items[first].body_crc,
+                    &self.arena[start..],
+                )
+            }),
             target,
             queue_id,
             opaque: view.opaque,
@@ -349,6 +360,11 @@ impl FastSend {
         let (mut begun, mut unwaited) = (false, Vec::new());
         for send in &self.prepared {
             let Some(queue) = send.queue(&self.targets, &self.halves) else { continue };
+            let once = state.duplicates.as_ref().zip(send.fingerprint);
+            if once.is_some_and(|(duplicates, key)| duplicates.find(key).is_some()) {
+                // The ordinary path answers with where it is.
+                continue;
+            }
             let put = |item: &Item| Put {
                 queue,
                 flag: item.flag,
@@ -380,6 +396,9 @@ impl FastSend {
                 }
             };
             self.appended.push(send.frame);
+            if let (Ok((place, _)), Some((duplicates, key))) = (&stored, once) {
+                duplicates.remember(key, queue, *place);
+            }
             if let (Ok((place, _)), Waits::ForDecision { immunity_ms }) = (&stored, &send.waits) {
                 begun |= transactions::begun(&state, place, *immunity_ms);
             }

@@ -24,6 +24,7 @@ mod config_file;
 mod consumer_filters;
 mod consumers;
 mod delay;
+mod duplicates;
 mod durable_table;
 mod error;
 mod fast_send;

@@ -8,6 +8,7 @@ use protocol::ResponseCode;
 use store::{Append, AppendError, Appended, Appender, Busy, QueueHandle};
 
 use crate::completion;
+use crate::duplicates::Fingerprint;
 use crate::refusal::Refusal;
 use crate::send_times::Stages;
 use crate::state::State;
@@ -70,6 +71,8 @@ pub(crate) struct Stored {
     pub(crate) code: ResponseCode,
     /// In the order in which they were put.
     pub(crate) places: Vec<Appended>,
+    /// The queue that has them, when an earlier send stored them and this one nothing.
+    pub(crate) earlier_queue: Option<u32>,
 }
 
 /// Appends `messages` one behind the other, then waits until they are as durable as promised;
@@ -96,8 +99,31 @@ pub(crate) async fn put_then(
     mut then: impl FnMut(&[Appended]) + Send,
 ) -> Result<Stored, Refusal> {
     let decoded = state.clock.monotonic();
-    let places = append(state, |appender| append_all(appender, messages, &mut then)).await?;
-    let end = places.last().map_or(0, |last| last.end);
+    let key = |it: &Put<'_>| Fingerprint::of(it.queue.topic(), it.body_crc, it.properties);
+    let keys = || messages.iter().map(key).collect::<Option<Vec<_>>>();
+    let once = state.duplicates.as_ref().and_then(|duplicates| Some((duplicates, keys()?)));
+    let mut earlier_queue = None;
+    let attempt = |appender: &mut Appender<'_>| {
+        let Some((duplicates, keys)) = &once else {
+            return append_all(appender, messages, &mut then);
+        };
+        let earlier: Option<Vec<_>> = keys.iter().map(|key| duplicates.find(*key)).collect();
+        if let Some(earlier) = earlier {
+            if let Some(closed) = state.store.appended().closed() {
+                return Err(completion::broken(&closed.reason));
+            }
+            runtime::sometimes!("broker: a message that was sent again was stored once");
+            earlier_queue = earlier.first().map(|(queue_id, _)| *queue_id);
+            return Ok(Some(earlier.into_iter().map(|(_, place)| place).collect()));
+        }
+        let places = append_all(appender, messages, &mut then)?;
+        for ((key, message), place) in keys.iter().zip(messages).zip(places.iter().flatten()) {
+            duplicates.remember(*key, message.queue, *place);
+        }
+        Ok(places)
+    };
+    let places = append(state, attempt).await?;
+    let end = places.iter().map(|place| place.end).max().unwrap_or(0);
     let code = match no_wait {
         // It stands in the log, or the store has failed.
         true => {
@@ -110,7 +136,7 @@ pub(crate) async fn put_then(
             code?
         }
     };
-    Ok(Stored { code, places })
+    Ok(Stored { code, places, earlier_queue })
 }
 
 /// The same, for what has no answer that says "stored, but": comes back when the promise holds, with

@@ -15,6 +15,7 @@ use store::{FlushMode, Store};
 use crate::access::Access;
 use crate::carried::Carried;
 use crate::config::{BrokerConfig, Role};
+use crate::duplicates::Duplicates;
 use crate::durable_table::DurableTable;
 use crate::gate::Gate;
 use crate::handed_back::HandedBack;
@@ -70,6 +71,8 @@ pub(crate) struct State {
     pub(crate) pops: Pops,
     /// Which groups pop.
     pub(crate) request_modes: DurableTable<RequestModes>,
+    /// What producers sent lately, where repetitions are stored once.
+    pub(crate) duplicates: Option<Duplicates>,
     /// What consumers handed back lately.
     pub(crate) handed_back: HandedBack,
     /// Messages whose producers have not decided yet.

@@ -67,6 +67,7 @@ pub(crate) fn broker_config(
         auto_create_group: settings.flag("autoCreateSubscriptionGroup"),
         default_topic_queue_nums: small(settings, "defaultTopicQueueNums"),
         permission: small(settings, "brokerPermission"),
+        duplicate_window_ms: settings.number("duplicateSendWindow"),
         reject_transactions: settings.flag("rejectTransactionMessage"),
         transaction_timeout_ms: settings.number("transactionTimeOut"),
         transaction_check_interval_ms: settings.number("transactionCheckInterval").max(1),

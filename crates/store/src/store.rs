@@ -396,6 +396,21 @@ impl Store {
         self.0.log.part(from, bytes_max).await
     }
 
+    /// Shows, in order, the records that are no older than `age`, visible or not, within the last `len_max`
+    /// bytes of the log.
+    ///
+    /// # Errors
+    /// What the disk says.
+    pub async fn each_newest(
+        &self,
+        age: Duration,
+        len_max: u64,
+        seen: impl FnMut(&View<'_>),
+    ) -> io::Result<()> {
+        let since_ms = self.0.clock.now_ms().saturating_sub(age.as_millis() as u64);
+        self.0.log.each_since(since_ms, len_max, seen).await
+    }
+
     /// Where the next part of a copy begins.
     pub fn copied_to(&self) -> u64 {
         self.0.log.copied_to()

@@ -88,6 +88,7 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
         transaction_timeout_ms,
         transaction_interval_ms,
         accounts: cluster.accounts,
+        duplicate_window_ms: cluster.duplicate_window_ms,
     };
     let names = (0..namesrvs).map(|number| format!("namesrv-{number}"));
     let mut all: Vec<BrokerPlan> =

@@ -191,6 +191,9 @@ pub struct BrokerPlan {
     /// Whether it serves only whom it knows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accounts: bool,
+    /// `duplicateSendWindow`, in ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duplicate_window_ms: Option<u64>,
 }
 
 fn is_master(id: &u64) -> bool {

@@ -87,7 +87,7 @@ async fn store(
     } else {
         store_single(state, &send).await?
     };
-    let header = response(state, &send, &stored, answered_queue);
+    let header = response(state, &send, &stored, stored.earlier_queue.unwrap_or(answered_queue));
     Ok(Answered { header, code: stored.code, recall_handle })
 }
 

@@ -339,3 +339,33 @@ fn a_batch_with_one_illegal_message_is_refused_whole() {
         assert_eq!(scene.send("second").await.queue_offset(), 1);
     });
 }
+
+#[test]
+fn within_the_window_a_message_that_is_sent_again_is_stored_once() {
+    let config = broker::BrokerConfig { duplicate_window_ms: 60_000, ..config(FlushMode::Sync) };
+    run(42, config, async |scene| {
+        let long = "x".repeat(30_000);
+        let fill = async || {
+            for _ in 0..20 {
+                scene
+                    .send_as(&SendMessageRequestHeader { queue_id: 3, ..send_header("") }, &long)
+                    .await;
+            }
+        };
+        fill().await;
+        scene.control.sleep(100 * SECOND).await;
+        let header = send_header("UNIQ_KEY\u{1}A\u{2}TAGS\u{1}t");
+        let first = scene.send_as(&header, "body").await;
+        fill().await;
+        let again = SendMessageRequestHeader {
+            queue_id: 1,
+            ..send_header("TAGS\u{1}t\u{2}UNIQ_KEY\u{1}A")
+        };
+        assert_eq!(scene.send_as(&again, "body").await.header, first.header);
+        let _running = scene.power_cycle().await;
+        assert_eq!(scene.send_as(&again, "body").await.header, first.header);
+        assert_eq!(scene.send_as(&header, "another body").await.queue_offset(), 1);
+        scene.control.sleep(70 * SECOND).await;
+        assert_eq!(scene.send_as(&header, "body").await.queue_offset(), 2, "the window is over");
+    });
+}

@@ -7,6 +7,7 @@ mod copy;
 mod examine;
 mod flush;
 mod log;
+mod newest;
 mod pool;
 mod prepare;
 mod read;

@@ -205,6 +205,7 @@ pub(crate) fn broker_config(
         listen: format!("{}:{BROKER_PORT}", node.ip()),
         acl_file: plan.accounts.then(|| ACL_FILE.to_owned()),
         namesrv,
+        duplicate_window_ms: plan.duplicate_window_ms.unwrap_or(0),
         default_topic_queue_nums: plan.topic_queues,
         sync_flush_timeout_ms: plan.sync_flush_timeout_ms,
         transaction_timeout_ms: plan.transaction_timeout_ms.unwrap_or(usual.transaction_timeout_ms),

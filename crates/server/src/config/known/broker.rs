@@ -51,6 +51,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("endTransactionPoolQueueCapacity", "100000").moot(),
     Key::number("flushConsumerOffsetInterval", "5000").acts(),
     Key::number("flushConsumerOffsetHistoryInterval", "60000"),
+    Key::number("duplicateSendWindow", "0").acts(),
     Key::flag("rejectTransactionMessage", "false").acts(),
     Key::number("filterServerNums", "0").moot(),
     Key::flag("longPollingEnable", "true").acts(),

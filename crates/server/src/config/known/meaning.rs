@@ -100,6 +100,10 @@ const MEANINGS: &[(&str, &str)] = &[
         "flushConsumerOffsetHistoryInterval",
         "Milliseconds between two writes of the offsets' history.",
     ),
+    (
+        "duplicateSendWindow",
+        "Milliseconds within which a message that is sent again is stored once; 0: never.",
+    ),
     ("rejectTransactionMessage", "Whether transactional messages are refused."),
     ("filterServerNums", "Processes that filter messages with Java classes."),
     ("longPollingEnable", "Whether a pull that finds nothing waits for a message."),

@@ -1,0 +1,59 @@
+//! The newest records of the log, found from its end.
+
+use std::io;
+
+use message::record::View;
+
+use super::copy::Part;
+use super::log::CommitLog;
+use super::sound::next_sound;
+
+/// The first step back from the end, and how much is read at once, in bytes.
+const STEP_LEN: u64 = 256 << 10;
+
+impl CommitLog {
+    /// Shows, in order, the records stored since `since_ms`, visible or not, within the last `len_max` bytes.
+    pub(crate) async fn each_since(
+        &self,
+        since_ms: u64,
+        len_max: u64,
+        mut seen: impl FnMut(&View<'_>),
+    ) -> io::Result<()> {
+        let mut at = self.offset_before(since_ms, len_max).await?;
+        while let Some(part) = self.part(at, STEP_LEN).await? {
+            records(&part)
+                .filter(|record| record.store_timestamp >= since_ms)
+                .for_each(|record| seen(&record));
+            at = part.next();
+        }
+        Ok(())
+    }
+
+    /// The offset of a record that is older than `since_ms`, or of the first within the last `len_max` bytes.
+    async fn offset_before(&self, since_ms: u64, len_max: u64) -> io::Result<u64> {
+        let end = self.committed.reached();
+        let lowest = end.saturating_sub(len_max).max(self.min_offset());
+        let mut back = STEP_LEN;
+        loop {
+            let from = end.saturating_sub(back).max(lowest);
+            let at = next_sound(&self.segments, from, end)?;
+            let is_older = |part| records(&part).any(|record| record.store_timestamp < since_ms);
+            if from == lowest || self.part(at, 0).await?.is_some_and(is_older) {
+                return Ok(at);
+            }
+            back *= 2;
+        }
+    }
+}
+
+fn records(part: &Part) -> impl Iterator<Item = View<'_>> {
+    let mut rest = match part {
+        Part::Records { bytes, .. } => &bytes[..],
+        Part::Damaged { .. } => &[],
+    };
+    std::iter::from_fn(move || {
+        let record = View::parse(rest).ok()?;
+        rest = &rest[record.store_size as usize..];
+        Some(record)
+    })
+}
