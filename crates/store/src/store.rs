@@ -671,7 +671,11 @@ impl Store {
             Err(SaveError::Closed(closed)) => return Err(ShutdownError::Poisoned(closed)),
             Err(error) => tracing::warn!(%error, "the next start reads more of the log"),
         }
-        index.write_back().map_err(|error| failed(&layout.index(), error))?;
+        // Otherwise the next start recovers, and makes the slots again: a follower that has just been elected
+        // does not wait for 20 MB of them to be written.
+        if progress.position.reached() >= log.appended().reached() {
+            index.write_back().map_err(|error| failed(&layout.index(), error))?;
+        }
         let vouched = voucher.vouch().await.map_err(|error| match error {
             VouchError::Index(error) => failed(&layout.index(), error),
             VouchError::Closed(closed) => ShutdownError::Poisoned(closed),
