@@ -60,6 +60,11 @@ pub async fn leave_until(
     back: impl Future<Output = ()>,
 ) -> bool {
     let (clock, client) = (&stage.runtime.clock, start(stage));
+    // Every second one stays as a learner: it copies on, and must not count.
+    let leave = match number % 2 {
+        0 => MemberChange::Add { number, address: address.clone(), learner: true },
+        _ => MemberChange::Remove { number },
+    };
     let add = MemberChange::Add { number, address, learner: false };
     // The leader knows who counts. Others may lead, too, who have not heard that they do not.
     let counts = async || {
@@ -73,7 +78,7 @@ pub async fn leave_until(
         while counts().await != Some(false) {
             for broker in brokers {
                 // Refused by those that do not know who leads, and where too few would be left.
-                let _ = client.change_members(broker, &MemberChange::Remove { number }).await;
+                let _ = client.change_members(broker, &leave).await;
             }
             clock.sleep(PAUSE).await;
         }
