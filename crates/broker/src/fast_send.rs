@@ -79,6 +79,7 @@ struct Prepared {
     frame: usize,
     /// Its messages, in `items`: one, unless it is a batch.
     items: Range<usize>,
+    is_batch: bool,
     /// Of its one message, where repetitions are stored once.
     fingerprint: Option<Fingerprint>,
     /// Its position in `targets`.
@@ -201,6 +202,7 @@ impl FastSend {
         Some(Prepared {
             frame: at,
             items: first..self.items.len(),
+            is_batch: view.batch,
             fingerprint: self.state.duplicates.as_ref().and_then(|_| {
                 Fingerprint::of(
                     &self.targets[target].topic,
@@ -379,19 +381,21 @@ impl FastSend {
                 properties: &self.arena[item.properties.clone()],
             };
             let stored = match &self.items[send.items.clone()] {
-                [item] => match put(item).append(&mut appender) {
+                [item] if !send.is_batch => match put(item).append(&mut appender) {
                     Ok(place) => Ok((place, self.subject(send, item, &place))),
                     // The disk failed in this write: some of it may be there.
                     Err(AppendError::Poisoned(closed)) => Err(completion::broken(&closed.reason)),
                     Err(_) => break,
                 },
                 batch => {
+                    // `sendThreadPoolQueueCapacity` bounds the batches that wait for their answer.
+                    let Some(inside) = state.sends.enter() else { break };
                     let puts: Vec<Put<'_>> = batch.iter().map(put).collect();
                     let places = put::append_all(&mut appender, &puts, &mut |_| ());
                     let Some(places) = places.transpose() else { break };
                     places.map(|places| {
                         let all = Appended { end: places[batch.len() - 1].end, ..places[0] };
-                        (all, Subject::Batch(send.queue_id, places.into()))
+                        (all, Subject::Batch(send.queue_id, Box::new((places, inside))))
                     })
                 }
             };

@@ -17,6 +17,7 @@ use runtime::sync::{Closed, Wait};
 use runtime::{Boxed, Monotonic};
 use store::Appended;
 
+use crate::gate::Inside;
 use crate::refusal::Refusal;
 use crate::send_times::Stages;
 use crate::state::State;
@@ -47,8 +48,8 @@ impl Ticket {
 pub(crate) enum Subject {
     /// A message, in this queue.
     Message(u32),
-    /// The messages of a batch, in this queue.
-    Batch(u32, Box<[Appended]>),
+    /// The messages of a batch, in this queue. It counts as a send at work.
+    Batch(u32, Box<(Vec<Appended>, Inside)>),
     /// A half message, with its unique key.
     Half(u32, Box<str>),
     /// A message for this queue that waits until it is due, with what takes it back.
@@ -268,8 +269,8 @@ impl OwedReplies {
         match &owed.subject {
             Subject::Half(_, unique_key) => encode_half_reply(&reply, unique_key, out.buffer()),
             Subject::Delayed(_, handle) => encode_delayed_reply(&reply, handle, out.buffer()),
-            Subject::Batch(_, places) => {
-                let message_id = &put::message_ids(self.store_host, places);
+            Subject::Batch(_, batch) => {
+                let message_id = &put::message_ids(self.store_host, &batch.0);
                 encode_send_reply(&SendReply { message_id, ..reply }, out.buffer());
             }
             Subject::Message(_) | Subject::Decision => encode_send_reply(&reply, out.buffer()),

@@ -57,7 +57,7 @@ pub(crate) struct State {
     pub(crate) members: Members,
     /// Who consumes a queue in order.
     pub(crate) locks: Mutex<QueueLocks>,
-    /// Sends at work on the ordinary path.
+    /// Sends at work on the ordinary path, and all batches.
     pub(crate) sends: Gate,
     /// Pulls at work or held.
     pub(crate) pulls: Gate,
