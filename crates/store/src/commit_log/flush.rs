@@ -10,8 +10,9 @@ use crate::config::FlushMode;
 use crate::layout::PAGE_LEN;
 
 /// When so many bytes wait, asynchronous flush makes no pause: a fast producer writes as much as the device
-/// takes, which must not stand still half of the time.
-const FLUSHED_AT_ONCE: u64 = 64 << 20;
+/// takes, which must not stand still half of the time. Few of them, because a flush of 64 MiB stops a
+/// virtual machine for 20 ms.
+const FLUSHED_AT_ONCE: u64 = 4 << 20;
 
 /// Syncs what was appended, as the flush mode says, until it is stopped or a sync fails. A sync
 /// that has begun is always waited for: its result must not be lost.
