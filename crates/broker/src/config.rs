@@ -173,6 +173,8 @@ pub struct BrokerConfig {
     pub slave_timeout_ms: u64,
     /// `haSlaveFallbehindMax`: a slave that lacks more bytes is not waited for.
     pub slave_behind_bytes_max: u64,
+    /// `maxHaTransferByteInSecond`, with `haFlowControlEnable`: by how many bytes a second a slave may catch up.
+    pub slave_catch_up_rate: Option<u64>,
     /// `haSendHeartbeatInterval`.
     pub ha_heartbeat_ms: u64,
     /// `haHousekeepingInterval`: a member that says nothing for this long is gone.
@@ -247,6 +249,7 @@ impl BrokerConfig {
             copies_wanted: 2,
             slave_timeout_ms: 3_000,
             slave_behind_bytes_max: 256 << 20,
+            slave_catch_up_rate: None,
             ha_heartbeat_ms: 5_000,
             ha_silence_ms_max: 20_000,
             slave_read: false,

@@ -168,6 +168,7 @@ pub(crate) async fn start(
         segment_size: config.store.segment_size,
         path: path(config, MEMORY_FILE),
         behind_max: config.slave_behind_bytes_max,
+        catch_up_rate: config.slave_catch_up_rate.filter(|_| config.role != Role::Slave),
         heartbeat: Duration::from_millis(config.ha_heartbeat_ms),
         silence_max: Duration::from_millis(config.ha_silence_ms_max),
     };

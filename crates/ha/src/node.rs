@@ -107,6 +107,8 @@ pub struct HaConfig {
     pub path: String,
     /// A slave that lacks more bytes does not count.
     pub behind_max: u64,
+    /// By how many bytes a second a slave that connects may catch up; `None`: as fast as it can.
+    pub catch_up_rate: Option<u64>,
     /// How often both sides say that they live.
     pub heartbeat: Duration,
     /// After so long without a word a connection is given up.

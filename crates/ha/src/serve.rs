@@ -225,6 +225,7 @@ impl Ha {
         // Texts that follow the messages that they are about, each with the end of those.
         let mut later: Vec<(u64, Table, Bytes)> = Vec::new();
         let (mut later_at, mut beat_at) = (clock.monotonic(), clock.monotonic());
+        let (began, lacked) = (clock.monotonic(), store.readable().reached().saturating_sub(from));
         loop {
             let readable = store.readable().reached();
             let part = store.part(at, PART_LEN).await?;
@@ -273,6 +274,15 @@ impl Ha {
                 let _ = acked.wait(at.saturating_sub(WINDOW_LEN)).await;
                 // The slave's confirmations are read by this task, and sends wait for them.
                 give_way().await;
+                if let Some(rate) = shared.config.catch_up_rate {
+                    // New messages do not count: it catches up under any load, and then waits for nothing.
+                    let gained = lacked.saturating_sub(readable.saturating_sub(at));
+                    let due =
+                        began + Duration::from_millis(gained.saturating_mul(1_000) / rate.max(1));
+                    if due > now {
+                        clock.sleep_until(due.min(now + shared.config.heartbeat)).await;
+                    }
+                }
                 continue;
             }
             if told_agreed != Some(agreed) || now >= beat_at {

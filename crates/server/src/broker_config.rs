@@ -53,6 +53,9 @@ pub(crate) fn broker_config(
         ha_master: Some(settings.text("haMasterAddress")).filter(|address| !address.is_empty()),
         copies_wanted: count(settings, "inSyncReplicas").max(2),
         slave_timeout_ms: settings.number("slaveTimeout"),
+        slave_catch_up_rate: settings
+            .flag("haFlowControlEnable")
+            .then(|| settings.number("maxHaTransferByteInSecond")),
         slave_behind_bytes_max: settings.number("haSlaveFallbehindMax"),
         ha_heartbeat_ms: settings.number("haSendHeartbeatInterval"),
         ha_silence_ms_max: settings.number("haHousekeepingInterval"),

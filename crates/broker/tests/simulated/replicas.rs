@@ -427,3 +427,24 @@ fn a_slave_that_does_not_fit_is_refused_with_the_cause_and_keeps_what_it_has() {
         pair.until_in_sync(0, 1).await;
     });
 }
+
+#[test]
+fn a_slave_catches_up_no_faster_than_flow_control_allows() {
+    run(77, (FlushMode::Async, Role::AsyncMaster), async |pair| {
+        pair.until_in_sync(0, 1).await;
+        (0..2).for_each(|at| pair.end(at, false));
+        pair.control.restart(&pair.nodes[0]);
+        pair.start_as(0, BrokerConfig { slave_catch_up_rate: Some(200_000), ..pair.config(0) });
+        pair.control.sleep(10 * SECOND).await;
+        for _ in 0..100 {
+            pair.send(0, &"x".repeat(30_000)).await.expect("the master answers");
+        }
+        pair.revive(1);
+        let end = async |at| pair.status(at).await.and_then(|it| it["hotfire"]["end"].as_u64());
+        pair.control.sleep(10 * SECOND).await;
+        let copied = end(1).await.expect("the slave answers");
+        assert!((1_000_000..2_100_000).contains(&copied), "{copied}");
+        pair.control.sleep(10 * SECOND).await;
+        assert_eq!(end(1).await, end(0).await);
+    });
+}

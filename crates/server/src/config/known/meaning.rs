@@ -266,6 +266,11 @@ const MEANINGS: &[(&str, &str)] = &[
         "haMasterAddress",
         "HOST:PORT where the master listens for slaves. Unset, a slave asks its name servers.",
     ),
+    ("haFlowControlEnable", "Whether slaves catch up no faster than maxHaTransferByteInSecond."),
+    (
+        "maxHaTransferByteInSecond",
+        "Bytes a second by which a slave catches up, besides new messages.",
+    ),
     ("haSlaveFallbehindMax", "Bytes behind from which a slave does not count."),
     (
         "messageDelayLevel",

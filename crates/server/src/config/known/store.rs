@@ -68,6 +68,8 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("haHousekeepingInterval", "20000").within(1, 3_600_000).acts(),
     Key::number("haTransferBatchSize", "32768"),
     Key::text("haMasterAddress", "").acts(),
+    Key::flag("haFlowControlEnable", "false").acts(),
+    Key::number("maxHaTransferByteInSecond", "104857600").acts(),
     Key::number("haSlaveFallbehindMax", "268435456").acts(),
     Key::text("messageDelayLevel", "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h")
         .acts(),
