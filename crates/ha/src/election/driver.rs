@@ -6,7 +6,7 @@ use std::mem;
 use std::time::Duration;
 
 use raft::eraftpb::{Entry, Message, MessageType};
-use raft::{Config, INVALID_ID, RawNode, StateRole};
+use raft::{Config, INVALID_ID, ProgressState, RawNode, SnapshotStatus, StateRole};
 use runtime::sync::{Either, race};
 use runtime::{Monotonic, Rng};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -39,7 +39,7 @@ struct Heard {
     report: Report,
     at: Monotonic,
     is_gone: bool,
-    /// Whether it ever said that it is new.
+    /// Whether it ever said that it knows of no decision.
     was_new: bool,
 }
 
@@ -55,6 +55,9 @@ pub(super) struct Driver {
     heard: BTreeMap<u64, Heard>,
     /// To each other member, with its address.
     links: BTreeMap<u64, (String, UnboundedSender<Letter>)>,
+    /// Members that were added or moved by a change that this one has missed: its round, and their address.
+    /// One of them may decide by now, and tells this one nothing unless it is answered.
+    newcomers: BTreeMap<u64, (u64, String)>,
     rng: Rng,
     ticked: u32,
     /// How long a tick lasts. Drawn anew for each vote, so that two members seldom stand at once.
@@ -101,6 +104,7 @@ impl Driver {
             may_vote: !is_new,
             heard: BTreeMap::new(),
             links: BTreeMap::new(),
+            newcomers: BTreeMap::new(),
             term: 0,
             hurry_at: None,
             proposed: None,
@@ -116,19 +120,20 @@ impl Driver {
     fn link(&mut self) {
         let own = self.election.0.config.id;
         let members = self.raft.store().page.decision.members.clone();
-        let is_there = |id: &u64, address: &String| {
-            members.all.get(id).is_some_and(|peer| peer.address == *address)
-        };
-        self.links.retain(|id, (address, _)| is_there(id, address));
         self.heard.retain(|id, _| members.all.contains_key(id));
-        for (id, peer) in members.all.into_iter().filter(|(id, _)| *id != own) {
+        self.newcomers.retain(|_, (since, _)| *since > members.since);
+        let known = members.all.into_iter().map(|(id, peer)| (id, peer.address));
+        let new = self.newcomers.iter().map(|(id, (_, address))| (*id, address.clone()));
+        let addresses: BTreeMap<u64, String> = known.chain(new).collect();
+        self.links.retain(|id, (address, _)| addresses.get(id) == Some(address));
+        for (id, address) in addresses.into_iter().filter(|(id, _)| *id != own) {
             if self.links.contains_key(&id) {
                 continue;
             }
             let (letters, queue) = unbounded_channel();
-            let (election, to) = (self.election.clone(), (id, peer.address.clone()));
+            let (election, to) = (self.election.clone(), (id, address.clone()));
             self.election.spawn("ha.election.write", election.keep_writing(to, queue));
-            self.links.insert(id, (peer.address, letters));
+            self.links.insert(id, (address, letters));
         }
     }
 
@@ -178,6 +183,7 @@ impl Driver {
     fn may_vote(&mut self) -> bool {
         let new = self.heard.values().filter(|heard| heard.was_new).count();
         self.may_vote |= !self.is_new || new == self.links.len();
+        self.raft.mut_store().page.is_new &= !self.may_vote;
         self.may_vote
     }
 
@@ -318,9 +324,14 @@ impl Driver {
         match letter {
             Letter::Report(report) => {
                 let was_new = self.heard.get(&from).is_some_and(|heard| heard.was_new);
-                let was_new = was_new || report.is_new;
+                let was_new = was_new || report.round == 0;
                 let heard = Heard { report, at: self.now(), is_gone: false, was_new };
                 self.heard.insert(from, heard);
+                // Letters get lost, and the raft crate would wait for the answer to a snapshot for ever.
+                let progress = self.raft.raft.prs().get(from);
+                if progress.is_some_and(|it| it.state == ProgressState::Snapshot) {
+                    self.raft.report_snapshot(from, SnapshotStatus::Finish);
+                }
                 if self.is_new && !self.may_vote {
                     // It may have led this round before its disk was replaced, and leads none twice.
                     self.before = self.before.max(report.round);
@@ -341,6 +352,10 @@ impl Driver {
                 // The last word counts.
                 self.changes.retain(|(earlier, _)| earlier.id() != change.id());
                 self.changes.push((change, self.now()));
+            }
+            Letter::From { since, address, is_given: true, .. } => {
+                self.newcomers.insert(from, (since, address));
+                self.link();
             }
             Letter::Wish(_) | Letter::Change(_) | Letter::From { .. } => {}
             Letter::Vote(vote) => {

@@ -51,6 +51,10 @@ pub(crate) struct Page {
     pub(crate) is_complete: bool,
     /// Whether the store was closed in order.
     pub(crate) is_closed: bool,
+    /// Whether it began on an empty disk and may not vote before it has heard of a decision. A file alone
+    /// says nothing: a start that fails writes one, too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_new: bool,
 }
 
 /// The log of decisions, as the raft crate asks for it.
@@ -63,22 +67,25 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// What the file says, and whether there is none. The members are those that were `configured` until
+    /// What the file says, and whether this member is new. The members are those that were `configured` until
     /// they decide otherwise.
     pub(crate) async fn open(
         disk: Disk,
         path: String,
         configured: Members,
     ) -> io::Result<(Self, bool)> {
-        let (mut page, is_new) = match disk.read(&path).await {
-            Ok(text) => (serde_json::from_slice(&text)?, false),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (Page::default(), true),
+        let mut page: Page = match disk.read(&path).await {
+            Ok(text) => serde_json::from_slice(&text)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Page { is_new: true, ..Page::default() }
+            }
             Err(error) => return Err(error),
         };
         if page.decision.members.since == 0 {
             page.decision.members = configured;
         }
-        let saved = Page::default();
+        page.is_new &= page.decision.round == 0;
+        let (saved, is_new) = (Page::default(), page.is_new);
         Ok((Self { disk, path, page, saved }, is_new))
     }
 

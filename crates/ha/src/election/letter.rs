@@ -26,6 +26,9 @@ pub(crate) enum Letter {
         /// Where the writer listens; empty from one that does not say.
         #[serde(default)]
         address: String,
+        /// Whether an operator gave the members that address.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_given: bool,
     },
     /// What the writer holds and obeys.
     Report(Report),

@@ -44,26 +44,24 @@ impl Election {
         (member, address): (u64, &str),
         letters: &mut UnboundedReceiver<Letter>,
     ) -> io::Result<bool> {
-        let (config, handles) = (&self.0.config, &self.0.handles);
+        let handles = &self.0.handles;
         let stream = handles.net.connect(address, WAIT_MAX).await?;
         let (mut from, mut to) = split(stream);
         while letters.try_recv().is_ok() {}
-        let members = self.state().decision.members.clone();
-        let mut next = Letter::From {
-            cluster: config.cluster.clone(),
-            name: config.name.clone(),
-            id: config.id,
-            members: members.all.keys().copied().collect(),
-            since: members.since,
-            address: config.members.get(&config.id).cloned().unwrap_or_default(),
-        };
+        let (mut next, mut introduced) = (None, None);
         loop {
-            let frame = Frame::Letter(serde_json::to_vec(&next)?.into());
-            let written = handles.clock.timeout(WAIT_MAX, frame::write(&mut to, &frame)).await;
-            written.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+            // First, and again whenever the members have changed.
+            let since = self.state().decision.members.since;
+            let introduction =
+                (introduced.replace(since) != Some(since)).then(|| self.introduction());
+            for letter in introduction.into_iter().chain(next) {
+                let frame = Frame::Letter(serde_json::to_vec(&letter)?.into());
+                let written = handles.clock.timeout(WAIT_MAX, frame::write(&mut to, &frame)).await;
+                written.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+            }
             // The other one writes nothing here, unless it refuses this one: whatever comes is the end.
             match race(from.read_u8(), letters.recv()).await {
-                Either::Right(Some(letter)) => next = letter,
+                Either::Right(Some(letter)) => next = Some(letter),
                 Either::Right(None) => return Ok(false),
                 Either::Left(first) => {
                     let first = [first?];
@@ -76,6 +74,20 @@ impl Election {
                     return Ok(false);
                 }
             }
+        }
+    }
+
+    /// Who this member is.
+    fn introduction(&self) -> Letter {
+        let (config, members) = (&self.0.config, self.state().decision.members.clone());
+        Letter::From {
+            cluster: config.cluster.clone(),
+            name: config.name.clone(),
+            id: config.id,
+            members: members.all.keys().copied().collect(),
+            since: members.since,
+            address: config.members.get(&config.id).cloned().unwrap_or_default(),
+            is_given: members.all.get(&config.id).is_some_and(|own| own.is_given),
         }
     }
 
@@ -108,6 +120,12 @@ impl Election {
             return;
         };
         let from = stream.peer_addr();
+        if let (Ok(id), Ok(letter @ Letter::From { is_given: true, .. })) =
+            (self.sender(&text), serde_json::from_slice(&text))
+        {
+            // An election that has ended needs no address.
+            let _ = self.0.events.send(Event::Letter { from: id, letter });
+        }
         let refused = loop {
             // Again before each letter: it may have been removed meanwhile.
             let id = match self.sender(&text) {
@@ -132,7 +150,7 @@ impl Election {
     /// The member that the first letter of a connection names.
     fn sender(&self, text: &[u8]) -> Result<u64, String> {
         let config = &self.0.config;
-        let Ok(Letter::From { cluster, name, id, members, since, address }) =
+        let Ok(Letter::From { cluster, name, id, members, since, address, .. }) =
             serde_json::from_slice(text)
         else {
             return Err("it does not say who it is".into());

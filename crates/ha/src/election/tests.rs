@@ -312,3 +312,48 @@ fn one_member_goes_on_alone_only_when_a_majority_is_given_up() {
         until(&world, "all know", || again.iter().all(|it| it.election.majority() == 2)).await;
     });
 }
+
+#[test]
+fn a_member_on_a_new_disk_is_still_new_after_a_start_that_failed() {
+    run(|world, nodes| async move {
+        let (members, round) = that_keep_up(&world, &nodes).await;
+        let control = world.control();
+        control.power_fail(&nodes[0]);
+        sim::fault::wiped_disk::wipe(&control, &nodes[0]);
+        control.restart(&nodes[0]);
+        Member::start(&world, &nodes[0], 0).await.election.shutdown(false).await;
+        control.restart(&nodes[0]);
+        let again = Member::start(&world, &nodes[0], 0).await;
+        world.sleep(Duration::from_secs(10)).await;
+        assert!(members[1].election.leader().0 >= round);
+        assert_eq!(again.election.leader(), members[1].election.leader());
+    });
+}
+
+#[test]
+fn a_member_that_was_away_follows_one_that_was_added_meanwhile() {
+    run(|world, nodes| async move {
+        let (members, _) = that_keep_up(&world, &nodes).await;
+        let control = world.control();
+        control.kill(&nodes[0]);
+        world.sleep(Duration::from_secs(5)).await;
+        let fourth = Member::start(&world, &nodes[3], 30).await;
+        fourth.keep_up(&world, &nodes[3]);
+        let add = Change::Add { id: 4, address: "four:10912".into(), learner: false };
+        members[1].election.change(add).unwrap();
+        world.sleep(Duration::from_secs(10)).await;
+        assert_eq!(fourth.standing(&members[1]), Some(Standing::Member));
+        // In some seeds the fourth wins the vote that follows.
+        nodes[1..3].iter().for_each(|node| control.kill(node));
+        control.restart(&nodes[1]);
+        control.restart(&nodes[2]);
+        for node in &nodes[1..3] {
+            Member::start(&world, node, 30).await.keep_up(&world, node);
+        }
+        world.sleep(Duration::from_secs(10)).await;
+        control.restart(&nodes[0]);
+        let first = Member::start(&world, &nodes[0], 10).await;
+        world.sleep(Duration::from_secs(10)).await;
+        assert_eq!(fourth.standing(&first), Some(Standing::Member));
+    });
+}
