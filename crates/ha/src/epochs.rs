@@ -56,6 +56,17 @@ impl Epochs {
         self.begin_numbered(self.next_number(promoted), writer, (first, start))
     }
 
+    /// Takes over the epochs of a slave that has all of this log, before what it has beyond is taken back: those
+    /// bytes are not of an epoch that began here and was lost. Its number still counts for the next one.
+    pub(crate) fn adopt(&mut self, theirs: &Epochs) {
+        if let (Some(own), Some(last)) = (self.last(), theirs.last())
+            && own.rank() >= last.rank()
+        {
+            self.clone_from(theirs);
+            self.0.extend((own.rank() > last.rank()).then_some(Epoch { start: u64::MAX, ..own }));
+        }
+    }
+
     /// Begins the epoch of the member that was elected in `round`.
     pub(crate) fn begin_round(&mut self, round: u64, writer: u64, log: (u64, u64)) {
         self.begin_numbered(Self::of_round(round), writer, log);
@@ -127,6 +138,17 @@ mod tests {
             start: *start,
         };
         Epochs(of.iter().enumerate().map(number).collect())
+    }
+
+    #[test]
+    fn what_is_taken_back_keeps_the_epoch_in_which_it_was_written() {
+        let (slave, other_slave) = (epochs(&[(7, 0)]), epochs(&[(7, 0), (8, 100)]));
+        // It has lost all from 100 on twice, and takes back up to 150 of the first time.
+        let mut master = other_slave.clone();
+        master.adopt(&slave);
+        assert_eq!(master.begin(9, (0, 150), false).number, 3);
+        assert_eq!(master.common(150, &slave, 150), Some(150));
+        assert_eq!(master.common(150, &other_slave, 130), Some(100));
     }
 
     #[test]

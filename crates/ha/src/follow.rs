@@ -377,9 +377,9 @@ impl Ha {
             };
         }
         let (stream, answer) = self.greet_master(peer, self.hello(true)).await?;
-        if let Err(refused) = answer {
-            return Err(Trouble::Refused(refused.cause));
-        }
+        let welcome = answer.map_err(|refused| Trouble::Refused(refused.cause))?;
+        let noted = self.change(|memory| memory.epochs.adopt(&welcome.epochs));
+        noted.await.map_err(io::Error::other)?;
         let (mut from, mut to) = split(stream);
         let agreed = AtomicU64::new(0);
         match race(

@@ -291,9 +291,12 @@ impl Replicas {
         self.store.agree(if in_sync < others { u64::MAX } else { copied });
     }
 
-    /// Whether enough other copies hold what ends at `end`. Always, when a message waits for none.
+    /// Whether enough other copies hold what ends at `end`. Always, when a message waits for none, and where
+    /// members elect: nothing is agreed there without them.
     pub(crate) fn hold(&self, end: u64) -> bool {
-        self.wanted.is_none() || end <= self.copied.load(Ordering::Acquire)
+        self.wanted.is_none()
+            || self.election.is_some()
+            || end <= self.copied.load(Ordering::Acquire)
     }
 
     /// Those that follow.
