@@ -186,7 +186,7 @@ pub(crate) fn run(options: &MutantOptions) -> Result<bool, RunnerError> {
             }
         }
     }
-    hunt(tried, &root, &mut tell)?;
+    hunt(tried, (&root, &runners.scratch.asleep()), &mut tell)?;
     if !options.build {
         println!("{killed} passed, {failed} failed");
     }
@@ -237,10 +237,11 @@ pub(crate) fn names(root: &Path) -> Vec<Vec<String>> {
     SHELVES.iter().map(|shelf| names_in(root, shelf.dir)).collect()
 }
 
-/// Runs the seeds of all these mutants until one of its invariants is broken in each.
+/// Runs the seeds of all these mutants until one of its invariants is broken in each, which holds in
+/// the runner `asleep`.
 fn hunt(
     mut tried: Vec<Tried<'_>>,
-    root: &Path,
+    (root, asleep): (&Path, &Path),
     tell: &mut impl FnMut(&Verdict) -> Result<(), RunnerError>,
 ) -> Result<(), RunnerError> {
     // What is quickly known is told first. The long searches at the end are shared by all.
@@ -250,13 +251,18 @@ fn hunt(
     let entries = entry::all(&root.join("seeds"))?;
     let bar = progress(jobs.iter().map(|jobs| jobs.len() as u64).sum());
     let work = |at: usize, job: &Job| {
-        let Tried { mutant, program, .. } = &tried[at];
+        let Tried { name, mutant, program } = &tried[at];
         // Two histories of one seed show only when it runs twice.
-        let outcome = match mutant.kills.iter().any(|id| id == "X1") {
+        let run = |program: &Path| match mutant.kills.iter().any(|id| id == "X1") {
             true => twice::pair(program, job),
             false => process::run(program, job, None, &[]),
         };
-        killer(&outcome, &mutant.kills)
+        let id = killer(&run(program), &mutant.kills)?;
+        if run(asleep).broken.iter().any(|broken| broken.id == id) {
+            eprintln!("{name}: {job} breaks {id} without the mutant, too; that is another bug");
+            return None;
+        }
+        Some(id)
     };
     let mut told = Ok(());
     hunt::search_all(

@@ -106,6 +106,11 @@ impl Scratch {
         Self { root: root.to_owned(), target }
     }
 
+    /// The runner in which all bugs are asleep, once it is built.
+    pub(crate) fn asleep(&self) -> PathBuf {
+        self.target.join("mutants/sim-runner")
+    }
+
     /// Builds one runner that holds all these bugs, and gives each a program in which it is awake.
     ///
     /// # Errors
