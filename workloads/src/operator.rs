@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use hotfire_client::{Client, ClientConfig, MemberChange};
+use runtime::sync::Stop;
 use serde::Deserialize;
 
 use crate::stage::Stage;
@@ -52,19 +53,15 @@ async fn ask<'a>(client: &Client, members: &'a [String]) -> Vec<(Status, &'a Str
 }
 
 /// Takes member `number` out of those at `brokers`, and in again with its `address` once `back` returns.
-/// Whether it was out meanwhile. Returns when it counts again.
+/// Whether it was out meanwhile. Returns when faults have ended and it counts again.
 pub async fn leave_until(
     stage: &Stage,
     brokers: &[String],
     (number, address): (u64, String),
-    back: impl Future<Output = ()>,
+    (back, healed): (impl Future<Output = ()>, &Stop),
 ) -> bool {
     let (clock, client) = (&stage.runtime.clock, start(stage));
-    // Every second one stays as a learner: it copies on, and must not count.
-    let leave = match number % 2 {
-        0 => MemberChange::Add { number, address: address.clone(), learner: true },
-        _ => MemberChange::Remove { number },
-    };
+    let learn = MemberChange::Add { number, address: address.clone(), learner: true };
     let add = MemberChange::Add { number, address, learner: false };
     // The leader knows who counts. Others may lead, too, who have not heard that they do not.
     let counts = async || {
@@ -78,18 +75,31 @@ pub async fn leave_until(
         while counts().await != Some(false) {
             for broker in brokers {
                 // Refused by those that do not know who leads, and where too few would be left.
-                let _ = client.change_members(broker, &leave).await;
+                let _ = client.change_members(broker, &MemberChange::Remove { number }).await;
             }
             clock.sleep(PAUSE).await;
         }
     };
     let was_out = clock.timeout(TRY_FOR, leaving).await.is_ok();
-    back.await;
-    while counts().await != Some(true) {
+    // Every second one is a learner meanwhile: it copies on, and must not count.
+    if was_out && number.is_multiple_of(2) {
         for broker in brokers {
-            let _ = client.change_members(broker, &add).await;
+            let _ = client.change_members(broker, &learn).await;
         }
-        clock.sleep(PAUSE).await;
+    }
+    back.await;
+    for is_last in [false, true] {
+        if is_last {
+            // A broker that was paused or cut off carries a removal out long after it was asked for.
+            healed.stopped().await;
+            clock.sleep(TRY_FOR).await;
+        }
+        while counts().await != Some(true) {
+            for broker in brokers {
+                let _ = client.change_members(broker, &add).await;
+            }
+            clock.sleep(PAUSE).await;
+        }
     }
     client.shutdown().await;
     was_out

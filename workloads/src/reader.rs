@@ -117,7 +117,7 @@ async fn one_pull(
         None => puller.min_offset(queue).await?,
     };
     let jumps = rng.below(1_000) < plan.jumps_per_thousand;
-    let from = if jumps { QueueOffset(rng.below(2 * from.0 + 10)) } else { from };
+    let from = if jumps { QueueOffset(rng.below(2 * from.0.min(1 << 41) + 10)) } else { from };
     let from = if plan.odd && rng.chance(0.2) { draw_odd(rng, from) } else { from };
     let hold = Duration::from_millis(rng.below(plan.hold_ms_max + 1));
     let options = PullOptions { hold, ..PullOptions::default() };

@@ -52,16 +52,23 @@ impl Invariant for ExposedIsOwed {
         if recovery.end != RecoveryEnd::Started {
             return;
         }
+        let ended = world.ledger.of(recovery.node()).rfind(|entry| entry.fault.ends());
         self.exposed.retain(|(node, address, id), exposed| {
             if node != recovery.node() {
                 return true;
             }
+            // A slave showed it while this one was down, which takes it back only after its recovery.
+            let has_copies = world
+                .cluster
+                .get(&exposed.seen.queue.broker_name)
+                .is_some_and(|it| it.copies.len() > 1);
+            let is_slaves = has_copies && ended.is_some_and(|ended| ended.at_ms < exposed.at_ms);
             let log = &recovery.after.log;
             let is_there = log.record_of(*id, Some(exposed.seen.address)).is_some()
                 || address >= &world.readable_to(&recovery.after);
             let is_owed = world.owed_to_reader(&exposed.seen, exposed.at_ms).is_must()
                 && world.must_hold_shown(node, &exposed.seen, exposed.at_ms);
-            found.check(is_there || !is_owed, [exposed.event], || {
+            found.check(is_there || is_slaves || !is_owed, [exposed.event], || {
                 format!("{id} was seen at {address} of the log and a restart lost it")
             });
             is_there

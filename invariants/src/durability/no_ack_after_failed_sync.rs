@@ -43,6 +43,14 @@ impl Invariant for NoAckAfterFailedSync {
         // Only what failed is worth a check: without it there is nothing to be wrong.
         let since = world.ledger.since_start(&copy.node, event.at_ms);
         let Some(failed) = since.iter().find(is_it) else { return };
+        // A new leader answers before its start returns and the fault log says that it leads.
+        let was_dead = |entry: &&Entry| {
+            matches!(entry.fault, Fault::ProcessKill | Fault::PowerLoss)
+                && entry.at_ms <= sent.started_ms
+        };
+        if since.iter().any(was_dead) {
+            return;
+        }
         let heard_ms = failed.at_ms.saturating_add(grace_ms(copy, sent, &since));
         if address.is_none() && sent.started_ms <= heard_ms {
             return;

@@ -22,7 +22,7 @@ const CLAIM: Claim = Claim {
              a second recovery of the same bytes: Recovery::again, or a node that was stopped \
              before anything was written. That a recovery cut short leads to the same end as one \
              that was not is seen only through the other properties. Nothing is judged where the \
-             ledger says that the device damaged the log since the node went down.",
+             ledger says that the device damaged a file since the node went down.",
 };
 
 impl Invariant for RecoveryIsIdempotent {
@@ -32,7 +32,10 @@ impl Invariant for RecoveryIsIdempotent {
 
     fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
         // What the device did to the first recovery's writes is no work of the second.
-        let is_struck = world.ledger.is_struck_since_end(recovery.node(), &(0..u64::MAX));
+        let mut since_end =
+            world.ledger.of(recovery.node()).rev().take_while(|entry| !entry.fault.ends());
+        let is_struck = world.ledger.is_struck_since_end(recovery.node(), &(0..u64::MAX))
+            || since_end.any(|entry| entry.fault.damage().is_some());
         if recovery.end != RecoveryEnd::Started || is_struck {
             self.last.remove(recovery.node());
             return;

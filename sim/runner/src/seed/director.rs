@@ -70,6 +70,8 @@ pub(crate) struct Director {
     leading: BTreeMap<Node, u64>,
     /// Masters that were started and have not said yet that they lead; since when, in ms of true time.
     beginning: BTreeMap<Node, u64>,
+    /// Masters that follow a promoted slave which has not said yet that it leads; since when they had led.
+    yielded: BTreeMap<Node, u64>,
     /// When a broker said last that it follows.
     followed: BTreeMap<Node, u64>,
     /// How many members an operator has taken out or is about to.
@@ -107,6 +109,7 @@ impl Director {
             doomed: BTreeMap::new(),
             leading: BTreeMap::new(),
             beginning: BTreeMap::new(),
+            yielded: BTreeMap::new(),
             followed: BTreeMap::new(),
             away: Arc::default(),
             healed: Stop::new(),
@@ -331,6 +334,11 @@ impl Director {
         let other = self.leading.iter().find(|(at, _)| name(at) == name(node));
         let Some((other, other_since_ms)) = other.map(|(at, since_ms)| (at.clone(), *since_ms))
         else {
+            if self.servers.get(node).is_some_and(
+                |it| matches!(&it.role, servers::Role::Broker(config) if config.peers.is_none()),
+            ) {
+                self.yielded.insert(node.clone(), since_ms);
+            }
             return;
         };
         // One that was promoted and was down until now has nothing of what this one took meanwhile.
@@ -381,7 +389,8 @@ impl Director {
             let back = async {
                 race(healed.stopped(), control.sleep(lasts)).await;
             };
-            let was_out = workloads::operator::leave_until(&stage, &members, member, back).await;
+            let was_out =
+                workloads::operator::leave_until(&stage, &members, member, (back, &healed)).await;
             runtime::sometimes!("runner: a member was removed and came back", was_out);
             away.fetch_sub(1, Ordering::Relaxed);
         });
@@ -495,7 +504,12 @@ impl Director {
                 self.observer.fault(node.name(), Fault::Leads { held_to });
                 self.beginning.remove(&node);
                 // One that comes back and leads still has led since then.
-                self.leading.entry(node).or_insert(self.control.now_true_ms());
+                self.leading.entry(node.clone()).or_insert(self.control.now_true_ms());
+                self.yielded.remove(&node);
+                for (old, since_ms) in std::mem::take(&mut self.yielded) {
+                    self.leading.insert(old.clone(), since_ms);
+                    self.step_down(&old);
+                }
             }
             News::Changed { node, clean } => {
                 if clean {
