@@ -116,6 +116,9 @@ pub struct Cluster {
     /// `duplicateSendWindow` of each broker in ms.
     #[serde(default)]
     pub duplicate_window_ms: Option<u64>,
+    /// `preferredLeaderId` of each group that elects, as the number of a member, from 1.
+    #[serde(default)]
+    pub preferred_leader: Option<u64>,
 }
 
 impl Cluster {

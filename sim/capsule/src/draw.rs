@@ -89,6 +89,7 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
         transaction_interval_ms,
         accounts: cluster.accounts,
         duplicate_window_ms: cluster.duplicate_window_ms,
+        preferred_leader: cluster.preferred_leader,
     };
     let names = (0..namesrvs).map(|number| format!("namesrv-{number}"));
     let mut all: Vec<BrokerPlan> =

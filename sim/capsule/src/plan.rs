@@ -194,6 +194,9 @@ pub struct BrokerPlan {
     /// `duplicateSendWindow`, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplicate_window_ms: Option<u64>,
+    /// `preferredLeaderId`, as the number of a member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preferred_leader: Option<u64>,
 }
 
 fn is_master(id: &u64) -> bool {

@@ -27,6 +27,12 @@ const SELDOM_TICKS: u32 = 5;
 const REPEAT_TICKS: u32 = 5;
 /// Leadership goes away from a disk that stands still once in so many ticks: perhaps nobody else can lead.
 const STUCK_TICKS: u32 = 300;
+/// How long another member leads at least before it hands over to the preferred one, in ticks.
+const RETURN_TICKS: u32 = 50;
+/// The same after a try that failed: each one costs producers a pause.
+const RETURN_AGAIN_TICKS: u32 = 300;
+/// The same after a leader's disk stood still: it may be the preferred one's, and seems well without load.
+const RETURN_AFTER_STUCK_TICKS: u32 = 6_000;
 /// So long a change of the members waits for a leader that all follow, in ticks: whoever wanted it has given up
 /// then, or asks again.
 const CHANGE_TICKS: u32 = 50;
@@ -539,7 +545,11 @@ impl Driver {
                     }
                     Some(it) if leads(it) => {
                         let is_settled = it.leads == Some(decision.round) && it.is_settled;
-                        is_settled.then(|| self.next_members(&decision, &reports)).flatten()
+                        let next = || {
+                            let change = self.next_members(&decision, &reports);
+                            change.or_else(|| self.back_to_preferred(&decision, &reports))
+                        };
+                        is_settled.then(next).flatten()
                     }
                     _ => Some(Step::Seek { wish: None }),
                 }
@@ -568,6 +578,23 @@ impl Driver {
             }
         };
         step.is_some_and(|step| self.propose(step))
+    }
+
+    /// Hands over to the preferred member once it has caught up. A leader that an operator wished for stays.
+    fn back_to_preferred(&self, decision: &Decision, reports: &[(u64, Report)]) -> Option<Step> {
+        let preferred = self.election.0.config.preferred?;
+        let wish = Some(preferred);
+        let is_past = |at: Monotonic, ticks| self.now().since(at) > self.ticks(ticks);
+        let pause = if decision.wish == wish { RETURN_AGAIN_TICKS } else { RETURN_TICKS };
+        let is_due = ![wish, decision.wish].contains(&decision.leader)
+            && is_past(self.decided_at, pause)
+            && self.replaced_at.is_none_or(|at| is_past(at, RETURN_AFTER_STUCK_TICKS));
+        let is_able = |(id, it): &(u64, Report)| {
+            decision.members.votes(*id) && it.is_complete && !it.is_stuck
+        };
+        let able: Vec<_> = reports.iter().copied().filter(is_able).collect();
+        let would_lead = choose(decision, decision.members.voters(), &able, &[preferred]) == wish;
+        (is_due && would_lead).then_some(Step::Seek { wish })
     }
 
     /// The next change of the members that is due, if any. `decision` has a leader whose log a majority

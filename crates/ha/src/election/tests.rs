@@ -50,6 +50,15 @@ struct Member {
 
 impl Member {
     async fn start(world: &World, node: &Node, end: u64) -> Self {
+        Self::start_preferring(world, node, end, None).await
+    }
+
+    async fn start_preferring(
+        world: &World,
+        node: &Node,
+        end: u64,
+        preferred: Option<u64>,
+    ) -> Self {
         let runtime = world.runtime(node);
         let handles = Handles {
             disk: runtime.disk.clone(),
@@ -67,7 +76,7 @@ impl Member {
             // Whoever comes later names itself, too.
             members: (1..).zip(NAMES[..id.max(3)].iter().map(address)).collect(),
             listen: format!("{}:10912", node.name()),
-            preferred: None,
+            preferred,
             tick: Duration::from_millis(100),
             is_synced: true,
             path: "election.json".into(),
@@ -355,5 +364,53 @@ fn a_member_that_was_away_follows_one_that_was_added_meanwhile() {
         let first = Member::start(&world, &nodes[0], 10).await;
         world.sleep(Duration::from_secs(10)).await;
         assert_eq!(fourth.standing(&first), Some(Standing::Member));
+    });
+}
+
+#[test]
+fn a_follower_that_was_cut_off_causes_no_election() {
+    run(|world, nodes| async move {
+        let (members, _) = that_keep_up(&world, &nodes).await;
+        sim::fault::partition::split(&world.control(), &nodes[..1]);
+        world.sleep(Duration::from_secs(20)).await;
+        let before = members[1].election.leader();
+        sim::fault::partition::heal_all(&world.control());
+        world.sleep(Duration::from_secs(20)).await;
+        assert_eq!(members[0].election.leader(), before);
+    });
+}
+
+#[test]
+fn the_preferred_member_leads_again_once_it_has_caught_up_unless_its_disk_stood_still() {
+    run(|world, nodes| async move {
+        let start = async |node: &Node, end| {
+            let member = Member::start_preferring(&world, node, end, Some(1)).await;
+            member.keep_up(&world, node);
+            member
+        };
+        let (_, other, _) =
+            (start(&nodes[0], 10).await, start(&nodes[1], 30).await, start(&nodes[2], 30).await);
+        let leader = || other.election.leader().1.map(|(id, _)| id);
+        let stays = async |why: &str| {
+            world.sleep(Duration::from_secs(3)).await;
+            let before = other.election.leader();
+            world.sleep(Duration::from_secs(40)).await;
+            assert!(leader() != Some(1) && other.election.leader() == before, "{why}");
+        };
+        until(&world, "somebody leads", || leader().is_some()).await;
+        stays("it is behind").await;
+
+        world.restart(&nodes[0]);
+        let preferred = start(&nodes[0], 30).await;
+        until(&world, "it leads", || leader() == Some(1)).await;
+        other.election.wish(2);
+        stays("an operator wants another one").await;
+
+        other.election.wish(1);
+        until(&world, "it leads again", || leader() == Some(1)).await;
+        preferred.pretender.is_stuck.store(true, Ordering::Relaxed);
+        until(&world, "it hands over", || leader().is_some_and(|id| id != 1)).await;
+        preferred.pretender.is_stuck.store(false, Ordering::Relaxed);
+        stays("its disk stood still").await;
     });
 }

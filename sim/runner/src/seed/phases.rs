@@ -113,7 +113,7 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
         if broker.replication == sim_capsule::Replication::Raft {
             let members = plan.brokers.iter().filter(|other| other.name() == broker.name());
             let members: Vec<Node> = members.map(|other| control.node(&other.node)).collect();
-            servers::elect(&mut config, &node, &members);
+            servers::elect(&mut config, &node, &members, broker.preferred_leader);
         }
         if let Some(bytes) = broker.disk_bytes {
             sim::fault::full_disk::capacity(control, &node, bytes);

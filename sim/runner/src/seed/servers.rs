@@ -232,14 +232,14 @@ pub(crate) fn is_master(control: &Control, server: &Server) -> bool {
 }
 
 /// Makes a broker one of those that elect their leader: `own` is its node, `all` are theirs.
-pub(crate) fn elect(config: &mut BrokerConfig, own: &Node, all: &[Node]) {
+pub(crate) fn elect(config: &mut BrokerConfig, own: &Node, all: &[Node], preferred: Option<u64>) {
     let address = |node: &Node| format!("{}:{SLAVES_PORT}", node.ip());
     let number = all.iter().position(|node| node.name() == own.name()).unwrap_or_default();
     config.peers = Some(Peers {
         group: config.name.clone(),
         own: number as u64 + 1,
         addresses: (1..).zip(all.iter().map(address)).collect(),
-        preferred: None,
+        preferred,
         write_names: true,
         tick_ms: ELECTION_TICK_MS,
     });
