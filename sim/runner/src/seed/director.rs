@@ -318,7 +318,19 @@ impl Director {
             self.leading.keys().any(|at| at != node && self.lives(at) && name(at) == name(node))
         };
         let doubtful = self.beginning.iter().filter(|(node, _)| has_other(node));
-        let doubtful: Vec<_> = doubtful.map(|(node, since_ms)| (node.clone(), *since_ms)).collect();
+        let mut doubtful: Vec<_> =
+            doubtful.map(|(node, since_ms)| (node.clone(), *since_ms)).collect();
+        // So may one whose slave was promoted while it lived.
+        for (node, since_ms) in &self.leading {
+            let is_later =
+                |(at, at_ms): &(&Node, &u64)| name(at) == name(node) && *at_ms > since_ms;
+            if let Some((_, later_ms)) = self.leading.iter().find(is_later)
+                && self.up.contains(node)
+                && self.is_of_a_pair(node)
+            {
+                doubtful.push((node.clone(), later_ms.saturating_sub(START_MAX_MS)));
+            }
+        }
         for (node, both_since_ms) in doubtful {
             self.observer.doubt(node.name(), Fault::SteppedDown { both_since_ms });
         }
@@ -334,9 +346,7 @@ impl Director {
         let other = self.leading.iter().find(|(at, _)| name(at) == name(node));
         let Some((other, other_since_ms)) = other.map(|(at, since_ms)| (at.clone(), *since_ms))
         else {
-            if self.servers.get(node).is_some_and(
-                |it| matches!(&it.role, servers::Role::Broker(config) if config.peers.is_none()),
-            ) {
+            if self.is_of_a_pair(node) {
                 self.yielded.insert(node.clone(), since_ms);
             }
             return;
@@ -349,6 +359,12 @@ impl Director {
         self.observer.fault(node.name(), Fault::SteppedDown { both_since_ms });
         // Whatever else it was answered for, it has.
         self.observer.fault(other.name(), Fault::Leads { held_to: u64::MAX });
+    }
+
+    /// Whether it is a broker that does not elect.
+    fn is_of_a_pair(&self, node: &Node) -> bool {
+        let role = self.servers.get(node).map(|server| &server.role);
+        matches!(role, Some(servers::Role::Broker(config)) if config.peers.is_none())
     }
 
     /// The broker name and the address of a node that runs a broker.
