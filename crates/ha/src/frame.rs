@@ -82,6 +82,14 @@ pub(crate) struct Who {
     pub(crate) free_id: i64,
 }
 
+/// Asks for a range that is damaged in the log of these epochs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Fetch {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    pub(crate) epochs: Epochs,
+}
+
 /// One frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
@@ -89,6 +97,7 @@ pub(crate) enum Frame {
     Welcome(Welcome),
     Refused(Refused),
     Who(Who),
+    Fetch(Fetch),
     /// Whole records; `next` is where the log goes on, `agreed` what may be seen.
     Data {
         from: u64,
@@ -136,6 +145,7 @@ impl Frame {
             Self::Ack { .. } => 9,
             Self::Commits(_) => 10,
             Self::Letter(_) => 11,
+            Self::Fetch(_) => 12,
         }
     }
 
@@ -147,6 +157,7 @@ impl Frame {
             Self::Hello(it) => (serde_json::to_vec(it)?, none),
             Self::Welcome(it) => (serde_json::to_vec(it)?, none),
             Self::Refused(it) => (serde_json::to_vec(it)?, none),
+            Self::Fetch(it) => (serde_json::to_vec(it)?, none),
             Self::Who(it) => (serde_json::to_vec(it)?, none),
             Self::Data { from, next, agreed, bytes } => {
                 let mut head: Vec<u8> = numbers(&[*from, *next, *agreed]);
@@ -185,6 +196,7 @@ impl Frame {
             9 => Self::Ack { appended: number(&mut payload)?, held: number(&mut payload)? },
             10 => Self::Commits(payload),
             11 => Self::Letter(payload),
+            12 => Self::Fetch(serde_json::from_slice(&payload)?),
             _ => return Err(garbage("no frame of this protocol")),
         })
     }
@@ -208,7 +220,7 @@ pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Fram
     let kind = from.read_u8().await?;
     let len = from.read_u32().await?;
     // Before anything is taken for a length: who speaks another protocol is soon found out.
-    if !(1..=11).contains(&kind) || len > LEN_MAX {
+    if !(1..=12).contains(&kind) || len > LEN_MAX {
         return Err(garbage("no frame of this protocol"));
     }
     // Beyond that it grows with what comes, not with what is promised.
@@ -252,6 +264,7 @@ mod tests {
             Frame::Refused(refused),
             Frame::Data { from: 1 << 40, next: 2, agreed: 3, bytes: bytes.clone() },
             Frame::Damaged { from: 5, to: 6 },
+            Frame::Fetch(Fetch { from: 5, to: 6, epochs: Epochs::default() }),
             Frame::Beat { agreed: 7, end: 8 },
             Frame::Table { table: 2, text: bytes.clone() },
             Frame::Ack { appended: 9, held: 10 },

@@ -20,6 +20,7 @@ mod frame;
 mod handles;
 mod memory;
 mod node;
+mod repair;
 mod replicas;
 mod serve;
 

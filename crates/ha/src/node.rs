@@ -231,10 +231,10 @@ impl Ha {
             election.set_candidate(Some(Arc::new(self.clone())));
         }
         if !self.0.config.leads {
-            self.spawn("ha.follow", self.clone().keep_following());
+            self.spawn("ha.follow", self.clone().repair_during(self.clone().keep_following()));
             return;
         }
-        self.spawn("ha.agree", self.clone().keep_agreeing());
+        self.spawn("ha.agree", self.clone().repair_during(self.clone().keep_agreeing()));
         if self.0.election.is_none() {
             self.spawn("ha.ask", self.clone().keep_asking());
         }

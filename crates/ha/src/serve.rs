@@ -70,6 +70,7 @@ impl Ha {
                 self.judge(&who).await;
                 Ok(())
             }
+            Frame::Fetch(fetch) => self.send_range(&mut stream, fetch).await,
             Frame::Hello(hello) => match self.greet(&hello).await? {
                 Ok(welcome) => {
                     frame::write(&mut stream, &Frame::Welcome(welcome)).await?;

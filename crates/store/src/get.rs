@@ -121,6 +121,7 @@ async fn scan(
     let (queue, from) = (request.queue.queue(), request.from.0);
     let budget = SCAN_MAX.max(request.count_max).min(max - from);
     for _look in 0..=budget {
+        let repairs = log.repairs();
         let mut gathered = Gathered::new(log, request, wants);
         let Some(scanned) = gathered.take_from(queue, budget).await.transpose() else {
             return without_file(gathered, max);
@@ -136,7 +137,7 @@ async fn scan(
             Ok(_) if gathered.count > 0 => GetStatus::Found,
             Ok(_) if gathered.removed > 0 => GetStatus::MessageWasRemoving,
             Ok(_) => GetStatus::NoMatchedMessage,
-            Err(unread) => match is_on_record(log, queue, &unread).await {
+            Err(unread) => match is_on_record(log, queue, &unread, repairs).await {
                 Ok(true) => continue,
                 known => {
                     let queue = request.queue;
@@ -153,10 +154,15 @@ async fn scan(
 
 /// Whether it is known now what is damaged: the record, or the entry that should lead to it. False
 /// where nobody can tell, because it is not durable, or the store has failed and the cache may show
-/// what a failed sync has left.
-async fn is_on_record(log: &CommitLog, queue: &Queue, unread: &Unread) -> io::Result<bool> {
+/// what a failed sync has left. `repairs` is their count from before the read.
+async fn is_on_record(
+    log: &CommitLog,
+    queue: &Queue,
+    unread: &Unread,
+    repairs: u64,
+) -> io::Result<bool> {
     let Unread::Record(Unproven { at, place, cause }) = unread else { return Ok(false) };
-    if log.examine(*at).await? {
+    if log.examine(*at).await? || log.repairs() != repairs {
         return Ok(true);
     }
     // The log is sound there, or ends before: then it is the entry.

@@ -50,7 +50,7 @@ mod segment_set;
 mod store;
 mod vouch;
 
-pub use commit_log::{Append, Appended, Appender, Part};
+pub use commit_log::{Append, Appended, Appender, Damage, Part};
 pub use config::{Copies, FlushMode, PoolConfig, StoreConfig};
 pub use consume_queue::QueueHandle;
 pub use delayed::Waiting;

@@ -108,13 +108,14 @@ async fn look(
 ) -> io::Result<Option<Bytes>> {
     let mut walk = Walk::new(log.segments(), log.quarantine(), range);
     loop {
+        let repairs = log.repairs();
         match walk.next_loaded(log).await {
             Ok(Some(record)) if leads_to(&record, queue, place) => return Ok(Some(record)),
             Ok(Some(_)) => {}
             Ok(None) => return Ok(None),
             Err(Bad::Disk(error)) => return Err(error),
             // Damaged: it may be the one, or goes on record and is stepped over.
-            Err(_) if log.examine(walk.at).await? => {}
+            Err(_) if log.examine(walk.at).await? || log.repairs() != repairs => {}
             Err(_) => return Ok(None),
         }
     }

@@ -81,7 +81,11 @@ pub(crate) async fn message_at(
         Ok(record) => Ok(Some(record)),
         Err(Bad::Disk(source)) => Err(ReadError::Disk { offset, source }),
         // Whoever asks may have made the offset up: only what looks like a record is looked into.
-        Err(Bad::Crc | Bad::TornProperties) => refuse_damaged(log, offset).await.map(|()| None),
+        Err(Bad::Crc | Bad::TornProperties) => {
+            refuse_damaged(log, offset).await?;
+            // It may have been repaired.
+            Ok(sound_at(&segment, offset.0).ok())
+        }
         Err(_) => Ok(None),
     }
 }
@@ -104,9 +108,13 @@ pub(crate) async fn meant_at(
     log: &CommitLog,
     offset: PhysicalOffset,
 ) -> Result<Option<Bytes>, ReadError> {
+    let repairs = log.repairs();
     let record = message_at(log, offset).await?;
     if record.is_none() && offset.0 < log.visible().reached() {
         refuse_damaged(log, offset).await?;
+        if log.repairs() != repairs {
+            return message_at(log, offset).await;
+        }
     }
     Ok(record)
 }

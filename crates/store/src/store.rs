@@ -354,6 +354,25 @@ impl Store {
         }
     }
 
+    /// The damage that readers meet from now on, for whoever can reach other copies of the log. Readers wait
+    /// until each is repaired or dropped. Only the first caller hears of any.
+    pub fn damages(&self) -> tokio::sync::mpsc::Receiver<crate::Damage> {
+        self.0.log.damages()
+    }
+
+    /// How many damaged ranges were repaired since the store opened.
+    pub fn repairs(&self) -> u64 {
+        self.0.log.repairs()
+    }
+
+    /// The bytes of a range of the log as they are, for a copy that is damaged there.
+    ///
+    /// # Errors
+    /// What the disk says; `NotFound` when no segment holds all of it, or it is longer than 64 MiB.
+    pub async fn unchecked(&self, range: std::ops::Range<u64>) -> io::Result<Bytes> {
+        self.0.log.unchecked(range).await
+    }
+
     /// The ranges of the log that are damaged, in its order; `quarantine.json` holds the same.
     pub fn quarantined(&self) -> Vec<Quarantined> {
         self.0.log.quarantine().all()

@@ -134,6 +134,8 @@ fn of_the_broker(state: &State, page: &mut Page) {
         ("rocketmq_timing_messages", store.delayed_count() as f64),
         ("hotfire_delayed_set_aside", store.delays_set_aside() as f64),
         ("hotfire_connections", connections as f64),
+        ("hotfire_store_damaged_ranges", store.quarantined().len() as f64),
+        ("hotfire_store_repairs_total", store.repairs() as f64),
         ("hotfire_store_failed", f64::from(u8::from(store.poisoned().is_some()))),
         ("hotfire_disk_full", f64::from(u8::from(store.disk_full().is_some()))),
     ] {

@@ -146,9 +146,9 @@ impl Pair {
     }
 
     async fn everything_from(&self, at: usize, first: i64) -> BTreeMap<i64, String> {
-        let mut found = BTreeMap::new();
+        let mut found = BTreeMap::<i64, String>::new();
         loop {
-            let header = pull_header(first + found.len() as i64);
+            let header = pull_header(found.keys().next_back().map_or(first, |last| last + 1));
             let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
             let request = RemotingCommand { ..request };
             let pulled = Pulled::of(self.ask(at, request).await.expect("it answers"));
@@ -446,5 +446,27 @@ fn a_slave_catches_up_no_faster_than_flow_control_allows() {
         assert!((1_000_000..2_100_000).contains(&copied), "{copied}");
         pair.control.sleep(10 * SECOND).await;
         assert_eq!(end(1).await, end(0).await);
+    });
+}
+
+#[test]
+fn a_damaged_message_is_repaired_from_the_other_copy_unless_that_is_damaged_too() {
+    run(1, (FlushMode::Sync, Role::SyncMaster), |pair| async move {
+        pair.until_in_sync(0, 1).await;
+        for body in ["<first>", "<second>", "<third>", "<fourth>"] {
+            assert_eq!(pair.send(0, body).await.unwrap().code, ResponseCode::SUCCESS);
+        }
+        pair.control.sleep(SECOND).await;
+        for (at, body) in [(0, "<first>"), (0, "<third>"), (1, "<third>")] {
+            let node = &pair.nodes[at];
+            let files = pair.control.disk_image(node).cache;
+            let (path, log) = files.iter().find(|(path, _)| path.contains("commitlog/")).unwrap();
+            let offset = log.windows(body.len()).position(|it| it == body.as_bytes()).unwrap();
+            assert!(sim::fault::bit_rot::flip(&pair.control, node, path, (offset as u64, 3)));
+        }
+        // The second waits while the first one has it repaired.
+        let (one, other) = tokio::join!(pair.everything(0), pair.everything(0));
+        assert_eq!(one.values().collect::<Vec<_>>(), ["<first>", "<second>", "<fourth>"]);
+        assert_eq!(one, other);
     });
 }

@@ -1,5 +1,5 @@
 //! What a reader does who meets no sound record where one should stand: the log is read from the
-//! start of the segment on, and what is damaged is put on record.
+//! start of the segment on, and what is damaged is repaired from another copy or put on record.
 //!
 //! From the segment's start, because nothing else is known to be the start of a record: the size
 //! of a damaged one, or the place that somebody asks for, may be anything.
@@ -8,6 +8,7 @@ use std::io;
 
 use super::log::CommitLog;
 use super::read::Bad;
+use super::sound::next_sound;
 use super::walk::Walk;
 
 impl CommitLog {
@@ -31,12 +32,21 @@ impl CommitLog {
         }
         let Some(segment) = self.segments.find(offset) else { return Ok(false) };
         let mut walk = Walk::new(&self.segments, self.quarantine(), segment.base..offset + 1);
+        let mut tried_at = None;
         loop {
             match walk.next_loaded(self).await {
                 Ok(Some(_)) => {}
                 Ok(None) => break,
                 Err(Bad::Disk(error)) => return Err(error),
-                Err(bad) => walk.pass(&bad, durable_to.min(segment.end()))?,
+                Err(bad) => {
+                    let to =
+                        next_sound(&self.segments, walk.at + 1, durable_to.min(segment.end()))?;
+                    // Once: a disk may not keep what is written there.
+                    let is_first = tried_at.replace(walk.at) != Some(walk.at);
+                    if !(is_first && self.repair(&segment, walk.at..to).await) {
+                        walk.pass(&bad, to)?;
+                    }
+                }
             }
         }
         if let Err(error) = self.quarantine().write(&self.disk).await {

@@ -11,6 +11,7 @@ use runtime::sync::{Closed, Watermark};
 use runtime::{Clock, Disk};
 
 use super::pool::Pool;
+use super::repair::Repairs;
 use super::settle::Unsettled;
 use super::staged::Staged;
 use crate::clock_steps::ClockSteps;
@@ -46,6 +47,7 @@ pub(crate) struct CommitLog {
     clock_steps: ClockSteps,
     /// Held by who looks for what is damaged: one at a time.
     pub(super) examining: tokio::sync::Mutex<()>,
+    pub(super) repairs: Repairs,
     /// The end of the log when it was opened.
     pub(super) opened_at: u64,
     /// How many bytes somebody wanted to append who found no blocks for them, or no next segment:
@@ -150,6 +152,7 @@ impl CommitLog {
             quarantine,
             clock_steps,
             examining: tokio::sync::Mutex::default(),
+            repairs: Repairs::default(),
             opened_at: end,
             wanted: Watermark::default(),
             preparations: Watermark::default(),

@@ -1,0 +1,66 @@
+//! What is damaged in one member's log is fetched from another's.
+
+use std::io;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use runtime::Stream;
+use runtime::sync::race;
+use store::Damage;
+
+use crate::frame::{self, Fetch, Frame};
+use crate::node::{ANSWER_WAIT_MAX, Ha};
+
+/// For one member's answer, which may have to come from its device.
+const FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
+
+impl Ha {
+    /// Answers the store's reports of damage until `work` ends.
+    pub(crate) async fn repair_during(self, work: impl Future<Output = ()>) {
+        let mut damages = self.0.store.damages();
+        let repairing = async {
+            while let Some(damage) = damages.recv().await {
+                self.repair(damage).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        race(work, repairing).await;
+    }
+
+    async fn repair(&self, mut damage: Damage) {
+        let others: Vec<String> = match &self.0.election {
+            Some(election) => election.members().into_iter().map(|it| it.address).collect(),
+            None => self.memory().peers.clone(),
+        };
+        for other in others {
+            let fetching = self.fetch_range(&other, damage.range());
+            if let Ok(Ok(bytes)) = self.0.handles.clock.timeout(FETCH_WAIT_MAX, fetching).await {
+                let Err(still) = damage.repair(bytes) else { return };
+                damage = still;
+            }
+            tracing::warn!(other, range = ?damage.range(), "no sound copy came from this member");
+        }
+    }
+
+    async fn fetch_range(&self, address: &str, range: Range<u64>) -> io::Result<Bytes> {
+        let mut stream = self.0.handles.net.connect(address, ANSWER_WAIT_MAX).await?;
+        let fetch =
+            Fetch { from: range.start, to: range.end, epochs: self.memory().epochs.clone() };
+        frame::write(&mut stream, &Frame::Fetch(fetch)).await?;
+        match frame::read(&mut stream).await? {
+            Frame::Data { bytes, .. } => Ok(bytes),
+            _ => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    /// Sends a range of the log, if the epochs say that both logs are the same there.
+    pub(crate) async fn send_range(&self, stream: &mut Stream, fetch: Fetch) -> io::Result<()> {
+        let (Fetch { from, to, epochs }, end) = (fetch, self.0.store.copied_to());
+        if self.memory().epochs.common(end, &epochs, to) != Some(to) {
+            return Err(io::Error::other(format!("it asks for a log up to {to} that is not here")));
+        }
+        let bytes = self.0.store.unchecked(from..to).await?;
+        frame::write(stream, &Frame::Data { from, next: to, agreed: 0, bytes }).await
+    }
+}
