@@ -122,9 +122,10 @@ impl Offsets {
         for (key, queues) in &further.stored.offset_table {
             let own = self.stored.offset_table.entry(key.clone()).or_default();
             for (queue_id, offset) in queues {
-                let at = own.entry(*queue_id).or_insert(*offset);
-                self.changes += u64::from(*at < *offset);
-                *at = (*at).max(*offset);
+                if own.get(queue_id).is_none_or(|at| at < offset) {
+                    own.insert(*queue_id, *offset);
+                    self.changes += 1;
+                }
             }
         }
     }
@@ -202,6 +203,15 @@ mod tests {
         assert_eq!(offsets.changes(), 1);
         offsets.commit("T", "g", 0, 3);
         assert_eq!((offsets.changes(), offsets.get("T", "g", 0)), (2, Some(3)));
+    }
+
+    #[test]
+    fn a_first_offset_that_comes_from_a_slave_is_a_change() {
+        let (mut master, mut slave) = (Offsets::default(), Offsets::default());
+        slave.commit("T", "g", 0, 7);
+        master.raise_to(&slave);
+        master.raise_to(&slave);
+        assert_eq!((master.changes(), master.get("T", "g", 0)), (1, Some(7)));
     }
 
     #[test]
