@@ -1,7 +1,7 @@
 //! The log's state: its segments, its tail, and the watermarks every promise is made of.
 //!
 //! *Invariant:* `flushed ≤ committed ≤ appended`, and all are always the end of a record (or 0, or
-//! the start of a segment). Whatever lies below `appended` is never written again.
+//! the start of a segment). Whatever lies below `appended` is never written again, unless it is damaged.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use runtime::sync::{Closed, Watermark};
 use runtime::{Clock, Disk};
 
+use super::damage::Repairs;
 use super::pool::Pool;
-use super::repair::Repairs;
 use super::settle::Unsettled;
 use super::staged::Staged;
 use crate::clock_steps::ClockSteps;
