@@ -6,7 +6,8 @@
 //! RocketMQ's consumers do.
 
 use message::{Message, MessageExt, MessageQueue, delay, property, topic};
-use protocol::header::ConsumerSendMsgBackRequestHeader;
+use protocol::body::SubscriptionGroupConfig;
+use protocol::header::{ConsumerSendMsgBackRequestHeader, GetSubscriptionGroupConfigRequestHeader};
 use protocol::{RemotingCommand, RequestCode};
 
 use super::member::Member;
@@ -37,7 +38,7 @@ pub(crate) async fn give(
         Err(refused @ ClientError::Refused { .. }) => {
             let offset = message.queue_offset;
             tracing::info!(%queue, %offset, %refused, "a failed message is sent as a new one");
-            let sent = send_anew(member, message).await;
+            let sent = send_anew(member, queue, message).await;
             sent.map_err(|error| format!("{refused}; sent as a new one: {error}"))
         }
         // The broker may have it: a copy of our own would come to the group as well.
@@ -89,10 +90,31 @@ pub(crate) async fn send_dead_letter(
 }
 
 /// Sends a message to the group's retry topic, on whatever broker takes it.
-async fn send_anew(member: &Member, message: &MessageExt) -> Result<(), String> {
+async fn send_anew(
+    member: &Member,
+    queue: &MessageQueue,
+    message: &MessageExt,
+) -> Result<(), String> {
     let failures = message.reconsume_times.saturating_add(1);
     let copy = copy_of(message, &member.config.group);
-    send(member, message, copy, failures, member.config.retries_max).await
+    // A send is a dead letter once its count reaches the limit, and this count includes the retry to come.
+    let limit = retries_max(member, queue).await.map(|retries| retries.saturating_add(1));
+    send(member, message, copy, failures, limit).await
+}
+
+/// The member's own limit, or its group's at the broker of `queue`. `None` where that does not say.
+async fn retries_max(member: &Member, queue: &MessageQueue) -> Option<u32> {
+    if member.config.retries_max.is_some() {
+        return member.config.retries_max;
+    }
+    let header = GetSubscriptionGroupConfigRequestHeader { group: member.config.group.clone() };
+    let request = RemotingCommand::request(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG, &header);
+    let address = member.client.address_of(queue).await.ok()?;
+    let answer = member.client.0.link.ask(&address, request).await.ok()?;
+    let limit = SubscriptionGroupConfig::decode(&answer.body).ok()?.retry_max_times;
+    // A negative number stands for the default.
+    let default = SubscriptionGroupConfig::default().retry_max_times;
+    u32::try_from(limit).or(u32::try_from(default)).ok()
 }
 
 async fn send(
