@@ -25,8 +25,6 @@ pub(super) const GROUP: &str = "hotfire-bench";
 const QUEUES_MAX: u32 = 8;
 /// How long it runs when nobody says.
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
-/// A message sent so much later than it was due was late because of the timer, not of the broker.
-const TIMER_SLACK: Duration = Duration::from_millis(2);
 
 /// Sends until the count or the time is reached, and writes what it came to.
 pub(crate) async fn run(args: BenchProduceArgs) -> Result<(), Failure> {
@@ -147,7 +145,7 @@ pub(super) async fn drive(
             }),
             pace: args.rate.map(|rate| {
                 let period = f64::from(args.batch) * connections as f64 / rate as f64;
-                Pace { begin, period: Duration::from_secs_f64(period) }
+                Pace { begin, period: Duration::from_secs_f64(period), woke: begin }
             }),
             load: load.clone(),
             first: number as u64,
@@ -248,11 +246,13 @@ struct Pace {
     begin: Monotonic,
     /// The time between two requests of one connection.
     period: Duration,
+    /// When the sender last woke. Nothing is due earlier: a timer that is late is not the broker's doing.
+    woke: Monotonic,
 }
 
 impl Pace {
     fn due(self, number: u64) -> Monotonic {
-        self.begin + self.period.mul_f64(number as f64)
+        self.woke.max(self.begin + self.period.mul_f64(number as f64))
     }
 }
 
@@ -286,6 +286,9 @@ impl Sender {
             // Only a rate makes a pipeline run dry before its end.
             let due = self.pace.map_or(now, |pace| pace.due(requests));
             self.clock.sleep_until(self.end.map_or(due, |end| due.min(end))).await;
+            if let Some(pace) = self.pace.as_mut().filter(|_| due > now) {
+                pace.woke = self.clock.monotonic();
+            }
         }
     }
 
@@ -307,8 +310,7 @@ impl Sender {
             let queue_id = queues[number as usize % queues.len()];
             let of_all = *first + number * *step;
             if let Some(sent) = &load.sent {
-                let was_due = due(number).filter(|due| now.since(*due) > TIMER_SLACK);
-                sent(of_all, now, was_due.unwrap_or(now));
+                sent(of_all, now, due(number).unwrap_or(now));
             }
             let properties = &load.properties[(of_all % load.properties.len() as u64) as usize];
             let body = &load.body;
@@ -336,8 +338,7 @@ impl Sender {
 /// The latency of a request that was sent at `sent` and due at `due`: from when it was due, if it
 /// had to wait for earlier ones.
 fn since_due(latency: Duration, sent: Monotonic, due: Option<Monotonic>) -> Duration {
-    let late = due.map_or(Duration::ZERO, |due| sent.since(due));
-    if late > TIMER_SLACK { latency + late } else { latency }
+    latency + due.map_or(Duration::ZERO, |due| sent.since(due))
 }
 
 #[cfg(test)]
@@ -357,7 +358,14 @@ mod tests {
         let at = |millis| Monotonic(Duration::from_millis(millis));
         let latency = Duration::from_millis(3);
         assert_eq!(since_due(latency, at(10), None), latency);
-        assert_eq!(since_due(latency, at(10), Some(at(9))), latency);
+        assert_eq!(since_due(latency, at(10), Some(at(9))), Duration::from_millis(4));
         assert_eq!(since_due(latency, at(110), Some(at(10))), Duration::from_millis(103));
+    }
+
+    #[test]
+    fn a_late_timer_adds_nothing_and_does_not_lower_the_rate() {
+        let at = |millis| Monotonic(Duration::from_millis(millis));
+        let pace = Pace { begin: at(0), period: Duration::from_secs(1), woke: at(1_003) };
+        assert_eq!([pace.due(1), pace.due(2)], [at(1_003), at(2_000)]);
     }
 }
