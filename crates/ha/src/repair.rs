@@ -14,6 +14,9 @@ use crate::node::{ANSWER_WAIT_MAX, Ha};
 
 /// For one member's answer, which may have to come from its device.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The first pause before quarantined ranges are asked for again, and the longest.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 impl Ha {
     /// Answers the store's reports of damage until `work` ends.
@@ -25,7 +28,21 @@ impl Ha {
             }
             std::future::pending::<()>().await;
         };
-        race(work, repairing).await;
+        race(work, race(repairing, self.keep_restoring())).await;
+    }
+
+    /// Asks for what is quarantined, at once and then ever more seldom.
+    async fn keep_restoring(&self) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            match self.0.store.repair_quarantined().await {
+                Ok(true) => self.0.changed.stop(),
+                Ok(false) => {}
+                Err(error) => tracing::error!(%error, "quarantined ranges cannot be repaired"),
+            }
+            self.0.handles.clock.sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
     }
 
     async fn repair(&self, mut damage: Damage) {

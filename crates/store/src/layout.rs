@@ -115,6 +115,11 @@ impl Layout {
         join(&self.root, "cut-to")
     }
 
+    /// The queues that the next opening fills from the log.
+    pub(crate) fn rebuild_queues(&self) -> String {
+        join(&self.root, "rebuild-queues")
+    }
+
     /// With direct I/O: the newest part of the log, until it is in its segments.
     pub(crate) fn ring(&self) -> String {
         join(&self.root, "ring")

@@ -44,6 +44,7 @@ mod proof;
 mod quarantine;
 mod recovery;
 mod recovery_watch;
+mod restore;
 mod retention;
 mod search;
 mod segment_set;

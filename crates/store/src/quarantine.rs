@@ -45,7 +45,7 @@ pub(crate) struct Quarantine {
     ranges: RwLock<BTreeMap<u64, Quarantined>>,
     /// Whether there is any, or a stray entry: what every read asks first.
     is_used: AtomicBool,
-    /// How many times a range was added, and how many of them the file holds.
+    /// How many times a range was added or removed, and how many of them the file holds.
     changes: Watermark,
     written: AtomicU64,
     /// Entries of queues that lead astray: topic, queue, place.
@@ -140,6 +140,12 @@ impl Quarantine {
         ranges.insert(from, range);
         drop(ranges);
         self.is_used.store(true, Ordering::Release);
+        self.changes.raise_to(self.changes.reached() + 1);
+    }
+
+    /// Forgets the range that begins at `from`: it was repaired.
+    pub(crate) fn remove(&self, from: u64) {
+        self.ranges.write().unwrap_or_else(PoisonError::into_inner).remove(&from);
         self.changes.raise_to(self.changes.reached() + 1);
     }
 

@@ -360,6 +360,16 @@ impl Store {
         self.0.log.damages()
     }
 
+    /// Reports every quarantined range to [`Store::damages`], and ends the quarantine of those that are repaired.
+    /// True when the store must be opened again before their messages can be read.
+    ///
+    /// # Errors
+    /// What the disk says.
+    pub async fn repair_quarantined(&self) -> io::Result<bool> {
+        let Shared { log, queues, disk, layout, .. } = &*self.0;
+        crate::restore::restore(log, queues, disk, layout).await
+    }
+
     /// How many damaged ranges were repaired since the store opened.
     pub fn repairs(&self) -> u64 {
         self.0.log.repairs()
@@ -413,6 +423,14 @@ impl Store {
     /// What the disk says; `NotFound` when it was cleaned away.
     pub async fn part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
         self.0.log.part(from, bytes_max).await
+    }
+
+    /// As [`Store::part`], but also records that were appended lately are checked.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn checked_part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
+        self.0.log.read_part(from, bytes_max, false).await
     }
 
     /// Shows, in order, the records that are no older than `age`, visible or not, within the last `len_max`

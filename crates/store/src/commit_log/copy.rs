@@ -75,6 +75,17 @@ impl CommitLog {
     /// # Errors
     /// What the disk says; `NotFound` when the segment was cleaned away.
     pub(crate) async fn part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
+        // Each record is checked that may have changed since it was written.
+        self.read_part(from, bytes_max, self.recent().contains(&from)).await
+    }
+
+    /// The same; what `is_recent` is taken to be in memory and sound.
+    pub(crate) async fn read_part(
+        &self,
+        from: u64,
+        bytes_max: u64,
+        is_recent: bool,
+    ) -> io::Result<Option<Part>> {
         let limit = self.committed.reached();
         if from >= limit {
             return Ok(None);
@@ -90,8 +101,6 @@ impl CommitLog {
         if let Some(to) = self.quarantine().end_of(from) {
             return Ok(Some(Part::Damaged { from, to: to.min(end) }));
         }
-        // Each record is checked that may have changed since it was written.
-        let is_recent = self.recent().contains(&from);
         if !is_recent && !segment.is_loaded(from..end.min(from + bytes_max)) {
             self.load(&segment, from..end.min(from + bytes_max)).await;
         }

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::damage::Damage;
 use super::log::CommitLog;
+use super::read::next_at;
 use crate::segment_set::Segment;
 
 /// The longest range that is repaired: it is held in memory.
@@ -28,6 +29,24 @@ impl CommitLog {
     /// How many ranges were repaired. A reader that fails while this changes reads again.
     pub(crate) fn repairs(&self) -> u64 {
         self.repairs.count.load(Ordering::Acquire)
+    }
+
+    /// The records of a quarantined range, and whether they were written anew just now; `None` when no copy
+    /// has them.
+    pub(crate) async fn repair_quarantined(
+        &self,
+        range: Range<u64>,
+    ) -> io::Result<Option<(Bytes, bool)>> {
+        let limit = self.flushed.reached().min(range.start.saturating_add(REPAIR_LEN_MAX));
+        let holds =
+            |segment: &Segment| range.end <= segment.end().min(limit) && self.refusal().is_none();
+        let Some(segment) = self.segments.find(range.start).filter(holds) else { return Ok(None) };
+        self.load(&segment, range.clone()).await;
+        let is_damaged = next_at(&segment, range.start).is_err();
+        if is_damaged && !self.repair(&segment, range.clone()).await {
+            return Ok(None);
+        }
+        Ok(Some((segment.slice(range)?, is_damaged)))
     }
 
     /// Whether `range`, which is damaged, was written anew.

@@ -105,6 +105,11 @@ impl Shelf {
         open.closed_dirty = false;
     }
 
+    /// Says that any file may have bytes that no sync has confirmed.
+    pub(super) fn doubt_all(&self) {
+        self.open().closed_dirty = true;
+    }
+
     /// Whether only a sync of everything can confirm what was written.
     pub(super) fn has_closed_dirty(&self) -> bool {
         self.open().closed_dirty

@@ -140,6 +140,15 @@ impl Queues {
         self.common.outlived.noted()
     }
 
+    /// Lets the next sync cover what earlier processes wrote, too.
+    ///
+    /// Scenario: 1. a start makes an entry zero whose record is lost, and is killed; 2. the next start
+    /// reads zeros and writes nothing; 3. a checkpoint passes the lost record's offset; 4. the power fails,
+    /// and the entry is back among those that are vouched for.
+    pub(crate) fn doubt_all(&self) {
+        self.common.shelf.doubt_all();
+    }
+
     /// Makes every entry durable that was written before the call. Visits the dirty queues alone;
     /// when they are many, or one of their files was closed meanwhile, one sync of everything
     /// takes the place of theirs.

@@ -30,6 +30,7 @@ use crate::error::OpenError;
 use crate::index::{self, Index};
 use crate::layout::{Layout, parent};
 use crate::quarantine::Quarantine;
+use crate::restore;
 use crate::segment_set::SegmentSet;
 
 pub(crate) use missing::refuse_missing_log;
@@ -106,13 +107,18 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     let vouched = durable_to.max(first);
 
     let queues = queues::open(disk, layout, config).await?;
+    if unclean {
+        queues.doubt_all();
+    }
+    let emptied = restore::empty_listed(&queues, disk, layout).await;
+    let emptied = emptied.map_err(|error| OpenError::disk(&layout.rebuild_queues(), error))?;
     let deleted = Deleted::read(disk, &layout.deleted()).await;
     let deleted = deleted.map_err(|error| OpenError::disk(&layout.deleted(), error))?;
     queues::leave_out(&queues, &deleted, |queue| queue.is_bare()).await?;
     if checkpoint.is_none() {
         refuse_empty_log(disk, layout, (&segments, &queues, &times)).await?;
     }
-    let moment = checkpoint.filter(|_| !unclean).map(|vouched| Moment {
+    let moment = checkpoint.filter(|_| !unclean && !emptied).map(|vouched| Moment {
         durable_to: vouched.durable_to,
         queue_entries: vouched.queue_entries,
         log_first: first,
@@ -128,7 +134,7 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     }
     // Nobody has counted the entries before a cut.
     let is_whole = |page: Checkpoint| is_cut || page.queue_entries == queue_entries;
-    let whole = whole && checkpoint.is_some_and(is_whole);
+    let whole = whole && !emptied && checkpoint.is_some_and(is_whole);
     let filled_to = if whole { vouched } else { first };
 
     let limit = if let Some(Plan::CutTo(to)) = plan { to } else { u64::MAX };

@@ -147,6 +147,47 @@ async fn struck(world: &World, node: &Node, path: &str, at: u64) -> Store {
 }
 
 #[test]
+fn a_quarantined_record_is_repaired_once_a_copy_answers_also_if_its_queue_was_rebuilt() {
+    for is_rebuilt in [false, true] {
+        let world = World::new(4);
+        let node = world.node("broker");
+        world.block_on(async {
+            let mut store = struck(&world, &node, &segment_path(1), 300).await;
+            assert_eq!(read_over(&store).await.1, 1);
+            if is_rebuilt {
+                store.shutdown().await.unwrap();
+                let (disk, files) = (world.runtime(&node).disk, world.disk_image(&node).cache);
+                for path in files.keys().filter(|path| path.contains("/consumequeue/")) {
+                    disk.remove_file(path).await.unwrap();
+                }
+                world.restart(&node);
+                store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
+            }
+            let mut sound = world.disk_image(&node).durable[&segment_path(1)].to_vec();
+            sound[300] ^= 1 << 3;
+            let mut damages = store.damages();
+            world.spawn_on(&node, async move {
+                // The copy is away at first.
+                drop(damages.recv().await);
+                let damage = damages.recv().await.unwrap();
+                sound.truncate((damage.range().end - SEGMENT) as usize);
+                damage.repair(sound.into()).unwrap();
+            });
+            assert!(!store.repair_quarantined().await.unwrap());
+            assert_eq!(store.quarantined().len(), 1);
+            assert_eq!(store.repair_quarantined().await.unwrap(), is_rebuilt);
+            assert_eq!(read_over(&store).await.1, u64::from(is_rebuilt));
+            store.shutdown().await.unwrap();
+            world.restart(&node);
+            let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
+            let (found, skips) = read_over(&store).await;
+            assert_eq!((found.len() as u64, skips), (COUNT, 0));
+            assert_eq!(store.quarantined(), []);
+        });
+    }
+}
+
+#[test]
 fn a_record_that_rots_while_the_store_is_open_is_never_served_and_on_record() {
     // Magic, place in the queue, place in the log, length of the body, body, topic.
     for at in [5, 23, 30, 86, 300, 790] {

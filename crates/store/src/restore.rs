@@ -1,0 +1,91 @@
+//! Quarantined ranges come back from other copies of the log: a start finds damage before it can ask anybody,
+//! and a copy that was away may be back.
+//!
+//! *Invariant:* a range leaves the quarantine only when its records stand in their queues, or those queues
+//! are listed in the file `rebuild-queues`, which the next opening fills from the log.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use message::record::View;
+use runtime::Disk;
+
+use crate::commit_log::{CommitLog, takes_place};
+use crate::consume_queue::Queues;
+use crate::layout::Layout;
+
+/// Topics and queue ids.
+type Listed = BTreeSet<(String, u32)>;
+
+/// See [`crate::Store::repair_quarantined`].
+pub(crate) async fn restore(
+    log: &CommitLog,
+    queues: &Queues,
+    disk: &Disk,
+    layout: &Layout,
+) -> io::Result<bool> {
+    let mut needs_opening = false;
+    for range in log.quarantine().all() {
+        let Some((bytes, is_new)) = log.repair_quarantined(range.from..range.to).await? else {
+            continue;
+        };
+        let (mut rest, mut lacking) = (&bytes[..], Listed::new());
+        while let Ok(record) = View::parse(rest) {
+            if takes_place(record.sys_flag) && !is_in_its_queue(queues, &record).await? {
+                lacking.insert((record.topic.to_owned(), record.queue_id));
+            }
+            rest = &rest[record.store_size as usize..];
+        }
+        if !lacking.is_empty() {
+            if !is_new {
+                // Dispatch has refused these very bytes, and would again after each opening.
+                continue;
+            }
+            tracing::warn!(
+                ?lacking,
+                "these queues lack repaired messages; the next start rebuilds them"
+            );
+            lacking.extend(listed(disk, layout).await?);
+            disk.replace(&layout.rebuild_queues(), &serde_json::to_vec(&lacking)?).await?;
+            needs_opening = true;
+        }
+        log.quarantine().remove(range.from);
+        log.quarantine().write(disk).await?;
+    }
+    Ok(needs_opening)
+}
+
+async fn is_in_its_queue(queues: &Queues, record: &View<'_>) -> io::Result<bool> {
+    let Some(queue) = queues.find(record.topic, record.queue_id) else { return Ok(false) };
+    let place = record.queue_offset.0;
+    if place >= queue.dispatched().reached() {
+        return Ok(false);
+    }
+    let entry = queue.entry(place).await?;
+    Ok(entry.is_some_and(|entry| !entry.is_filler() && entry.physical == record.physical_offset.0))
+}
+
+async fn listed(disk: &Disk, layout: &Layout) -> io::Result<Listed> {
+    match disk.read(&layout.rebuild_queues()).await {
+        Ok(text) => Ok(serde_json::from_slice(&text)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Listed::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Removes the files of the listed queues, and then the list. Says whether there were any.
+pub(crate) async fn empty_listed(
+    queues: &Queues,
+    disk: &Disk,
+    layout: &Layout,
+) -> io::Result<bool> {
+    let listed = listed(disk, layout).await?;
+    if listed.is_empty() {
+        return Ok(false);
+    }
+    for queue in listed.iter().filter_map(|(topic, queue_id)| queues.find(topic, *queue_id)) {
+        queue.remove_from(0).await?;
+    }
+    disk.remove_file(&layout.rebuild_queues()).await?;
+    Ok(true)
+}
