@@ -545,6 +545,10 @@ impl Candidate for Ha {
         pace.is_some_and(|(_, since)| now.since(since) > self.0.config.silence_max)
     }
 
+    fn is_alone(&self) -> bool {
+        !self.0.replicas.has_majority()
+    }
+
     fn meet(&self, first: Frame, stream: Stream) -> Boxed<'static, ()> {
         let ha = self.clone();
         Box::pin(async move { ha.serve_until_the_end(Some(first), stream).await })

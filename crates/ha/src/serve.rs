@@ -19,6 +19,8 @@ use crate::node::{ANSWER_WAIT_MAX, Ha, Table, peer};
 const WINDOW_LEN: u64 = 32 << 20;
 /// The most records in one frame, in bytes: the slave confirms one while the next is on its way.
 const PART_LEN: u64 = 256 << 10;
+/// The same while a slave catches up under flow control: sends may wait for the thread that checks a frame.
+const PACED_PART_LEN: u64 = 32 << 10;
 /// How often committed offsets are sent, at the most.
 const OFFSETS_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a slave that is not read from waits to hear what may be seen.
@@ -73,8 +75,9 @@ impl Ha {
             Frame::Fetch(fetch) => self.send_range(&mut stream, fetch).await,
             Frame::Hello(hello) => match self.greet(&hello).await? {
                 Ok(welcome) => {
+                    let epoch = welcome.epochs.last().map_or(0, |epoch| epoch.number);
                     frame::write(&mut stream, &Frame::Welcome(welcome)).await?;
-                    self.feed(stream, &hello).await
+                    self.feed(stream, &hello, epoch).await
                 }
                 Err(refused) => {
                     // Whoever has followed an elected leader asks again until that one has begun.
@@ -173,8 +176,8 @@ impl Ha {
         Welcome { epochs, sync, address, peers }
     }
 
-    /// Sends the log to a slave for as long as it listens.
-    async fn feed(&self, stream: Stream, hello: &Hello) -> io::Result<()> {
+    /// Sends the log to a slave for as long as it listens. `epoch` is the last one that it was told of.
+    async fn feed(&self, stream: Stream, hello: &Hello, epoch: u64) -> io::Result<()> {
         let replicas = &self.0.replicas;
         let connection = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
         let (from, mut to) = split(stream);
@@ -202,7 +205,7 @@ impl Ha {
                 }
             }
         };
-        let ended = match race(listening, self.send(&mut to, hello.end, &acked)).await {
+        let ended = match race(listening, self.send(&mut to, (epoch, hello.end), &acked)).await {
             Either::Left(ended) | Either::Right(ended) => ended,
         };
         if !hello.takes_back {
@@ -217,7 +220,7 @@ impl Ha {
     async fn send(
         &self,
         to: &mut (impl AsyncWrite + Unpin),
-        from: u64,
+        (epoch, from): (u64, u64),
         acked: &Watermark,
     ) -> io::Result<()> {
         let Self(shared) = self;
@@ -229,7 +232,18 @@ impl Ha {
         let (began, lacked) = (clock.monotonic(), store.readable().reached().saturating_sub(from));
         loop {
             let readable = store.readable().reached();
-            let part = store.part(at, PART_LEN).await?;
+            let is_paced = shared.config.catch_up_rate.is_some() && at < from + lacked;
+            let len = if is_paced { PACED_PART_LEN } else { PART_LEN };
+            // A slave that was sent a damaged record comes again, and asks for that one first.
+            let part = match at == from {
+                true => store.checked_part(at, len).await?,
+                false => store.part(at, len).await?,
+            };
+            // Behind the read: a leader that is elected again writes on, in an epoch that the slave must hear of first.
+            let is_over = |election: &Election| Epochs::of_round(election.leader().0) != epoch;
+            if shared.election.as_ref().is_some_and(is_over) {
+                return Err(io::Error::other("another round has begun"));
+            }
             let is_last = part.is_none();
             // Behind the read: a topic is in force before its first message is stored.
             for table in [Table::Topics, Table::Groups] {

@@ -96,7 +96,7 @@ pub(crate) struct Report {
     #[serde(default)]
     pub(crate) is_stuck: bool,
     /// Whether it was chosen for this round and will not lead it: it has started again since, and may have
-    /// lost some of what it had said that it holds.
+    /// lost some of what it had said that it holds. Or it hears nobody any more.
     pub(crate) declines: bool,
     /// Whether it still has all that it ever confirmed. Not after its disk was replaced, nor after a loss
     /// of power under ASYNC_FLUSH, until it has caught up with a leader.

@@ -405,11 +405,15 @@ impl Driver {
         let page = &self.raft.store().page;
         let candidate = self.election.state().candidate.clone();
         let Decision { round, leader, .. } = page.decision;
+        // A leader that hears nobody may still be heard, and would be taken for well.
+        let is_deaf = self.raft.raft.leader_id == INVALID_ID
+            && candidate.as_ref().is_some_and(|it| it.is_alone());
         Report {
             round,
-            declines: leader == Some(self.election.0.config.id) && round <= self.before,
+            declines: leader == Some(self.election.0.config.id)
+                && (round <= self.before || is_deaf),
             position: candidate.as_ref().map(|candidate| candidate.position()),
-            leads: candidate.as_ref().and_then(|candidate| candidate.leads()),
+            leads: candidate.as_ref().and_then(|candidate| candidate.leads()).filter(|_| !is_deaf),
             is_settled: candidate.as_ref().is_some_and(|candidate| candidate.is_settled()),
             is_stuck: candidate.is_some_and(|candidate| candidate.is_stuck()),
             is_complete: page.is_complete,

@@ -68,6 +68,8 @@ pub(crate) trait Candidate: Send + Sync {
     fn is_settled(&self) -> bool;
     /// Whether its disk has stood still for a while, with messages that wait for it.
     fn is_stuck(&self) -> bool;
+    /// Whether it leads, and has not heard a majority for a while.
+    fn is_alone(&self) -> bool;
     /// Serves a connection of another member that is not about the election.
     fn meet(&self, first: Frame, stream: Stream) -> Boxed<'static, ()>;
 }

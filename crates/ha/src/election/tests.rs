@@ -38,6 +38,10 @@ impl Candidate for Pretender {
         self.is_stuck.load(Ordering::Relaxed)
     }
 
+    fn is_alone(&self) -> bool {
+        false
+    }
+
     fn meet(&self, _: Frame, _: Stream) -> Boxed<'static, ()> {
         Box::pin(async {})
     }
@@ -413,4 +417,53 @@ fn the_preferred_member_leads_again_once_it_has_caught_up_unless_its_disk_stood_
         preferred.pretender.is_stuck.store(false, Ordering::Relaxed);
         stays("its disk stood still").await;
     });
+}
+
+// The next three follow scenarios of the raft crate's tests: `test_leader_cycle`,
+// `test_leader_transfer_timeout` and `test_disruptive_follower_pre_vote`.
+
+#[test]
+fn each_member_can_lead_in_turn() {
+    run(|world, nodes| async move {
+        let mut members = Vec::new();
+        for node in &nodes[..3] {
+            members.push(Member::start(&world, node, 10).await);
+        }
+        members.iter().zip(&nodes).for_each(|(member, node)| member.keep_up(&world, node));
+        let (mut round, _) = members[0].leader_after(&world, 0).await;
+        for wished in [1, 2, 3, 1] {
+            world.sleep(Duration::from_secs(1)).await;
+            members[0].election.wish(wished);
+            let leader;
+            (round, leader) = members[0].leader_after(&world, round).await;
+            assert_eq!(leader, wished);
+        }
+    });
+}
+
+#[test]
+fn a_transfer_to_a_member_that_is_cut_off_leaves_a_leader() {
+    run(|world, nodes| async move {
+        let (members, _) = that_keep_up(&world, &nodes).await;
+        sim::fault::partition::split(&world.control(), &nodes[2..3]);
+        world.sleep(Duration::from_secs(10)).await;
+        let (round, _) = members[0].election.leader();
+        members[0].election.wish(3);
+        assert_eq!(members[0].leader_after(&world, round).await.1, 2);
+    });
+}
+
+#[test]
+fn two_members_that_reach_each_other_only_through_the_third_come_to_rest() {
+    for (one, other) in [(0, 1), (1, 2), (0, 2)] {
+        run(|world, nodes| async move {
+            let (members, _) = that_keep_up(&world, &nodes).await;
+            sim::fault::partition::both_ways(&world.control(), &nodes[one], &nodes[other]);
+            let third = &members[3 - one - other].election;
+            world.sleep(Duration::from_secs(10)).await;
+            let before = third.leader();
+            world.sleep(Duration::from_secs(20)).await;
+            assert!(before.1.is_some() && third.leader() == before, "{before:?}");
+        });
+    }
 }
