@@ -38,6 +38,7 @@ pub(crate) async fn keep_registered(state: Arc<State>, client: Client, number: u
     let mut retry = first_retry;
     let mut is_stranger = state.tables.are_new();
     let mut registered_over = None;
+    let mut silent = String::new();
     loop {
         let changes = state.tables.topics_changed().reached();
         let registering = async {
@@ -48,7 +49,7 @@ pub(crate) async fn keep_registered(state: Arc<State>, client: Client, number: u
             if is_stranger {
                 take_leave(&state, &client, address).await?;
             }
-            register(&state, &client, number, registered_over).await
+            register(&state, &client, number, registered_over, &silent).await
         };
         let Either::Right(registered) = race(state.draining.stopped(), registering).await else {
             return;
@@ -61,7 +62,13 @@ pub(crate) async fn keep_registered(state: Arc<State>, client: Client, number: u
                 retry = first_retry;
                 let lost = race(connection.closed(), state.clock.sleep(interval));
                 let changed = race(state.tables.topics_changed().wait(changes + 1), lost);
-                race(state.draining.stopped(), changed).await;
+                let others_silent = others_are_silent(&state, &silent);
+                if let Either::Right(others) =
+                    race(race(state.draining.stopped(), changed), others_silent).await
+                {
+                    // Although the topics are the same.
+                    (registered_over, silent) = (None, others);
+                }
                 Duration::ZERO
             }
             Err(error) => {
@@ -77,6 +84,30 @@ pub(crate) async fn keep_registered(state: Arc<State>, client: Client, number: u
             return;
         }
     }
+}
+
+/// Of an elected leader with write names: the broker ids of the members that do not follow it, with commas.
+fn silent_members(state: &State) -> Option<String> {
+    let has_write_names = state.config.peers.as_ref()?.write_names;
+    let status = state.ha.as_ref()?.status();
+    let ids = status.members.iter().map(|member| member.id as i64);
+    let silent = ids.filter(|id| status.replicas.iter().all(|replica| replica.id != *id));
+    let silent: Vec<String> = silent.map(|id| id.to_string()).collect();
+    (has_write_names && status.leads).then(|| silent.join(","))
+}
+
+/// Returns the silent members once they are others than a name server was `told`. By two looks in a row: after
+/// each election nobody follows for a moment.
+async fn others_are_silent(state: &State, told: &str) -> String {
+    let mut last = None;
+    while let Some(silent) = silent_members(state) {
+        if silent != told && last.as_ref() == Some(&silent) {
+            return silent;
+        }
+        last = Some(silent);
+        state.clock.sleep(Duration::from_millis(state.config.ha_silence_ms_max / 2)).await;
+    }
+    std::future::pending().await
 }
 
 /// Why a registration did not happen.
@@ -97,6 +128,7 @@ async fn register(
     client: &Client,
     number: usize,
     registered_over: Option<u64>,
+    silent: &str,
 ) -> Result<Connection, RegisterError> {
     let address = &state.config.namesrv[number];
     let parts = parts(state.tables.topics().to_wrapper(), state.config.permission, PART_BYTES_MAX);
@@ -137,6 +169,9 @@ async fn register(
             let counts = |member: &ha::Member| member.standing == Some(ha::Standing::Member);
             let others = election.members().iter().filter(|member| counts(member)).count();
             request.ext_fields.insert("writeNames", others.to_string());
+        }
+        if !silent.is_empty() {
+            request.ext_fields.insert("silentIds", silent.to_owned());
         }
         let reply = ask(client, address, request.with_body(body), timeout(state)).await?;
         if let Some(remark) = reply.remark.as_ref().filter(|remark| !remark.is_empty()) {

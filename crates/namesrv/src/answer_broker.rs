@@ -12,6 +12,7 @@ use crate::config::ORDER_TOPIC_CONFIG;
 use crate::refusal::Refusal;
 use crate::register::Registration;
 use crate::state::State;
+use crate::table::MASTER_ID;
 
 /// Brokers before 3.0.11 send the bare topic table.
 const VERSION_OF_REGISTER_BODY: i32 = 37;
@@ -33,7 +34,7 @@ pub(crate) fn register(
     let (write_names, epoch) = (field("writeNames").unwrap_or(0) as usize, field("epoch"));
     let registration = Registration {
         cluster_name: header.cluster_name,
-        broker_name: header.broker_name,
+        broker_name: header.broker_name.clone(),
         broker_id: header.broker_id,
         broker_addr: header.broker_addr,
         ha_server_addr: header.ha_server_addr,
@@ -48,6 +49,11 @@ pub(crate) fn register(
     if let Some(leader) = registered.led_by {
         let remark = format!("{leader} leads {claimed} by now, in a later epoch");
         return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
+    }
+    if header.broker_id == MASTER_ID {
+        let silent = request.ext_fields.get("silentIds").unwrap_or_default().split(',');
+        let ids = silent.take(WRITE_NAMES_MAX).filter_map(|id| id.parse().ok());
+        state.table().note_silent(&header.broker_name, ids.collect());
     }
     if connection.is_closed() {
         // It ended while we registered it, and the service may have been told before: take it back,

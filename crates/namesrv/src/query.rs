@@ -47,10 +47,15 @@ impl RouteTable {
         for queue in leaders.iter().filter(|queue| permission::is_writable(queue.perm)) {
             let count = self.write_names.get(&queue.broker_name).copied().unwrap_or(0);
             let Some(broker) = self.brokers.get(&queue.broker_name) else { continue };
-            let others = broker.broker_addrs.iter().filter(|(id, _)| **id != MASTER_ID);
+            // What a leader said holds as long as there is one.
+            let leader = broker.broker_addrs.get(&MASTER_ID);
+            let silent = leader.and(self.silent.get(&queue.broker_name));
+            let passes_on =
+                |id: &i64| *id != MASTER_ID && silent.is_none_or(|ids| !ids.contains(id));
+            let others = broker.broker_addrs.iter().filter(|(id, _)| passes_on(id));
             let mut others: Vec<&String> = others.map(|(_, address)| address).collect();
             if others.is_empty() {
-                others = broker.broker_addrs.values().collect();
+                others.extend(leader);
             }
             for (number, address) in (1..=count).zip(others.iter().cycle()) {
                 let broker_name = format!("{}#{number}", queue.broker_name);

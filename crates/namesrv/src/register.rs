@@ -103,6 +103,12 @@ impl RouteTable {
         Registered { conflict_with, ..self.master_for(&from.broker_name, from.broker_id) }
     }
 
+    /// A leader says which of its members it does not hear. No write name leads to them: a host that is gone
+    /// stays registered for two minutes, and each send to it would wait for its timeout.
+    pub fn note_silent(&mut self, broker_name: &str, ids: Vec<i64>) {
+        self.silent.insert(broker_name.to_owned(), ids);
+    }
+
     /// The address that leads this broker name in a later epoch. Scenario: 1. a leader is cut off from the
     /// members, who elect another one; 2. it still reaches the name servers, and registers as every 30 s;
     /// 3. clients would be sent to it.

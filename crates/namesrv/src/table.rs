@@ -29,6 +29,8 @@ pub struct RouteTable {
     pub(crate) live: BTreeMap<String, Live>,
     /// How many further names the routes of a broker have.
     pub(crate) write_names: BTreeMap<String, usize>,
+    /// By broker name, the ids of members that their leader does not hear.
+    pub(crate) silent: BTreeMap<String, Vec<i64>>,
     /// The epoch in which the master of a broker name leads, if it said so.
     pub(crate) epochs: BTreeMap<String, u64>,
     /// When it was said last that two addresses claim this broker name and id.
@@ -76,6 +78,7 @@ impl RouteTable {
     fn remove_broker_name(&mut self, broker_name: &str) {
         self.brokers.remove(broker_name);
         self.write_names.remove(broker_name);
+        self.silent.remove(broker_name);
         self.epochs.remove(broker_name);
         self.conflicts_told.retain(|(name, _), _| name != broker_name);
         self.topics.retain(|_, brokers| {

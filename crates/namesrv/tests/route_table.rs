@@ -301,6 +301,10 @@ fn followers_of_an_elected_leader_take_sends_under_names_of_their_own() {
     let named = |name: &str, address: &str| (name.to_owned(), address.to_owned());
     assert_eq!(written(&table), [named("g#1", "one"), named("g#2", "three")]);
     assert_eq!(table.route("TopicA").unwrap().broker_datas.len(), 1, "tools see what there is");
+    table.note_silent("g", vec![1]);
+    assert_eq!(written(&table), [named("g#1", "three"), named("g#2", "three")]);
+    table.note_silent("g", vec![1, 3]);
+    assert_eq!(written(&table), [named("g#1", "leader"), named("g#2", "leader")]);
     // The leader dies: there are as many names as before.
     table.connection_lost(1);
     assert_eq!(written(&table), [named("g#1", "one"), named("g#2", "three")]);

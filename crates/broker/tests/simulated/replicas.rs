@@ -12,6 +12,7 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
 use sim::{Control, Node, World};
 use store::FlushMode;
+use tokio::io::AsyncWriteExt;
 
 use crate::scene::{
     Pulled, SECOND, Sent, TOPIC, commit_header, config, header_of, pull_header, send_header,
@@ -226,6 +227,35 @@ fn a_slave_that_is_there_and_does_not_answer_is_waited_for() {
         assert!(took >= 3 * SECOND && took < 4 * SECOND, "it took {took:?}");
         pair.control.sleep(5 * SECOND).await;
         assert_eq!(pair.send(0, "alone").await.unwrap().code, ResponseCode::SLAVE_NOT_AVAILABLE);
+    });
+}
+
+/// RocketMQ #3015: any eight bytes on the port of slaves counted as a confirmation.
+#[test]
+fn what_is_said_without_a_welcome_confirms_nothing() {
+    run(2, (FlushMode::Async, Role::SyncMaster), async |pair| {
+        pair.control.sleep(SECOND).await;
+        pair.send(0, "made").await.unwrap();
+        pair.until_in_sync(0, 1).await;
+        let [one, two] = &pair.nodes;
+        sim::fault::partition::both_ways(&pair.control, one, two);
+        let runtime = pair.control.runtime(&pair.client);
+        pair.control.spawn_on(&pair.client, async move {
+            runtime.clock.sleep(SECOND).await;
+            // Wherever the log ends: as RocketMQ's slave would say it, and as a frame of ours.
+            for end in (0..600_u64).map(u64::to_be_bytes) {
+                for bytes in [end.to_vec(), [&[9, 0, 0, 0, 16], &end[..], &end[..]].concat()] {
+                    let net = runtime.net.clone();
+                    runtime.tasks.detach("stranger", async move {
+                        if let Ok(mut stream) = net.connect("one:10912", SECOND).await {
+                            let _ = stream.write_all(&bytes).await;
+                        }
+                    });
+                }
+                runtime.clock.sleep(Duration::from_millis(1)).await;
+            }
+        });
+        assert_eq!(pair.send(0, "late").await.unwrap().code, ResponseCode::FLUSH_SLAVE_TIMEOUT);
     });
 }
 
