@@ -190,6 +190,23 @@ pub enum Table {
     Groups,
 }
 
+/// How far a broker that elects is, in offsets of its log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// The number of the last epoch that it knows: one for each round.
+    pub round: u64,
+    /// Where that epoch begins.
+    pub start: u64,
+    /// Whether it leads that round.
+    pub leads: bool,
+    /// Whether it is the preferred leader.
+    pub is_preferred: bool,
+    /// The end of what consumers may see.
+    pub shown: u64,
+    /// The end of what it holds as its flush mode says.
+    pub held: u64,
+}
+
 /// One thing that a client did or saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
@@ -467,6 +484,15 @@ pub enum What {
         node: String,
         /// The number of its epoch: where members elect, one for each round.
         round: u64,
+    },
+    /// A broker that elects was looked at.
+    Stands {
+        /// The name.
+        broker: String,
+        /// The node.
+        node: String,
+        /// What was seen.
+        standing: Standing,
     },
     /// Every group has consumed everything, and nobody has left yet.
     Drained,

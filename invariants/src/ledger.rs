@@ -284,6 +284,17 @@ impl Ledger {
         self.of(node).rev().find(is_step).filter(|entry| entry.fault.ends())
     }
 
+    /// Whether an entry is no fault, but what a start or the change of a leader leaves: a broker stops,
+    /// and starts at once in its new role.
+    pub(crate) fn is_change_of_role(&self, entry: &Entry) -> bool {
+        let is_start = |it: &Entry| it.fault == Fault::Started && it.at_ms == entry.at_ms;
+        match entry.fault {
+            Fault::Started | Fault::Leads { .. } | Fault::SteppedDown { .. } => true,
+            Fault::Stopped => self.of(&entry.node).any(is_start),
+            _ => false,
+        }
+    }
+
     /// The entries of `node` since it was last started before `until_ms`, up to then.
     pub fn since_start(&self, node: &str, until_ms: u64) -> Vec<&Entry> {
         let mut since: Vec<&Entry> = Vec::new();

@@ -398,7 +398,7 @@ mod tests {
         // The model has no transactions. It deletes nothing, has room without end and no keys, nobody probes it, no disk
         // of it rots, nobody creates topics; its one consumer is no group, and its pulls do not wait. Nothing is
         // delayed or popped, and there is one copy.
-        const BEYOND: &str = "L1 L10 H1 H2 H3 H4 H5 H6 H7 B1 C1 C10 C11 C2 C4 C5 C6 C7 C9 D12 D8 D9 E1 E2 E3 E4 E5 \
+        const BEYOND: &str = "L1 L4 L6 L8 L10 L13 H1 H2 H3 H4 H5 H6 H7 B1 C1 C10 C11 C2 C4 C5 C6 C7 C9 D12 D8 D9 E1 E2 E3 E4 E5 \
                               I19 LP1 LP2 LV1 N2 N3 N4 O3 O5 P5 S11 R1 R2 R3 R5 R7 R8 R9 R11 P7 P9 Y1 Y2 Y3 Y4 Y5 Y6 Y7 Y8 Y10 Y11 \
                               T1 T2 T3 T4 T5 T6 T7 T8 T9 T10 T11 T12 T13";
         let is_beyond = |id: &str| BEYOND.split(' ').any(|beyond| beyond == id);

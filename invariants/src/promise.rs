@@ -196,7 +196,9 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
     let (mut said, mut server) = (*said, broker.served_by(since_ms, ledger));
     let mut held = 0;
     if broker.copies.len() > 1 {
-        if let Some(entry) = two_served(said.at_ms, broker, ledger) {
+        if let Some(entry) =
+            [said.at_ms, since_ms].into_iter().find_map(|at_ms| two_served(at_ms, broker, ledger))
+        {
             return Some(entry.index);
         }
         for (lead, copy, held_to) in broker.leads(ledger) {

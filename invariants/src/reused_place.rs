@@ -107,6 +107,12 @@ impl<'a> Reach<'a> {
         others.any(|(at, address)| address >= end && (!here || at == offset))
     }
 
+    /// Whether more than one record was seen at a place. Whether a loss allows that is I2's question.
+    pub(crate) fn is_reused(&self, queue: &MessageQueue, offset: QueueOffset) -> bool {
+        let occupants = self.places.get(queue).and_then(|places| places.get(&offset.0));
+        occupants.is_some_and(|occupants| occupants.len() > 1)
+    }
+
     /// Where somebody saw a message whose producer had no answer.
     fn seen_at(&self, sent: &Sent) -> Option<(&MessageQueue, u64)> {
         let own = self.places.iter().filter(|(queue, _)| queue.topic == sent.topic);

@@ -85,6 +85,11 @@ pub(crate) fn led(node: &str, round: u64) -> What {
     What::Led { broker: "b".to_owned(), node: node.to_owned(), round }
 }
 
+/// That a node of the one broker stands so.
+pub(crate) fn stands(node: &str, standing: crate::history::Standing) -> What {
+    What::Stands { broker: "b".to_owned(), node: node.to_owned(), standing }
+}
+
 /// A name server lists the copies of the broker, the first as its master.
 pub(crate) fn says(copies: &[&str]) -> What {
     let copies = (0..).zip(copies.iter().map(|address| (*address).to_owned())).collect();

@@ -119,6 +119,9 @@ pub struct Cluster {
     /// `preferredLeaderId` of each group that elects, as the number of a member, from 1.
     #[serde(default)]
     pub preferred_leader: Option<u64>,
+    /// Whether one broker stays cut off in one direction after the heal. For groups that elect.
+    #[serde(default)]
+    pub cut_for_ever: bool,
 }
 
 impl Cluster {
@@ -365,6 +368,8 @@ pub enum NemesisKind {
     RemoveError,
     /// The node's disk is slow for a while.
     SlowDisk,
+    /// The node's disk answers nothing for longer than an election takes.
+    StalledDisk,
     /// The node's disk is full for a while.
     FullDisk,
     /// The process stands still for a while.
@@ -425,6 +430,8 @@ impl NemesisKind {
 pub enum Target {
     /// Any broker.
     Broker,
+    /// The broker that leads at that moment; any if none does.
+    Leader,
     /// Any name server.
     Namesrv,
     /// Any client.

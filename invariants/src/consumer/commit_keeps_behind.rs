@@ -99,7 +99,7 @@ impl Invariant for CommitKeepsBehind {
             What::Committed { group, queue, offset } => {
                 let key = (group.clone(), queue.clone());
                 let below = self.open.get(&key).into_iter().flat_map(|open| open.range(..*offset));
-                let passed = first_owed(world, below, &self.cuts);
+                let passed = first_owed(world, queue, below, &self.cuts);
                 let events = passed.map(|(_, open)| open.event).into_iter().chain([event.index]);
                 found.check(passed.is_none(), events, || {
                     let what = passed.map(|(at, open)| (open.id, *at));
@@ -119,17 +119,19 @@ impl Invariant for CommitKeepsBehind {
 /// meant that was another's before a loss: who stood behind it then passes it unawares.
 fn first_owed<'a>(
     world: &World<'_>,
+    queue: &MessageQueue,
     below: impl Iterator<Item = (&'a QueueOffset, &'a Open)>,
     cuts: &Cuts,
 ) -> Option<(&'a QueueOffset, &'a Open)> {
     // Of the whole history, so only for who is in need of an excuse.
     let mut reach = None;
     let mut below = below;
-    below.find(|(_, open)| {
+    below.find(|(offset, open)| {
         let sent = world.history.sent(open.id).filter(|sent| world.owed(sent).is_must());
         sent.is_some_and(|sent| {
             let reach = reach.get_or_insert_with(|| Reach::of(world.history.events(), cuts));
-            reach.excuse(world, sent).is_none()
+            // A delayed message gets its place long after it was sent.
+            reach.excuse(world, sent).is_none() && !reach.is_reused(queue, **offset)
         })
     })
 }
@@ -162,6 +164,17 @@ mod tests {
         commit(&mut run, 2);
         run.deliver(seen(b, 1));
         commit(&mut run, 2);
+        run.assert_green();
+    }
+
+    #[test]
+    fn a_place_that_was_finished_as_another_messages_is_passed() {
+        let mut run = Run::new(CommitKeepsBehind::default(), Flush::Async);
+        let (a, b) = (run.send(0, 0), run.send(1, 1));
+        run.deliver(seen(a, 0));
+        processed(&mut run, a);
+        run.deliver(seen(b, 0));
+        commit(&mut run, 1);
         run.assert_green();
     }
 

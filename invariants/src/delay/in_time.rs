@@ -19,7 +19,7 @@ const CLAIM: Claim = Claim {
                last fault before; a broker with copies has 10 s more then.",
     source: "internals.md §10: RocketMQ looks every 100 ms, or at slots of 1 s",
     limits: "In the log of a node whose clock was never wrong and whose disk never failed: an error \
-             lets one message wait up to 5 minutes.",
+             lets one message wait up to 5 minutes. Not behind a pool, which may be full.",
 };
 
 impl Invariant for InTime {
@@ -28,7 +28,10 @@ impl Invariant for InTime {
     }
 
     fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for disk in disks {
+        let has_pool = |disk: &NodeDisk| {
+            world.copies_with(&disk.node).iter().any(|copy| copy.commit_ms.is_some())
+        };
+        for disk in disks.iter().filter(|disk| !has_pool(disk)) {
             let (delayed, reliable) = (Delayed::of(&disk.log), reliable(world, disk));
             // A leader that has lost the others delivers nothing until they have met again.
             let is_alone = world.copies_with(&disk.node).len() <= 1;

@@ -1,20 +1,23 @@
 //! Y7: a message that waits outlives the file that it waits in.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::disk::NodeDisk;
 use crate::history::{Delay, Event, Kind, Sent, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::{Entry, Fault};
 use crate::outcome::Class;
 use crate::taken::may_take;
-use crate::world::World;
+use crate::world::{Recovery, RecoveryEnd, World};
 
 /// The property; [`Invariant::claim`] says it in words.
 #[derive(Debug, Default)]
 pub(crate) struct OutlivesItsFile {
     /// What somebody has asked for back: it may be gone.
     recalled: BTreeSet<Identity>,
+    /// By node, what its last start found and made durable.
+    found: BTreeMap<String, BTreeSet<Identity>>,
 }
 
 /// What Y7 claims.
@@ -24,7 +27,7 @@ const CLAIM: Claim = Claim {
                is deleted that was stored after it was due.",
     source: "messages wait for years in a log that is kept for 72 h",
     limits: "On nodes that no fault took anything from; by its clock, which must have held when the \
-             message was sent.",
+             message was sent. After a loss of power, of what an earlier start had found.",
 };
 
 /// When it is due at the earliest, by a clock that holds.
@@ -44,6 +47,27 @@ impl Invariant for OutlivesItsFile {
     fn on_event(&mut self, _world: &World<'_>, event: &Event, _found: &mut Found) {
         if let What::Recalled { id, .. } = &event.what {
             self.recalled.insert(*id);
+        }
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        let (node, now_ms) = (recovery.node(), world.now_ms());
+        let takes_durable =
+            |entry: &Entry| entry.fault != Fault::PowerLoss && may_take(world, entry);
+        if recovery.end != RecoveryEnd::Started
+            || world.copies_with(node).len() > 1
+            || !world.clocks_hold(now_ms)
+            || world.ledger.of(node).any(takes_durable)
+        {
+            return;
+        }
+        let there = recovery.after.log.records.iter().filter_map(|record| record.id).collect();
+        let before = self.found.insert(node.to_owned(), there).unwrap_or_default();
+        let wanted = before.difference(&self.recalled).filter_map(|id| world.history.sent(*id));
+        for sent in wanted.filter(|sent| due_ms(sent) > Some(now_ms)) {
+            found.check(self.found[node].contains(&sent.id), sent.indices(), || {
+                format!("{} was durable, is not due, and is gone", sent.id)
+            });
         }
     }
 

@@ -1,10 +1,10 @@
 //! L10: nobody looks for a leader who has one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::{Entry, Fault};
+use crate::ledger::Entry;
 use crate::promise::Replication;
 use crate::world::World;
 
@@ -18,6 +18,8 @@ const CHANGE_MS_MAX: u64 = 10_000;
 pub(crate) struct LeaderStays {
     /// By broker name, the last event in which somebody began to lead.
     last: BTreeMap<String, usize>,
+    /// Preferred leaders that were last seen as followers.
+    waiting: BTreeSet<String>,
 }
 
 /// What L10 claims.
@@ -27,7 +29,8 @@ const CLAIM: Claim = Claim {
                fault no other one begins to lead.",
     source: "dledger #37: needless elections after a partition has healed; dledger #85: a preferred leader \
              that is behind",
-    limits: "As each says it when it has begun; the first leader of a run needs no cause.",
+    limits: "As each says it when it has begun; the first leader of a run needs no cause, nor does a \
+             preferred one that takes the lead back.",
 };
 
 impl Invariant for LeaderStays {
@@ -36,6 +39,12 @@ impl Invariant for LeaderStays {
     }
 
     fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        if let What::Stands { node, standing, .. } = &event.what
+            && standing.is_preferred
+            && !standing.leads
+        {
+            self.waiting.insert(node.clone());
+        }
         let What::Led { broker, node, .. } = &event.what else { return };
         if world.cluster.get(broker).is_none_or(|it| it.replication != Replication::Raft) {
             return;
@@ -44,28 +53,21 @@ impl Invariant for LeaderStays {
         let change_ms = event.at_ms.saturating_sub(CHANGE_MS_MAX);
         let (recent, earlier): (Vec<&Entry>, Vec<&Entry>) =
             world.ledger.entries().iter().partition(|entry| entry.at_ms > change_ms);
-        // A broker starts anew in its new role.
-        let changes_role = |entry: &Entry| {
-            let is_start = |it: &&&Entry| {
-                it.fault == Fault::Started && it.node == entry.node && it.at_ms == entry.at_ms
-            };
-            match entry.fault {
-                Fault::Started | Fault::Leads { .. } | Fault::SteppedDown { .. } => true,
-                Fault::Stopped => recent.iter().find(is_start).is_some(),
-                _ => false,
-            }
-        };
         let was_calm = earlier.iter().all(|entry| entry.ends_ms() + CALM_MS <= change_ms)
-            && recent.iter().all(|entry| changes_role(entry));
-        found.check(before.is_none() || !was_calm, before.into_iter().chain([event.index]), || {
-            format!("{node} began to lead {broker} although nothing had struck for a minute")
-        });
+            && recent.iter().all(|entry| world.ledger.is_change_of_role(entry));
+        let takes_back = self.waiting.remove(node);
+        found.check(
+            before.is_none() || takes_back || !was_calm,
+            before.into_iter().chain([event.index]),
+            || format!("{node} began to lead {broker} although nothing had struck for a minute"),
+        );
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::testing::{Run, led};
 
     #[test]

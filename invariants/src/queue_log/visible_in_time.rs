@@ -74,7 +74,8 @@ impl VisibleInTime {
     fn look(&self, world: &World<'_>, (event, pull): (&Event, &Pull), found: &mut Found) {
         let Some(acked) = self.acked.get(&pull.queue) else { return };
         let Some(since_ms) = pull.started_ms.checked_sub(VISIBLE_MS_MAX + 1) else { return };
-        if !world.calm(&pull.queue, since_ms) {
+        // A slave that answers while its master is down may know less.
+        if !world.calm(&pull.queue, since_ms) || !world.is_served(&pull.queue) {
             return;
         }
         let due = &acked[..acked.partition_point(|acked| acked.at_ms <= since_ms)];

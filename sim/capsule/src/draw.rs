@@ -39,6 +39,11 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     };
     plan.stay_dead = stay_dead(&plan, &rng.stream("core"));
     cut_off(&mut plan, &rng.stream("cut off"));
+    if scenario.cluster.cut_for_ever {
+        let rng = rng.stream("broker cut off");
+        let node = plan.brokers[rng.below(plan.brokers.len() as u64) as usize].node.clone();
+        plan.cut_off.push(CutOff { node, hears: rng.chance(0.5) });
+    }
     plan.clocks_off = clocks_off(&plan.clients(), &rng.stream("clocks off"));
     plan.strikes = strikes(scenario, &plan.nodes(), &rng.stream("strikes"));
     plan
@@ -197,7 +202,8 @@ fn strikes(scenario: &Scenario, nodes: &[String], rng: &Rng) -> Vec<Strike> {
         }
         for _ in 0..times {
             let node = targets[rng.below(targets.len() as u64) as usize].clone();
-            let one = strike(nemesis.kind, node, phase_ms, rng);
+            let mut one = strike(nemesis.kind, node, phase_ms, rng);
+            one.at_leader = nemesis.target == Target::Leader;
             let others = targets.iter().filter(|node| nemesis.together && ***node != one.node);
             strikes.extend(others.map(|node| {
                 let mut other = one.clone();
@@ -217,10 +223,13 @@ const SLOW_START_MIN: Duration = Duration::from_secs(15);
 /// Longer than a name server waits for a broker that says nothing.
 const ABSENCE_MIN: Duration = Duration::from_secs(160);
 
+/// Longer than brokers take to replace a leader whose disk stands still.
+const STALL_MIN: Duration = Duration::from_secs(40);
+
 fn hits(target: Target, node: &str) -> bool {
     let (broker, namesrv) = (node.starts_with("broker"), node.starts_with("namesrv"));
     match target {
-        Target::Broker => broker,
+        Target::Broker | Target::Leader => broker,
         Target::Namesrv => namesrv,
         Target::Client => !broker && !namesrv,
         Target::Any => true,
@@ -269,6 +278,7 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
     let lasts = match kind {
         // A disk that is slow when its machine starts is so until it has started.
         NemesisKind::SlowStart => lasts + SLOW_START_MIN,
+        NemesisKind::StalledDisk => lasts + STALL_MIN,
         NemesisKind::Absence => ABSENCE_MIN + lasts * 3,
         _ => lasts,
     };

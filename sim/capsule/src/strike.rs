@@ -17,6 +17,9 @@ pub struct Strike {
     pub kind: NemesisKind,
     /// Whom: the name of a node.
     pub node: String,
+    /// Whether it hits whoever leads that node's broker name at that moment instead.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub at_leader: bool,
     /// How long until it is undone, for what can be.
     #[serde(rename = "lasts_ms", with = "ms")]
     pub lasts: Duration,
@@ -85,6 +88,7 @@ impl Strike {
             at,
             kind,
             node,
+            at_leader: false,
             lasts,
             by_ms: 0,
             drift_ppm: 0,

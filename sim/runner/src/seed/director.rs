@@ -22,6 +22,8 @@ use super::{class, strike};
 
 /// How long a broker may take messages before its start returns, in ms.
 const START_MAX_MS: u64 = 3_000;
+/// Longer than any run, in ms.
+const FOR_EVER_MS: u64 = 1 << 40;
 
 /// A client of a workload and the node it lives on.
 pub(crate) struct Client {
@@ -61,6 +63,8 @@ pub(crate) struct Director {
     finished: Arc<std::sync::Mutex<BTreeSet<String>>>,
     /// Servers that are up.
     up: BTreeSet<Node>,
+    /// Brokers that stay cut off: they run, and owe nothing.
+    isolated: BTreeSet<Node>,
     agenda: BTreeMap<(Duration, u64), Step>,
     /// How a server that runs is asked to stop.
     stops: BTreeMap<Node, Stop>,
@@ -104,6 +108,7 @@ impl Director {
             clients: BTreeMap::new(),
             finished: Arc::default(),
             up: BTreeSet::new(),
+            isolated: BTreeSet::new(),
             agenda: BTreeMap::new(),
             stops: BTreeMap::new(),
             doomed: BTreeMap::new(),
@@ -150,9 +155,9 @@ impl Director {
         });
     }
 
-    /// The servers' nodes.
+    /// The servers, but for brokers that stay cut off.
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Server> {
-        self.servers.values()
+        self.servers.values().filter(|server| !self.isolated.contains(&server.node))
     }
 
     /// Whether all servers that live are up, and belong to their name.
@@ -233,8 +238,14 @@ impl Director {
     /// A node stays cut off from everybody for ever, in one direction.
     fn cut_off(&mut self, cut: &CutOff) {
         let Some(node) = self.control.find(&cut.node) else { return };
-        runtime::sometimes!("runner: a name server is not heard for ever", cut.hears);
-        runtime::sometimes!("runner: a name server hears nobody for ever", !cut.hears);
+        if self.broker_of(&node).is_some() {
+            let fault = Fault::Network { what: "OneWay for ever".into(), for_ms: FOR_EVER_MS };
+            self.observer.fault(node.name(), fault);
+            self.isolated.insert(node.clone());
+        } else {
+            runtime::sometimes!("runner: a name server is not heard for ever", cut.hears);
+            runtime::sometimes!("runner: a name server hears nobody for ever", !cut.hears);
+        }
         self.log(&node, if cut.hears { "is heard no more" } else { "hears nobody any more" });
         for other in self.control.nodes() {
             let (from, to) = if cut.hears { (&node, &other) } else { (&other, &node) };
@@ -274,7 +285,18 @@ impl Director {
         }
     }
 
-    fn strike(&mut self, strike: Strike) {
+    /// Who began last to lead the broker name of that node, and has not stepped down.
+    fn leader_beside(&self, node: &str) -> Option<&Node> {
+        let name = |at: &Node| self.broker_of(at).map(|(name, _)| name);
+        let wanted = name(&self.control.find(node)?);
+        let leaders = self.leading.iter().filter(|(at, _)| name(at) == wanted);
+        leaders.max_by_key(|(_, since_ms)| **since_ms).map(|(leader, _)| leader)
+    }
+
+    fn strike(&mut self, mut strike: Strike) {
+        if let Some(leader) = self.leader_beside(&strike.node).filter(|_| strike.at_leader) {
+            leader.name().clone_into(&mut strike.node);
+        }
         let Some(node) = self.control.find(&strike.node) else { return };
         let Some(faults) = strike::apply(&self.control, &strike) else { return };
         if strike.kind == NemesisKind::Stop {
@@ -526,6 +548,9 @@ impl Director {
                     self.leading.insert(old.clone(), since_ms);
                     self.step_down(&old);
                 }
+            }
+            News::Seen(what) => {
+                self.recorder.record(*what);
             }
             News::Changed { node, clean } => {
                 if clean {

@@ -6,9 +6,11 @@ use broker::{Broker, BrokerConfig, Peers};
 use ha::{Memory, Seat};
 use hotfire_client::Credentials;
 use invariants::disk::NodeDisk;
+use invariants::history::{Standing, What};
 use invariants::ledger::Fault;
 use invariants::world::{Recovery, RecoveryEnd};
 use namesrv::{Namesrv, NamesrvConfig};
+use runtime::Clock;
 use runtime::sync::{Either, Stop, race};
 use sim::{Control, Life, Node};
 use sim_capsule::{BrokerPlan, Flush, Replication};
@@ -27,6 +29,11 @@ const SLAVES_PORT: u16 = 10_912;
 
 /// Longer than in production: each tick costs a run some messages.
 const ELECTION_TICK_MS: u64 = 300;
+
+/// How often a broker that elects is asked for its round.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// A look that comes later than this was held up by a pause.
+const LATE_MAX: Duration = Duration::from_millis(100);
 
 /// What a server is.
 #[derive(Clone)]
@@ -94,6 +101,8 @@ pub(crate) enum News {
         /// The number of its epoch.
         round: u64,
     },
+    /// Something was seen of a broker that belongs into the history.
+    Seen(Box<What>),
     /// A broker has stopped, and starts again at once as what it has become.
     Changed {
         /// The node.
@@ -340,7 +349,8 @@ async fn start_broker(
                 }
                 _ => Ok(()),
             };
-            let ended = race(broker.failed(), stop.stopped());
+            let watching = watch_member(broker, (&config, &about), &runtime.clock, &to);
+            let ended = race(watching, race(broker.failed(), stop.stopped()));
             let Either::Left(()) = race(broker.changed(), ended).await else { break };
             // The start recovers what is left.
             let mut election = broker.election();
@@ -376,6 +386,54 @@ async fn start_broker(
             std::future::pending::<()>().await;
         }
     });
+}
+
+/// Tells how a broker that elects stands: at its start, in each new round, and when it first shows more in
+/// that round or after a pause. Never returns.
+async fn watch_member(
+    broker: &Broker,
+    (config, node): (&BrokerConfig, &Node),
+    clock: &Clock,
+    to: &UnboundedSender<News>,
+) {
+    let Some(peers) = &config.peers else { return std::future::pending().await };
+    let name = &config.name;
+    let tell = |what| drop(to.send(News::Seen(Box::new(what))));
+    let (store, mut last, mut has_risen) = (broker.store(), None::<Standing>, false);
+    while let Some(status) = broker.copies() {
+        let standing = Standing {
+            round: status.epoch,
+            start: status.epoch_start,
+            leads: status.leads,
+            is_preferred: peers.preferred == Some(peers.own),
+            shown: store.visible().reached(),
+            held: store.held().reached(),
+        };
+        let is_new = last.is_none_or(|last| last.round != standing.round);
+        if is_new && last.is_some() && standing.leads {
+            // It was elected again, and went on without a start.
+            tell(What::Led {
+                broker: name.into(),
+                node: node.name().into(),
+                round: standing.round,
+            });
+        }
+        if is_new || !has_risen && last.is_some_and(|last| last.shown != standing.shown) {
+            tell(What::Stands { broker: name.into(), node: node.name().into(), standing });
+            (last, has_risen) = (Some(standing), !is_new);
+        }
+        let looked = clock.monotonic();
+        let more = store.visible().wait(if has_risen { u64::MAX } else { standing.shown + 1 });
+        match race(more, clock.sleep(LOOK_INTERVAL)).await {
+            Either::Left(Err(_closed)) => break,
+            Either::Left(Ok(())) => {}
+            // One that was paused takes in all that it has missed.
+            Either::Right(()) => {
+                has_risen &= clock.monotonic().since(looked) <= LOOK_INTERVAL + LATE_MAX
+            }
+        }
+    }
+    std::future::pending().await
 }
 
 /// Opens the store alone, without traffic, and `twice` once more after a kill, and takes the disk's

@@ -106,7 +106,7 @@ fn turn_bad(control: &Control, node: &Node, strike: &Strike) -> Option<Vec<Fault
             return Some(vec![Fault::PagesEvicted]);
         }
         NemesisKind::BitRot => return rot::strike(control, node, strike).map(|fault| vec![fault]),
-        NemesisKind::SlowDisk => {
+        NemesisKind::SlowDisk | NemesisKind::StalledDisk => {
             match strike.slower {
                 0 => slow_disk::stall(control, node),
                 slower => slow_disk::factor(control, node, slower as u32),
@@ -116,7 +116,9 @@ fn turn_bad(control: &Control, node: &Node, strike: &Strike) -> Option<Vec<Fault
         NemesisKind::SlowFiles => {
             let delay = Duration::from_millis(strike.delay_ms);
             slow_disk::files(control, node, &strike.files, delay);
-            return Some(vec![stall(strike)]);
+            // What is under way at the end still takes its time.
+            let for_ms = (strike.lasts + delay).as_millis() as u64;
+            return Some(vec![Fault::Stall { for_ms }]);
         }
         NemesisKind::FullDisk => {
             full_disk::capacity(control, node, 0);
@@ -226,7 +228,7 @@ pub(crate) fn undo(control: &Control, strike: &Strike) {
     let Some(node) = control.find(&strike.node) else { return };
     match strike.kind {
         kind if disturb::is_between_nodes(kind) => disturb::end(control, &node, kind),
-        NemesisKind::SlowDisk | NemesisKind::SlowStart => {
+        NemesisKind::SlowDisk | NemesisKind::StalledDisk | NemesisKind::SlowStart => {
             slow_disk::factor(control, &node, 1);
             slow_disk::release(control, &node);
         }

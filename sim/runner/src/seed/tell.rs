@@ -85,6 +85,7 @@ fn kind(what: &What) -> &'static str {
         What::GroupAgain { .. } => "group-again",
         What::Probed { .. } => "probed",
         What::Led { .. } => "led",
+        What::Stands { .. } => "stands",
         What::Drained => "drained",
     }
 }

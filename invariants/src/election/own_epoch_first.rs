@@ -1,0 +1,70 @@
+//! L6: what earlier leaders wrote is not agreed by counting its copies.
+
+use std::collections::BTreeMap;
+
+use crate::history::{Event, Standing, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The property; [`Invariant::claim`] says it in words.
+#[derive(Debug, Default)]
+pub(crate) struct OwnEpochFirst {
+    /// By node, with its event.
+    last: BTreeMap<String, (Standing, usize)>,
+}
+
+/// What L6 claims.
+const CLAIM: Claim = Claim {
+    id: "L6",
+    sentence: "When an elected leader first shows more than it began with, it shows all that was \
+               written before its epoch.",
+    source: "Raft's figure 8; dledger #4: a member with a newer epoch can win without a part that a \
+             majority holds",
+    limits: "Of leaders that held all of it when they began.",
+};
+
+impl Invariant for OwnEpochFirst {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, _world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Stands { node, standing, .. } = &event.what else { return };
+        let Some((last, index)) = self.last.insert(node.clone(), (*standing, event.index)) else {
+            return;
+        };
+        let Standing { round, start, leads, shown, .. } = *standing;
+        if leads && last.round == round && last.held >= start && last.shown < shown {
+            found.check(shown >= start, [index, event.index], || {
+                format!("{node} agreed on {shown}, before the start of its epoch at {start}")
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Run, stands};
+
+    fn first_shows(shown: u64) -> Run {
+        let mut run = Run::elected(OwnEpochFirst::default());
+        let began = Standing {
+            round: 2,
+            start: 300,
+            leads: true,
+            shown: 100,
+            held: 300,
+            is_preferred: false,
+        };
+        run.event(stands("n", began));
+        run.event(stands("n", Standing { shown, ..began }));
+        run
+    }
+
+    #[test]
+    fn all_that_was_written_before_is_fine_and_a_part_of_it_is_caught() {
+        first_shows(300).assert_green();
+        first_shows(200).assert_red(&[0, 1]);
+    }
+}

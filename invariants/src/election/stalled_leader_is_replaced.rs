@@ -1,0 +1,96 @@
+//! L13: a leader that stands still, or whose disk does, is replaced.
+
+use crate::disk::NodeDisk;
+use crate::history::{Event, Sent, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::{Entry, Fault};
+use crate::outcome::Class;
+use crate::promise::Replication;
+use crate::world::World;
+
+/// How long a send may have failed before another member leads, in ms.
+const REPLACED_MS_MAX: u64 = 25_000;
+
+/// The property; [`Invariant::claim`] says it in words.
+#[derive(Debug, Default)]
+pub(crate) struct StalledLeaderIsReplaced;
+
+/// What L13 claims.
+const CLAIM: Claim = Claim {
+    id: "L13",
+    sentence: "When an elected leader or its disk stands still and no send is OK any more, another \
+               member leads within 25 s.",
+    source: "dledger #287: a bad disk is not in the heartbeat",
+    limits: "Where that is the first fault of a run with one broker name, and nothing else strikes \
+             meanwhile.",
+};
+
+impl Invariant for StalledLeaderIsReplaced {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+        let mut faults =
+            world.ledger.entries().iter().filter(|entry| !world.ledger.is_change_of_role(entry));
+        let Some(stall @ Entry { fault: Fault::Stall { .. }, .. }) = faults.next() else { return };
+        let alone_to_ms = faults.next().map_or(u64::MAX, |next| next.at_ms).min(stall.ends_ms());
+        let events = world.history.events();
+        let (before, after) = events.split_at(events.partition_point(|it| it.at_ms <= stall.at_ms));
+        let elects =
+            world.cluster.values().map(|broker| broker.replication).eq([Replication::Raft]);
+        if !elects || before.iter().rev().find_map(leader) != Some(&stall.node) {
+            return;
+        }
+        let meanwhile =
+            || world.history.all_sent().filter(|sent| sent.started_ms > stall.at_ms && sent.waits);
+        let failed =
+            meanwhile().filter(|sent| sent.class() != Class::Ok).min_by_key(|sent| sent.started_ms);
+        let Some(failed) = failed else { return };
+        let due_ms = failed.started_ms + REPLACED_MS_MAX;
+        if due_ms > alone_to_ms {
+            return;
+        }
+        let is_served = |sent: &Sent| sent.class() == Class::Ok && sent.started_ms <= due_ms;
+        let mut leaders = after.iter().take_while(|it| it.at_ms <= due_ms).filter_map(leader);
+        // The heal ends a stall before its time.
+        let still_fails = |sent: &Sent| {
+            sent.class() != Class::Ok && (due_ms..alone_to_ms).contains(&sent.started_ms)
+        };
+        let goes_on = !meanwhile().any(still_fails)
+            || leaders.any(|node| *node != stall.node)
+            || meanwhile().any(is_served);
+        found.check(goes_on, failed.indices(), || {
+            format!("{} stands still and keeps the lead", stall.node)
+        });
+    }
+}
+
+fn leader(event: &Event) -> Option<&String> {
+    if let What::Led { node, .. } = &event.what { Some(node) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Run, led};
+
+    fn replaced_after(ms: u64) -> Run {
+        let mut run = Run::elected(StalledLeaderIsReplaced);
+        run.event(led("n", 1));
+        run.fault(Fault::Stall { for_ms: 2 * REPLACED_MS_MAX });
+        run.pass(1);
+        run.begin(0);
+        run.pass(ms);
+        run.begin(1);
+        run.event(led("slave", 2));
+        run.quiet(&[]);
+        run
+    }
+
+    #[test]
+    fn a_leader_that_is_replaced_in_time_is_fine_and_one_that_stays_is_caught() {
+        replaced_after(REPLACED_MS_MAX / 2).assert_green();
+        replaced_after(REPLACED_MS_MAX + 1).assert_red(&[1]);
+    }
+}
