@@ -21,6 +21,8 @@ const WINDOW_LEN: u64 = 32 << 20;
 const PART_LEN: u64 = 256 << 10;
 /// The same while a slave catches up under flow control: sends may wait for the thread that checks a frame.
 const PACED_PART_LEN: u64 = 32 << 10;
+/// So much time that such a slave has lost it may make up for at full speed.
+const CREDIT_MAX: Duration = Duration::from_millis(2);
 /// How often committed offsets are sent, at the most.
 const OFFSETS_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a slave that is not read from waits to hear what may be seen.
@@ -229,7 +231,8 @@ impl Ha {
         // Texts that follow the messages that they are about, each with the end of those.
         let mut later: Vec<(u64, Table, Bytes)> = Vec::new();
         let (mut later_at, mut beat_at) = (clock.monotonic(), clock.monotonic());
-        let (began, lacked) = (clock.monotonic(), store.readable().reached().saturating_sub(from));
+        let (mut began, lacked) =
+            (clock.monotonic(), store.readable().reached().saturating_sub(from));
         loop {
             let readable = store.readable().reached();
             let is_paced = shared.config.catch_up_rate.is_some() && at < from + lacked;
@@ -296,6 +299,8 @@ impl Ha {
                         began + Duration::from_millis(gained.saturating_mul(1_000) / rate.max(1));
                     if due > now {
                         clock.sleep_until(due.min(now + shared.config.heartbeat)).await;
+                    } else if is_paced {
+                        began = began + now.since(due).saturating_sub(CREDIT_MAX);
                     }
                 }
                 continue;

@@ -474,6 +474,13 @@ fn a_slave_catches_up_no_faster_than_flow_control_allows() {
         pair.control.sleep(10 * SECOND).await;
         let copied = end(1).await.expect("the slave answers");
         assert!((1_000_000..2_100_000).contains(&copied), "{copied}");
+        // Time that was lost is not made up for.
+        pair.control.pause(&pair.nodes[0]);
+        pair.control.sleep(3 * SECOND).await;
+        pair.control.resume(&pair.nodes[0]);
+        pair.control.sleep(SECOND).await;
+        let more = end(1).await.expect("the slave answers") - copied;
+        assert!(more < 300_000, "{more}");
         pair.control.sleep(10 * SECOND).await;
         assert_eq!(end(1).await, end(0).await);
     });
