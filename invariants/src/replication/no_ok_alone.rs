@@ -37,7 +37,8 @@ impl Invariant for NoOkAlone {
         let was_away = |copy: &&Replica| {
             let mut since = world.ledger.of(&copy.node);
             let is_back = |at_ms: u64| (sent.started_ms..=event.at_ms).contains(&at_ms);
-            world.was_down(copy, sent.started_ms)
+            // Within one millisecond a slave may confirm and die.
+            world.was_down(copy, sent.started_ms.saturating_sub(1))
                 && !since.any(|entry| entry.fault == Fault::Started && is_back(entry.at_ms))
         };
         let away = broker.copies.iter().filter(was_away).count();
