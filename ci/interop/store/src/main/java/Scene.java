@@ -7,6 +7,7 @@ import java.nio.file.StandardOpenOption;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Properties;
 import java.util.Set;
 import java.util.TreeMap;
 import org.apache.rocketmq.broker.out.BrokerOuterAPI;
@@ -95,6 +96,13 @@ final class Scene {
         for (int tries = 0; !admin.examineBrokerClusterInfo().getBrokerAddrTable().containsKey(name); tries++) {
             Image.must(tries < 300, kind + " does not register:\n" + broker.words());
             Thread.sleep(100);
+        }
+        if (kind.equals("rocketmq5")) {
+            // A name server of 4.9 takes topics only with a new version, and may have heard of a few of them
+            // under this one. A change of this setting registers all of them under the next.
+            Properties same = new Properties();
+            same.setProperty("brokerPermission", "6");
+            admin.updateBrokerConfig("127.0.0.1:" + port, same);
         }
     }
 
