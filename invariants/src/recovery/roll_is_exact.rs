@@ -54,6 +54,8 @@ fn early(world: &World<'_>, disk: &NodeDisk, blank: &Blank) -> Option<String> {
     let takes = |fault: &Fault| {
         matches!(fault, Fault::PowerLoss | Fault::PagesEvicted | Fault::DiskLost)
             || fault.is_disk_error()
+            // The next leader had the blank, and not the record behind it.
+            || *fault == Fault::Leads { held_to: blank.address + blank.left }
     };
     // A slave's log is its master's, and was cut as that one was.
     let copies = world.copies_with(&disk.node);
