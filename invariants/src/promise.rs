@@ -216,10 +216,14 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
                 (server, held) = (copy, lead.index);
             } else if copy.node != server.node {
                 return Some(lead.index);
-            } else if said.address.is_some() && lead.at_ms > said.at_ms {
+            } else if said.address.is_some() {
                 // It lacked the message when it began to serve again: something took it before.
                 let excuse = fate_since(&said, server, ledger, held).excuse();
-                return excuse.filter(|index| *index < lead.index);
+                let excuse = excuse.filter(|index| *index < lead.index);
+                // What was shown later may also have been stored later.
+                if excuse.is_some() || lead.at_ms > said.at_ms {
+                    return excuse;
+                }
             }
         }
     }

@@ -49,7 +49,9 @@ impl Invariant for OneTakesMessages {
         };
         // Two may have served for a while, until one of them noticed.
         let has_doubt = of.any(|entry| matches!(entry.fault, Fault::SteppedDown { .. }));
-        let mut changed_ms = last_ms(|fault| matches!(fault, Fault::Leads { .. })).unwrap_or(0);
+        // Who is promoted stops, and takes messages before its start returns.
+        let mut changed_ms =
+            last_ms(|fault| matches!(fault, Fault::Leads { .. } | Fault::Stopped)).unwrap_or(0);
         // Who is elected takes messages a moment before it is said to lead.
         if world.cluster.get(name).is_some_and(|it| it.replication == Replication::Raft) {
             changed_ms = changed_ms.max(world.undisturbed_since(event.at_ms));
