@@ -131,7 +131,7 @@ impl Fault {
     }
 
     /// Whether it damages a part of these bytes of a CommitLog.
-    fn strikes(&self, log: &Range<u64>) -> bool {
+    pub(crate) fn strikes(&self, log: &Range<u64>) -> bool {
         let Some((path, range)) = self.damage().filter(|(path, _)| is_log(path)) else {
             return false;
         };

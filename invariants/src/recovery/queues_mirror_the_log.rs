@@ -91,7 +91,9 @@ fn check(
             continue;
         }
         // One that is damaged is passed over when its queue is filled again.
-        let is_damaged = !record.is_sound() && world.ledger.is_struck(&disk.node, &record.span());
+        // So is one whose page went astray, and came back when a second one did.
+        let strikes = world.ledger.of(&disk.node).filter(|it| it.fault.strikes(&record.span()));
+        let is_damaged = strikes.count() > usize::from(record.is_sound());
         let key = (record.topic.clone(), record.queue_id);
         let leads_astray = is_entry_struck(&key, record.queue_offset)
             && disk.queues.get(&key).is_some_and(|queue| record.queue_offset < queue.max());
