@@ -25,34 +25,41 @@ pub(crate) async fn restore(
     layout: &Layout,
 ) -> io::Result<bool> {
     let mut needs_opening = false;
-    for range in log.quarantine().all() {
-        let Some((bytes, is_new)) = log.repair_quarantined(range.from..range.to).await? else {
-            continue;
-        };
-        let (mut rest, mut lacking) = (&bytes[..], Listed::new());
-        while let Ok(record) = View::parse(rest) {
-            if takes_place(record.sys_flag) && !is_in_its_queue(queues, &record).await? {
-                lacking.insert((record.topic.to_owned(), record.queue_id));
-            }
-            rest = &rest[record.store_size as usize..];
-        }
-        if !lacking.is_empty() {
-            if !is_new {
-                // Dispatch has refused these very bytes, and would again after each opening.
+    let restored = async {
+        for range in log.quarantine().all() {
+            let Some((bytes, is_new)) = log.repair_quarantined(range.from..range.to).await? else {
                 continue;
+            };
+            let (mut rest, mut lacking) = (&bytes[..], Listed::new());
+            while let Ok(record) = View::parse(rest) {
+                if takes_place(record.sys_flag) && !is_in_its_queue(queues, &record).await? {
+                    lacking.insert((record.topic.to_owned(), record.queue_id));
+                }
+                rest = &rest[record.store_size as usize..];
             }
-            tracing::warn!(
-                ?lacking,
-                "these queues lack repaired messages; the next start rebuilds them"
-            );
-            lacking.extend(listed(disk, layout).await?);
-            disk.replace(&layout.rebuild_queues(), &serde_json::to_vec(&lacking)?).await?;
-            needs_opening = true;
+            if !lacking.is_empty() {
+                if !is_new {
+                    // Dispatch has refused these very bytes, and would again after each opening.
+                    continue;
+                }
+                tracing::warn!(
+                    ?lacking,
+                    "these queues lack repaired messages; the next start rebuilds them"
+                );
+                lacking.extend(listed(disk, layout).await?);
+                disk.replace(&layout.rebuild_queues(), &serde_json::to_vec(&lacking)?).await?;
+                needs_opening = true;
+            }
+            log.quarantine().remove(range.from);
+            log.quarantine().write(disk).await?;
         }
-        log.quarantine().remove(range.from);
-        log.quarantine().write(disk).await?;
+        Ok(())
+    };
+    match restored.await {
+        Err(error) if !needs_opening => Err(error),
+        // An error must not hide that queues are listed. What failed is tried again after the opening.
+        _ => Ok(needs_opening),
     }
-    Ok(needs_opening)
 }
 
 async fn is_in_its_queue(queues: &Queues, record: &View<'_>) -> io::Result<bool> {

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::damage::Damage;
 use super::log::CommitLog;
-use super::read::next_at;
+use super::read::{Bad, next_at};
 use crate::segment_set::Segment;
 
 /// The longest range that is repaired: it is held in memory.
@@ -42,7 +42,10 @@ impl CommitLog {
             |segment: &Segment| range.end <= segment.end().min(limit) && self.refusal().is_none();
         let Some(segment) = self.segments.find(range.start).filter(holds) else { return Ok(None) };
         self.load(&segment, range.clone()).await;
-        let is_damaged = next_at(&segment, range.start).is_err();
+        let is_damaged = match next_at(&segment, range.start) {
+            Err(Bad::Disk(error)) => return Err(error),
+            found => found.is_err(),
+        };
         if is_damaged && !self.repair(&segment, range.clone()).await {
             return Ok(None);
         }
