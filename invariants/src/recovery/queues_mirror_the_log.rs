@@ -91,7 +91,7 @@ fn check(
             continue;
         }
         // One that is damaged is passed over when its queue is filled again.
-        // So is one whose page went astray, and came back when a second one did.
+        // So is one that one misdirected write took and another brought back.
         let strikes = world.ledger.of(&disk.node).filter(|it| it.fault.strikes(&record.span()));
         let is_damaged = strikes.count() > usize::from(record.is_sound());
         let key = (record.topic.clone(), record.queue_id);

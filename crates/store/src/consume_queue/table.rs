@@ -144,7 +144,7 @@ impl Queues {
     ///
     /// Scenario: 1. a start makes an entry zero whose record is lost, and is killed; 2. the next start
     /// reads zeros and writes nothing; 3. a checkpoint passes the lost record's offset; 4. the power fails,
-    /// and the entry is back among those that are vouched for.
+    /// and the entry is back among those that the checkpoint covers.
     pub(crate) fn doubt_all(&self) {
         self.common.shelf.doubt_all();
     }
