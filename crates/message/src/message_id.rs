@@ -9,8 +9,6 @@ pub use crate::unique_ids::UniqueIds;
 /// The length of the longest offset message id, which holds an IPv6 address.
 pub const LEN_MAX: usize = 56;
 
-const HEX: &[u8; 16] = b"0123456789ABCDEF";
-
 /// Why a text is no offset message id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageIdError {
@@ -41,10 +39,9 @@ pub fn encode(host: SocketAddr, offset: PhysicalOffset) -> String {
 pub fn write(host: SocketAddr, offset: PhysicalOffset, to: &mut [u8; LEN_MAX]) -> &str {
     let mut at = 0;
     let mut put = |bytes: &[u8]| {
-        for byte in bytes {
-            to[at] = HEX[usize::from(byte >> 4)];
-            to[at + 1] = HEX[usize::from(byte & 15)];
-            at += 2;
+        for four in bytes.as_chunks().0 {
+            to[at..at + 8].copy_from_slice(&hex(*four));
+            at += 8;
         }
     };
     match host.ip() {
@@ -54,6 +51,17 @@ pub fn write(host: SocketAddr, offset: PhysicalOffset, to: &mut [u8; LEN_MAX]) -
     put(&u32::from(host.port()).to_be_bytes());
     put(&offset.0.to_be_bytes());
     std::str::from_utf8(&to[..at]).expect("hexadecimal digits are UTF-8")
+}
+
+/// Four bytes in hexadecimal capitals, all at once.
+fn hex(four: [u8; 4]) -> [u8; 8] {
+    const ONES: u64 = 0x0101_0101_0101_0101;
+    let word = u64::from(u32::from_be_bytes(four));
+    let word = (word | word << 16) & 0x0000_ffff_0000_ffff;
+    let word = (word | word << 8) & 0x00ff_00ff_00ff_00ff;
+    let digits = (word | word << 4) & (ONES * 15);
+    let letters = ((digits + ONES * 6) >> 4) & ONES;
+    (digits + ONES * u64::from(b'0') + letters * u64::from(b'A' - b'9' - 1)).to_be_bytes()
 }
 
 /// Where the message with this id is stored. Small letters are accepted.

@@ -63,7 +63,7 @@ fn invalid(field: &'static str, value: &str, expected: &'static str) -> HeaderEr
 
 impl FieldValue for String {
     fn write(&self, name: &'static str, to: &mut ExtFields) {
-        to.insert(name, self.as_str());
+        to.set(name, self);
     }
 
     fn read(name: &'static str, from: &ExtFields) -> Result<Self, HeaderError> {
@@ -73,7 +73,7 @@ impl FieldValue for String {
 
 impl FieldValue for bool {
     fn write(&self, name: &'static str, to: &mut ExtFields) {
-        to.insert(name, if *self { "true" } else { "false" });
+        to.set(name, if *self { "true" } else { "false" });
     }
 
     /// As Java's `Boolean.parseBoolean`, whatever is not "true" is false; but for the 1 that C++ clients write.
@@ -86,7 +86,7 @@ macro_rules! number_field {
     ($($number:ty: $expected:literal),*) => {$(
         impl FieldValue for $number {
             fn write(&self, name: &'static str, to: &mut ExtFields) {
-                to.insert(name, self.to_string());
+                to.set(name, &self.to_string());
             }
 
             fn read(name: &'static str, from: &ExtFields) -> Result<Self, HeaderError> {

@@ -1,11 +1,22 @@
 //! A command's custom header: names and values, both strings, in the order they were written.
 
+use std::ops::Range;
+
+/// Room for the fields of most headers, and for their bytes.
+const USUAL_COUNT: usize = 16;
+const USUAL_LEN: usize = 320;
+
 /// Insertion-ordered names and values. A name stands once: inserting it again replaces the value.
 ///
 /// Lookup is linear: real headers have at most some thirty fields, and [`ExtFields::COUNT_MAX`]
 /// bounds what a decoder accepts.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct ExtFields(Vec<(String, String)>);
+#[derive(Clone, Default)]
+pub struct ExtFields {
+    /// All that was inserted, in one allocation.
+    text: String,
+    /// Where each name and its value are in `text`.
+    fields: Vec<(Range<usize>, Range<usize>)>,
+}
 
 impl ExtFields {
     /// The most fields that a decoded header may have.
@@ -18,37 +29,73 @@ impl ExtFields {
 
     /// The value of `name`.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.position(name).map(|at| &self.text[self.fields[at].1.clone()])
     }
 
     /// Sets `name`, replacing an earlier value in its place.
     pub fn insert(&mut self, name: impl Into<String>, value: impl Into<String>) {
-        let (name, value) = (name.into(), value.into());
-        match self.0.iter_mut().find(|(known, _)| *known == name) {
-            Some(entry) => entry.1 = value,
-            None => self.0.push((name, value)),
+        self.set(&name.into(), &value.into());
+    }
+
+    /// [`ExtFields::insert`] of texts that are borrowed.
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
+        if self.fields.is_empty() {
+            self.fields.reserve(USUAL_COUNT);
+            self.text.reserve(USUAL_LEN);
+        }
+        let value = self.push(value);
+        match self.position(name) {
+            Some(at) => self.fields[at].1 = value,
+            None => {
+                let name = self.push(name);
+                self.fields.push((name, value));
+            }
         }
     }
 
     /// Removes `name` and tells its value.
     pub fn remove(&mut self, name: &str) -> Option<String> {
-        let at = self.0.iter().position(|(known, _)| known == name)?;
-        Some(self.0.remove(at).1)
+        let (_, value) = self.fields.remove(self.position(name)?);
+        Some(self.text[value].to_owned())
     }
 
     /// Names and values in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+        self.fields.iter().cloned().map(|(name, value)| (&self.text[name], &self.text[value]))
     }
 
     /// How many fields there are.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.fields.len()
     }
 
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.fields.is_empty()
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        let text = self.text.as_bytes();
+        self.fields.iter().position(|(known, _)| &text[known.clone()] == name.as_bytes())
+    }
+
+    fn push(&mut self, text: &str) -> Range<usize> {
+        self.text.push_str(text);
+        self.text.len() - text.len()..self.text.len()
+    }
+}
+
+impl PartialEq for ExtFields {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for ExtFields {}
+
+impl std::fmt::Debug for ExtFields {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        to.debug_tuple("ExtFields").field(&self.iter().collect::<Vec<_>>()).finish()
     }
 }
 
@@ -74,5 +121,6 @@ mod tests {
         assert_eq!(fields.remove("b").as_deref(), Some("3"));
         assert_eq!(fields.remove("b"), None);
         assert!(!fields.is_empty());
+        assert_eq!(fields, [("a", "2")].into_iter().collect(), "what is gone makes no difference");
     }
 }

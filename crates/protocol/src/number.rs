@@ -2,39 +2,43 @@
 
 use bytes::{BufMut, BytesMut};
 
-/// The numbers from 00 to 99, one behind the other.
-const PAIRS: [u8; 200] = {
-    let mut pairs = [0; 200];
-    let mut number = 0;
-    while number < 100 {
-        pairs[2 * number] = b'0' + (number / 10) as u8;
-        pairs[2 * number + 1] = b'0' + (number % 10) as u8;
-        number += 1;
-    }
-    pairs
-};
+const EIGHT_DIGITS: u64 = 100_000_000;
+const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
 
 /// Appends `value` in decimal.
+#[inline]
 pub(crate) fn put_integer(value: i64, to: &mut BytesMut) {
-    let mut text = [0u8; 20];
-    let mut at = text.len();
-    let mut rest = value.unsigned_abs();
-    while rest >= 10 {
-        let pair = 2 * (rest % 100) as usize;
-        rest /= 100;
-        at -= 2;
-        text[at..at + 2].copy_from_slice(&PAIRS[pair..pair + 2]);
+    match value {
+        0..10 => to.put_slice(&[b'0' + value as u8]),
+        10.. => put_positive(value as u64, to),
+        ..0 => {
+            to.put_u8(b'-');
+            put_positive(value.unsigned_abs(), to);
+        }
     }
-    // What is left is one digit, or none because the last pair was the first.
-    if rest > 0 || at == text.len() {
-        at -= 1;
-        text[at] = b'0' + rest as u8;
+}
+
+/// Always writes whole words: a copy of a length that varies costs more than the digits.
+fn put_positive(value: u64, to: &mut BytesMut) {
+    let digits = digits(value % EIGHT_DIGITS);
+    let mut leading_zeros = 0;
+    if value >= EIGHT_DIGITS {
+        put_positive(value / EIGHT_DIGITS, to);
+    } else {
+        leading_zeros = digits.trailing_zeros() as usize / 8;
     }
-    if value < 0 {
-        at -= 1;
-        text[at] = b'-';
-    }
-    to.put_slice(&text[at..]);
+    to.put_slice(&((digits | ZEROS) >> (8 * leading_zeros)).to_le_bytes());
+    to.truncate(to.len() - leading_zeros);
+}
+
+/// The eight digits of a number, one a byte, the first lowest.
+fn digits(value: u64) -> u64 {
+    // Each step halves all parts at once; multiplying and shifting divides by 100, then by 10.
+    let fours = (value / 10_000) | ((value % 10_000) << 32);
+    let high = ((fours * 10_486) >> 20) & 0x0000_007f_0000_007f;
+    let pairs = high | ((fours - high * 100) << 16);
+    let high = ((pairs * 103) >> 10) & 0x000f_000f_000f_000f;
+    high | ((pairs - high * 10) << 8)
 }
 
 #[cfg(test)]
@@ -46,7 +50,7 @@ mod tests {
         let few = [0, 7, -1, i64::MAX, i64::MIN, i64::from(i32::MIN)];
         let powers =
             (0..19).map(|digits| 10i64.pow(digits)).flat_map(|it| [it - 1, it, -it, 5 * (it / 10)]);
-        for value in few.into_iter().chain(powers) {
+        for value in few.into_iter().chain(powers).chain((0..10_000).map(|four| four * 10_001)) {
             let mut to = BytesMut::new();
             super::put_integer(value, &mut to);
             assert_eq!(to, value.to_string().as_bytes());
