@@ -1,7 +1,7 @@
 //! Files of this machine, below one root.
 //!
-//! Every system call that may wait for the device runs on tokio's blocking threads; only copies
-//! into a mapping and views of it happen where the caller is.
+//! Every system call that may wait for the device runs on tokio's blocking threads, or as [`crate::blocking`]
+//! says; only writes to a segment and views of it happen where the caller is.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -9,19 +9,20 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use runtime::{Boxed, DiskBackend, DiskLock, DiskSpace, Entry, SegmentBackend, SegmentFile};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 
 use crate::file::MachineFile;
 use crate::memory::Advice;
+use crate::pace::{Ahead, Pace};
 use crate::ring::{self, OpenRing, Ring};
 use crate::segment::Segment;
 use crate::sparse::Sparse;
-use crate::{directory, limits, lock, memory};
+use crate::{blocking, directory, limits, lock, memory};
 
 /// The pause before a file is opened again after too many were open.
 const PAUSE_WITHOUT_FILES: Duration = Duration::from_secs(1);
@@ -289,11 +290,32 @@ fn naming(verb: &str, path: &Path, error: io::Error) -> io::Error {
 struct MachineSegment<S> {
     segment: S,
     handle: Handle,
+    pace: Mutex<Pace>,
 }
 
 impl<S: MachineFile> MachineSegment<S> {
     fn new(segment: S, handle: Handle) -> Self {
-        Self { segment, handle }
+        Self { segment, handle, pace: Mutex::default() }
+    }
+
+    fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The worker waits for the device itself, so that the answer needs no thread to be woken. It hands its
+    /// other tasks to a spare thread, but not for a lone sender on a fast device.
+    async fn sync_on_worker(&self, range: Range<u64>) -> io::Result<()> {
+        let mut is_lone = self.pace().is_lone(&range);
+        if is_lone {
+            // Other senders show themselves.
+            tokio::task::yield_now().await;
+            is_lone = self.pace().is_lone(&range);
+        }
+        let (began, sync) = (Instant::now(), || self.segment.sync(range.clone()));
+        let synced =
+            if is_lone { blocking::briefly(sync) } else { tokio::task::block_in_place(sync) };
+        self.pace().synced(&range, began.elapsed());
+        synced
     }
 
     /// Waits for the device where it does not hold others up.
@@ -314,7 +336,18 @@ impl<S: MachineFile> SegmentBackend for MachineSegment<S> {
     }
 
     fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
-        self.segment.append(offset, parts)
+        self.segment.append(offset, parts)?;
+        let end = offset + parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        let ahead = self.pace().appended(offset..end, Instant::now);
+        match ahead {
+            Some(Ahead::HugePages(range)) if self.segment.appends_to_page_cache() => {
+                let segment = self.segment.clone();
+                self.handle.spawn_blocking(move || segment.prepare(range));
+            }
+            Some(Ahead::WriteThrough) => self.segment.write_through(end),
+            _ => {}
+        }
+        Ok(())
     }
 
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes> {
@@ -323,11 +356,8 @@ impl<S: MachineFile> SegmentBackend for MachineSegment<S> {
 
     fn sync(&self, range: Range<u64>) -> Boxed<'_, io::Result<()>> {
         Box::pin(async move {
-            // This worker hands its other tasks to a spare thread and waits for the device itself:
-            // the answer needs no thread to be woken, a quarter of a lone synced message's time.
-            let many = |here: Handle| here.runtime_flavor() == RuntimeFlavor::MultiThread;
-            if Handle::try_current().is_ok_and(many) {
-                return tokio::task::block_in_place(|| self.segment.sync(range));
+            if blocking::can_hand_over() {
+                return self.sync_on_worker(range).await;
             }
             let segment = self.segment.clone();
             let done = self.handle.spawn_blocking(move || segment.sync(range));
@@ -352,6 +382,10 @@ impl<S: MachineFile> SegmentBackend for MachineSegment<S> {
     }
 
     fn load(&self, range: Range<u64>) -> Boxed<'_, ()> {
+        Box::pin(self.waiting(move |segment| segment.load(range)))
+    }
+
+    fn populate(&self, range: Range<u64>) -> Boxed<'_, ()> {
         Box::pin(self.waiting(move |segment| segment.advise(Advice::Load, range)))
     }
 

@@ -14,6 +14,15 @@ use crate::memory::Advice;
 /// So many parts go to the kernel in one call.
 const PARTS_AT_ONCE: usize = 16;
 
+/// So many bytes are written through at once: see [`MachineFile::write_through`].
+pub(crate) const THROUGH_LEN: usize = 256 << 10;
+
+/// Bytes that direct I/O takes.
+#[repr(align(4096))]
+pub(crate) struct Aligned<const LEN: usize>(pub(crate) [u8; LEN]);
+
+pub(crate) static ZEROS: Aligned<THROUGH_LEN> = Aligned([0; THROUGH_LEN]);
+
 /// Writes the parts one behind the other from `offset` on.
 ///
 /// # Errors
@@ -100,6 +109,17 @@ pub(crate) trait MachineFile: Clone + Send + Sync + 'static {
     }
     fn data_end(&self) -> io::Result<u64>;
     fn advise(&self, advice: Advice, range: Range<u64>);
+    /// Reads `range` into memory, where the caller is.
+    fn load(&self, _range: Range<u64>) {}
+    /// Makes the pages that appends to `range` will need, where the caller is.
+    fn prepare(&self, _range: Range<u64>) {}
+    /// Has zeros written from `end`, where the last append ended, to the next multiple of [`THROUGH_LEN`]. A
+    /// block's first write changes the file system's own records, and a sync has to wait for those, too.
+    fn write_through(&self, _end: u64) {}
+    /// Whether [`MachineFile::prepare`] is of use.
+    fn appends_to_page_cache(&self) -> bool {
+        true
+    }
     fn is_loaded(&self, range: Range<u64>) -> bool;
     fn pin(&self, pinned: bool) -> io::Result<()>;
 }

@@ -7,6 +7,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "these are the doors that the others go through")]
 
+mod blocking;
 mod clock;
 mod directory;
 mod disk;
@@ -15,6 +16,8 @@ mod limits;
 mod lock;
 mod memory;
 mod net;
+mod open_file;
+mod pace;
 mod ring;
 mod rng;
 mod segment;

@@ -9,6 +9,8 @@ use memmap2::MmapRaw;
 
 /// The page of every machine that this is built for; a larger one only makes ranges coarser.
 const PAGE: usize = 4096;
+/// The largest unit of the page cache. One of them costs the kernel and the device far less than 512 pages.
+pub(crate) const HUGE_PAGE: usize = 2 << 20;
 /// The kernel keeps a list of differently advised pieces of a mapping: they are at least this long.
 const CHUNK: usize = 64 << 20;
 /// `MADV_POPULATE_READ`, Linux 5.14.
@@ -21,6 +23,8 @@ pub(crate) enum Advice {
     Load,
     /// Let go of the pages.
     Release,
+    /// The same as `Load`, after [`use_huge_pages`].
+    LoadHuge,
 }
 
 /// Follows the advice for `range` of the mapping, which is within it.
@@ -28,7 +32,7 @@ pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Rang
     let start = range.start / PAGE * PAGE;
     let len = range.end - start;
     let code = match advice {
-        Advice::Load => POPULATE_READ,
+        Advice::Load | Advice::LoadHuge => POPULATE_READ,
         Advice::Release => libc::MADV_DONTNEED,
     };
     // Whoever asks says for how much. The kernel's own read-ahead, which every touch of the mapping sets
@@ -55,6 +59,16 @@ pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Rang
             let _ = libc::posix_fadvise(file.as_raw_fd(), start, len, libc::POSIX_FADV_DONTNEED);
         }
     }
+}
+
+/// Asks that a touch of the mapping from `from` on makes one huge page and no more. False if the kernel has none.
+pub(crate) fn use_huge_pages(mapping: &MmapRaw, from: usize) -> bool {
+    let advise = |advice| mapping.advise_range(advice, from, mapping.len() - from).is_ok();
+    // With pages of 64 KiB a huge one has 512 MiB.
+    let len = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
+    len.is_ok_and(|len| len.trim().parse() == Ok(HUGE_PAGE))
+        && advise(memmap2::Advice::HugePage)
+        && advise(memmap2::Advice::Random)
 }
 
 /// Keeps the pages of these bytes in memory until they are unmapped.

@@ -6,8 +6,8 @@
 //!
 //! *Invariants:*
 //! - Each aligned [`BLOCK_LEN`] of a segment goes through the ring or through the page cache, never both.
-//! - A block is reused only when all of it is in its segment and no reader holds it. Without such a block an
-//!   append goes to the page cache: it never waits for the device or for a slow reader.
+//! - A block is reused only when all of it is in its segment and no reader holds it. An append waits for a device that
+//!   is most of the ring behind, but never for a slow reader: without a free block it goes to the page cache.
 
 use std::collections::VecDeque;
 use std::ffi::OsStr;
@@ -24,11 +24,14 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw};
 
-use crate::directory;
-use crate::file::{allocate, write_parts};
+use crate::file::{Aligned, ZEROS, allocate, write_parts};
+use crate::{directory, memory};
 
-/// The largest unit of the page cache, so that none spans a block of the ring and a cached one.
-const BLOCK_LEN: usize = 2 << 20;
+/// No page of the cache spans a block of the ring and a cached one.
+const BLOCK_LEN: usize = memory::HUGE_PAGE;
+/// The device's cache is flushed when it has been given so much: it may take no write during a flush, and
+/// one of 100 MiB lasts longer than the ring.
+const UNFLUSHED_MAX: usize = 3 * BLOCK_LEN;
 /// Direct writes begin and end at multiples of this, in the file and in memory.
 const ALIGNMENT: usize = 4096;
 /// A block's entry in the table at the start of the file: length and checksum, then its [`Label`].
@@ -43,6 +46,8 @@ pub(crate) struct Ring {
     mapping: Arc<MmapRaw>,
     state: Mutex<State>,
     warned: Once,
+    /// The bytes that were written since the last flush.
+    unflushed: Arc<AtomicUsize>,
 }
 
 struct State {
@@ -66,12 +71,14 @@ impl OpenRing {
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
         let started = allocate(&file, 0..(blocks + 1) * BLOCK_LEN as u64).and_then(|()| {
             let mapping = Arc::new(MmapOptions::new().map_raw(&file)?);
+            memory::use_huge_pages(&mapping, BLOCK_LEN);
             let (sender, ended) = mpsc::channel::<Arc<Block>>();
             // A block keeps its error for the next sync.
             let write = move || ended.iter().for_each(|block| drop(block.write()));
             let writer = std::thread::Builder::new().name("hotfire-ring".into()).spawn(write)?;
             let state = Mutex::new(State { blocks: VecDeque::new(), writer: Some(sender) });
-            let ring = Arc::new(Ring { mapping, state, warned: Once::new() });
+            let ring =
+                Arc::new(Ring { mapping, state, warned: Once::new(), unflushed: Arc::default() });
             Ok(Self { ring, path: path.to_owned(), writer: Some(writer) })
         });
         // The error we have says more than the one we might get here.
@@ -108,6 +115,12 @@ impl State {
 
     /// The number of a block that can be used: one of `count` that never was, or the oldest free one.
     fn take_free(&mut self, count: usize) -> Option<usize> {
+        // The others are left for readers to hold.
+        let unwritten_max = count - count / 8 - 1;
+        if let Some(block) = self.blocks.iter().nth_back(unwritten_max) {
+            // It keeps its error for the next sync.
+            let _ = block.write();
+        }
         if self.blocks.len() < count {
             return Some(self.blocks.len());
         }
@@ -140,10 +153,12 @@ impl Ring {
         let file = file.inspect_err(warn).ok()?;
         let block = Arc::new(Block {
             mapping: self.mapping.clone(),
+            unflushed: self.unflushed.clone(),
             number: state.take_free(self.mapping.len() / BLOCK_LEN - 1)?,
             segment: segment.to_owned(),
             start,
             len: AtomicUsize::new(0),
+            pad_to: AtomicUsize::new(0),
             is_ended: AtomicBool::new(false),
             is_written: AtomicBool::new(false),
             progress: Mutex::new(Progress::Open { file, written: 0 }),
@@ -157,12 +172,15 @@ impl Ring {
 /// One use of a block of the ring.
 struct Block {
     mapping: Arc<MmapRaw>,
+    unflushed: Arc<AtomicUsize>,
     number: usize,
     segment: PathBuf,
     /// The offset of its first byte in the segment.
     start: u64,
     /// How many bytes it holds. They never change.
     len: AtomicUsize,
+    /// Up to where the next write is padded with zeros.
+    pad_to: AtomicUsize,
     /// Whether `len` is final.
     is_ended: AtomicBool,
     /// Whether all of it is in the segment, for good.
@@ -180,10 +198,6 @@ enum Progress {
     /// Final, as a failed sync is.
     Failed(io::ErrorKind, String),
 }
-
-/// The end of a direct write, padded with zeros.
-#[repr(align(4096))]
-struct LastPage([u8; ALIGNMENT]);
 
 #[expect(unsafe_code, reason = "the ring is a mapping that one thread writes while others read")]
 impl Block {
@@ -255,9 +269,14 @@ impl Block {
     fn write_from(&self, file: &File, bytes: &[u8], from: usize) -> io::Result<()> {
         let (pages, rest) = bytes[from..].split_at(bytes.len() / ALIGNMENT * ALIGNMENT - from);
         // A copy: the ring's own page has bytes of its last use, and is being appended to.
-        let mut last = LastPage([0; ALIGNMENT]);
+        let mut last = Aligned([0; ALIGNMENT]);
         last.0[..rest.len()].copy_from_slice(rest);
-        let parts = [pages, &last.0[..rest.len().next_multiple_of(ALIGNMENT)]];
+        let padding = self
+            .pad_to
+            .swap(0, Ordering::Relaxed)
+            .saturating_sub(bytes.len().next_multiple_of(ALIGNMENT));
+        let padding = &ZEROS.0[..padding.min(ZEROS.0.len())];
+        let parts = [pages, &last.0[..rest.len().next_multiple_of(ALIGNMENT)], padding];
         let at = self.start + from as u64;
         match write_parts(file, at, &parts) {
             // A device with larger sectors.
@@ -265,7 +284,12 @@ impl Block {
                 write_parts(&OpenOptions::new().write(true).open(&self.segment)?, at, &parts)
             }
             written => written,
+        }?;
+        if self.unflushed.fetch_add(pages.len(), Ordering::Relaxed) + pages.len() >= UNFLUSHED_MAX {
+            self.unflushed.store(0, Ordering::Relaxed);
+            file.sync_data()?;
         }
+        Ok(())
     }
 }
 
@@ -332,6 +356,13 @@ impl InRing {
         Ok(())
     }
 
+    /// Has the next write of the block with `range` go on with zeros to the end of that; false without a block.
+    pub(crate) fn pad(&self, range: Range<usize>) -> bool {
+        let Some((piece, Some(block))) = self.pieces(range).next() else { return false };
+        block.pad_to.store(piece.end - block.start as usize, Ordering::Relaxed);
+        true
+    }
+
     /// Refuses a write past the ring to a range that is in it.
     pub(crate) fn check_outside(&self, range: Range<usize>) -> io::Result<()> {
         if self.pieces(range).any(|(_, block)| block.is_some()) {
@@ -368,9 +399,11 @@ impl InRing {
         self.pieces(range).filter_map(|(piece, block)| block.is_none().then_some(piece))
     }
 
-    /// Returns when the device has been given all that was appended in `range`.
+    /// Returns when the device has been given all that was appended in `range`. The caller flushes it.
     pub(crate) fn write(&self, range: Range<usize>) -> io::Result<()> {
-        self.pieces(range).filter_map(|(_, block)| block).try_for_each(|block| block.write())
+        self.pieces(range).filter_map(|(_, block)| block).try_for_each(|block| block.write())?;
+        self.ring.unflushed.store(0, Ordering::Relaxed);
+        Ok(())
     }
 }
 
@@ -509,6 +542,19 @@ mod tests {
                 (false, changed == "0")
             );
         }
+    }
+
+    #[test]
+    fn appends_that_are_faster_than_the_writer_stay_within_the_ring() {
+        let directory = directory();
+        let (open, segment, file) = open(directory.path());
+        // A writer that never gets to it.
+        locked(&open.ring.state).writer = Some(mpsc::channel().0);
+        for at in (0..8).map(|number| number * BLOCK_LEN) {
+            segment.append(&file, at, b"message").unwrap();
+            assert_eq!(segment.outside(at..at + 7).count(), 0, "at {at}");
+        }
+        assert_eq!(&start_of(&file), b"message\0");
     }
 
     #[test]

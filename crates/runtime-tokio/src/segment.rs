@@ -11,14 +11,15 @@ use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw};
 
-use crate::file::{MachineFile, allocate, write_parts};
-use crate::memory::{self, Advice};
+use crate::file::{MachineFile, THROUGH_LEN, ZEROS, allocate, write_parts};
+use crate::memory::{self, Advice, HUGE_PAGE};
+use crate::open_file::OpenFile;
 use crate::ring::{InRing, Ring};
 
 /// The unit of `st_blocks`, whatever the file system's own block is.
@@ -34,14 +35,29 @@ const WHOLE: libc::c_uint = libc::SYNC_FILE_RANGE_WAIT_BEFORE
 /// A mapped file. Clones share the mapping, which lasts as long as they and every view of it.
 #[derive(Clone)]
 pub(crate) struct Segment {
-    file: Arc<File>,
-    /// Up to where it has blocks.
-    allocated: Arc<AtomicU64>,
-    mapping: Arc<MmapRaw>,
+    shared: Arc<Shared>,
     /// The view of all of it, from which the others are cut: one count per view, no allocation.
     whole: Bytes,
     /// With direct I/O: where its newest bytes are.
     in_ring: Option<Arc<InRing>>,
+}
+
+/// What a segment's clones and views share.
+struct Shared {
+    /// Before the file, so that the file is the last to go.
+    mapping: MmapRaw,
+    file: OpenFile,
+    /// Up to where it has blocks.
+    allocated: AtomicU64,
+    /// Whether the kernel has huge pages, once they were asked for.
+    has_huge_pages: OnceLock<bool>,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        // Before the mapping goes, which is quick once it has no pages.
+        self.file.free_if_removed();
+    }
 }
 
 impl Segment {
@@ -70,16 +86,29 @@ impl Segment {
     }
 
     fn map(file: File, allocated: u64) -> io::Result<Self> {
-        let mapping = Arc::new(MmapOptions::new().map_raw_read_only(&file)?);
-        let whole = Bytes::from_owner(View(mapping.clone()));
-        let allocated = Arc::new(AtomicU64::new(allocated));
-        Ok(Self { file: Arc::new(file), allocated, mapping, whole, in_ring: None })
+        let shared = Arc::new(Shared {
+            mapping: MmapOptions::new().map_raw_read_only(&file)?,
+            file: OpenFile::new(file),
+            allocated: AtomicU64::new(allocated),
+            has_huge_pages: OnceLock::new(),
+        });
+        Ok(Self { whole: Bytes::from_owner(View(shared.clone())), shared, in_ring: None })
     }
 
     /// The same, with appends that go through `ring`, if there is one.
     pub(crate) fn through(self, ring: Option<Arc<Ring>>, path: &Path) -> Self {
-        let in_ring = ring.and_then(|ring| InRing::new(ring, path, self.mapping.len()));
+        let in_ring = ring.and_then(|ring| InRing::new(ring, path, self.shared.mapping.len()));
         Self { in_ring: in_ring.map(Arc::new), ..self }
+    }
+
+    /// Loads the huge pages that lie within `range`, if the kernel has such.
+    fn load_huge(&self, range: Range<usize>) {
+        let Shared { mapping, has_huge_pages, .. } = &*self.shared;
+        let (start, end) =
+            (range.start.next_multiple_of(HUGE_PAGE), range.end / HUGE_PAGE * HUGE_PAGE);
+        if start < end && *has_huge_pages.get_or_init(|| memory::use_huge_pages(mapping, 0)) {
+            self.advise(Advice::LoadHuge, start as u64..end as u64);
+        }
     }
 
     /// Where the parts go, if the segment has blocks there.
@@ -97,7 +126,7 @@ impl Segment {
     fn inside(&self, offset: u64, len: usize) -> io::Result<Range<usize>> {
         let start = usize::try_from(offset).unwrap_or(usize::MAX);
         match start.checked_add(len) {
-            Some(end) if end <= self.mapping.len() => Ok(start..end),
+            Some(end) if end <= self.shared.mapping.len() => Ok(start..end),
             _ => Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
                 format!("{len} bytes at {offset} pass the segment's end at {}", self.len()),
@@ -108,7 +137,7 @@ impl Segment {
 
 impl MachineFile for Segment {
     fn len(&self) -> u64 {
-        self.mapping.len() as u64
+        self.shared.mapping.len() as u64
     }
 
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
@@ -116,14 +145,14 @@ impl MachineFile for Segment {
         if let Some(ring) = &self.in_ring {
             ring.check_outside(range)?;
         }
-        write_parts(&self.file, offset, parts)
+        write_parts(&self.shared.file, offset, parts)
     }
 
     fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         let Some(ring) = &self.in_ring else { return self.write_at(offset, parts) };
         let mut at = self.room_for(offset, parts)?.start;
         for part in parts {
-            ring.append(&self.file, at, part)?;
+            ring.append(&self.shared.file, at, part)?;
             at += part.len();
         }
         Ok(())
@@ -153,45 +182,78 @@ impl MachineFile for Segment {
         let pieces = range.clone().step_by(AT_ONCE).filter(|from| from + AT_ONCE < range.end);
         let mut under_way = None;
         for from in pieces {
-            write_back(&self.file, from, libc::SYNC_FILE_RANGE_WRITE)?;
+            write_back(&self.shared.file, from, libc::SYNC_FILE_RANGE_WRITE)?;
             if let Some(before) = under_way.replace(from) {
-                write_back(&self.file, before, WHOLE)?;
+                write_back(&self.shared.file, before, WHOLE)?;
             }
         }
         // MS_SYNC, from the start of the first page.
-        self.mapping.flush_range(range.start, range.len())
+        self.shared.mapping.flush_range(range.start, range.len())
     }
 
     fn allocated(&self) -> u64 {
-        self.allocated.load(Ordering::Acquire)
+        self.shared.allocated.load(Ordering::Acquire)
     }
 
     fn allocate(&self, to: u64) -> io::Result<()> {
         let from = self.allocated();
         if from < to {
-            allocate(&self.file, from..to)?;
-            self.allocated.fetch_max(to, Ordering::AcqRel);
+            allocate(&self.shared.file, from..to)?;
+            self.shared.allocated.fetch_max(to, Ordering::AcqRel);
         }
         Ok(())
     }
 
     /// Behind the last byte that was ever written.
     fn data_end(&self) -> io::Result<u64> {
-        memory::data_end(&self.file, self.len())
+        memory::data_end(&self.shared.file, self.len())
     }
 
     /// Gives the kernel a piece of advice about a range, if the segment has it.
     fn advise(&self, advice: Advice, range: Range<u64>) {
         let len = range.end.saturating_sub(range.start);
         if let Ok(range) = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX)) {
-            memory::advise(&self.mapping, &self.file, advice, range);
+            memory::advise(&self.shared.mapping, &self.shared.file, advice, range);
         }
+    }
+
+    fn prepare(&self, range: Range<u64>) {
+        self.load_huge(range.start as usize..range.end.min(self.allocated()) as usize);
+    }
+
+    fn load(&self, range: Range<u64>) {
+        let load = |range: Range<usize>| {
+            self.load_huge(range.clone());
+            self.advise(Advice::Load, range.start as u64..range.end as u64);
+        };
+        let range = range.start as usize..range.end.min(self.len()) as usize;
+        match &self.in_ring {
+            Some(ring) => ring.outside(range).for_each(load),
+            None => load(range),
+        }
+    }
+
+    fn write_through(&self, end: u64) {
+        let range = end as usize..(end as usize).next_multiple_of(THROUGH_LEN);
+        if range.is_empty()
+            || range.end as u64 > self.allocated()
+            || self.in_ring.as_ref().is_some_and(|ring| ring.pad(range.clone()))
+        {
+            return;
+        }
+        // Zeros were there before. If the device fails, the next sync says so.
+        let _ = write_parts(&self.shared.file, end, &[&ZEROS.0[..range.len()]])
+            .and_then(|()| write_back(&self.shared.file, range.start, libc::SYNC_FILE_RANGE_WRITE));
+    }
+
+    fn appends_to_page_cache(&self) -> bool {
+        self.in_ring.is_none()
     }
 
     /// Whether all of the range is in memory.
     fn is_loaded(&self, range: Range<u64>) -> bool {
         let len = range.end.saturating_sub(range.start);
-        let is_loaded = |range| memory::is_loaded(&self.mapping, range);
+        let is_loaded = |range| memory::is_loaded(&self.shared.mapping, range);
         let range = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX));
         range.is_ok_and(|range| match &self.in_ring {
             Some(ring) => ring.outside(range).all(is_loaded),
@@ -200,12 +262,12 @@ impl MachineFile for Segment {
     }
 
     fn pin(&self, pinned: bool) -> io::Result<()> {
-        if pinned { self.mapping.lock() } else { self.mapping.unlock() }
+        if pinned { self.shared.mapping.lock() } else { self.shared.mapping.unlock() }
     }
 }
 
 /// Keeps the mapping while views of it are held.
-struct View(Arc<MmapRaw>);
+struct View(Arc<Shared>);
 
 impl AsRef<[u8]> for View {
     fn as_ref(&self) -> &[u8] {
@@ -214,7 +276,7 @@ impl AsRef<[u8]> for View {
         // file is not shortened while it is mapped (it is locked by this process), and a range
         // that is looked at is not written any more.
         unsafe {
-            std::slice::from_raw_parts(self.0.as_ptr(), self.0.len())
+            std::slice::from_raw_parts(self.0.mapping.as_ptr(), self.0.mapping.len())
         }
     }
 }
@@ -344,6 +406,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let segment = Segment::create(&dir.path().join("segment"), 4096, 4096).unwrap();
         let view = segment.slice(100, 5).unwrap();
-        assert_eq!(view.as_ptr(), segment.mapping.as_ptr().wrapping_add(100));
+        assert_eq!(view.as_ptr(), segment.shared.mapping.as_ptr().wrapping_add(100));
     }
 }

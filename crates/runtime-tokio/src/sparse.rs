@@ -14,11 +14,12 @@ use bytes::Bytes;
 
 use crate::file::{MachineFile, write_parts};
 use crate::memory::{self, Advice};
+use crate::open_file::OpenFile;
 
 /// A file with holes. Clones share the descriptor.
 #[derive(Clone)]
 pub(crate) struct Sparse {
-    file: Arc<File>,
+    file: Arc<OpenFile>,
     len: u64,
 }
 
@@ -30,7 +31,7 @@ impl Sparse {
             // The error we have says more than the one we might get here.
             let _ = std::fs::remove_file(path);
         })?;
-        Ok(Self { file: Arc::new(file), len })
+        Ok(Self { file: Arc::new(OpenFile::new(file)), len })
     }
 
     /// Opens a file as long as it is, to read alone where more is not allowed.
@@ -41,7 +42,7 @@ impl Sparse {
             both => both?,
         };
         let len = file.metadata()?.len();
-        Ok(Self { file: Arc::new(file), len })
+        Ok(Self { file: Arc::new(OpenFile::new(file)), len })
     }
 
     fn inside(&self, offset: u64, len: usize) -> io::Result<()> {

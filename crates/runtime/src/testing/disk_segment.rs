@@ -22,6 +22,7 @@ pub(super) async fn suite(disk: &Disk) {
     everything_is_walked(disk).await;
     for ring_len in [0, 6 << 20] {
         appends_read_the_same_with_a_ring_and_without(disk, ring_len).await;
+        a_sync_after_each_short_append_leaves_all_of_them(disk, ring_len).await;
     }
 }
 
@@ -197,8 +198,31 @@ async fn appends_read_the_same_with_a_ring_and_without(disk: &Disk, ring_len: u6
         }
     }
     assert!(held.iter().all(|(at, slice)| log[*at..].starts_with(slice)), "a slice changed");
+    segment.release(0..LEN);
+    segment.load(0..LEN).await;
     assert!(segment.slice(0, synced).expect("read") == log);
     drop(ring);
     assert_eq!(refused(disk.read("ring").await, "read a closed ring"), ErrorKind::NotFound);
+    disk.remove_file("log/0").await.expect("remove");
+}
+
+/// As a lone sender under SYNC_FLUSH, for whom zeros may be written ahead: past the end of a ring's block,
+/// and up to the end of a segment that is no multiple of anything but a page.
+async fn a_sync_after_each_short_append_leaves_all_of_them(disk: &Disk, ring_len: u64) {
+    const LEN: u64 = 601 * 4096;
+    const APPEND_LEN: u64 = 15_001;
+    let ring = disk.open_ring("ring", "log", ring_len).await.expect("open the ring");
+    let segment = disk.create_segment("log/0", LEN).await.expect("create a segment");
+    let mut log = Vec::new();
+    for number in 1..=LEN / APPEND_LEN {
+        let (at, bytes) = (log.len() as u64, [number as u8; APPEND_LEN as usize]);
+        segment.append(at, &[&bytes]).expect("append");
+        segment.sync(at..at + APPEND_LEN).await.expect("sync");
+        log.extend_from_slice(&bytes);
+    }
+    log.resize(LEN as usize, 0);
+    let file = disk.open_segment("log/0").await.expect("open it again");
+    assert!(file.slice(0, file.len()).expect("read") == log);
+    drop(ring);
     disk.remove_file("log/0").await.expect("remove");
 }

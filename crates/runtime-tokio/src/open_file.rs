@@ -1,0 +1,112 @@
+//! Closing a file that was removed.
+//!
+//! Whoever closes it last frees its pages and blocks. For 1 GiB that takes half a second, in which a device
+//! that discards them takes no write. So it is done in steps, after the worker's other tasks have gone to
+//! another thread. *Invariant:* the space is free when the drop returns: the cleaner asks for it next.
+
+use std::fs::File;
+use std::ops::Deref;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::time::{Duration, Instant};
+
+use crate::blocking::can_hand_over;
+
+/// So many bytes are freed at once.
+const STEP: u64 = 16 << 20;
+/// After each step the device is left to others for twice as long as it took, up to this.
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+/// `F_SETSIG`: which signal says that somebody wants a leased file.
+const SET_SIGNAL: libc::c_int = 10;
+
+/// An open file.
+pub(crate) struct OpenFile(Option<File>);
+
+impl OpenFile {
+    pub(crate) fn new(file: File) -> Self {
+        Self(Some(file))
+    }
+
+    /// Frees what the file holds if it was removed. Nothing may read it afterwards.
+    pub(crate) fn free_if_removed(&mut self) {
+        if is_removed(self) && can_hand_over() {
+            tokio::task::block_in_place(|| shrink(self));
+        }
+    }
+}
+
+impl Deref for OpenFile {
+    type Target = File;
+
+    fn deref(&self) -> &File {
+        self.0.as_ref().expect("only the drop takes it")
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        if let Some(file) = self.0.take_if(|file| is_removed(file) && can_hand_over()) {
+            tokio::task::block_in_place(move || shrink(&file));
+        }
+    }
+}
+
+fn is_removed(file: &File) -> bool {
+    file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
+}
+
+/// Cuts a removed file down to one step, unless somebody else has it open: a backup, say.
+fn shrink(file: &File) {
+    let mut len = file.metadata().map_or(0, |metadata| metadata.len());
+    if len <= STEP || !is_only_opening(file) {
+        return;
+    }
+    while len > STEP {
+        let began = Instant::now();
+        len -= STEP;
+        if file.set_len(len).is_err() {
+            return;
+        }
+        std::thread::sleep(PAUSE_MAX.min(2 * began.elapsed()));
+    }
+}
+
+/// The kernel gives a write lease only then.
+fn is_only_opening(file: &File) -> bool {
+    #[expect(unsafe_code, reason = "std knows no leases")]
+    // SAFETY: these commands take numbers only, and the descriptor is open while `file` is borrowed.
+    let set =
+        |command, value: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, value) == 0 };
+    // SIGURG is ignored; the default, SIGIO, would end the process.
+    set(SET_SIGNAL, libc::SIGURG)
+        && set(libc::F_SETLEASE, libc::F_WRLCK)
+        && set(libc::F_SETLEASE, libc::F_UNLCK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_file_is_cut_only_when_nobody_else_can_read_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, link) = (directory.path().join("file"), directory.path().join("link"));
+        let mut file = OpenFile::new(File::create_new(&path).unwrap());
+        file.set_len(3 * STEP + 1).unwrap();
+        let mut len_left = || {
+            file.free_if_removed();
+            file.metadata().unwrap().len()
+        };
+        std::fs::hard_link(&path, &link).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(len_left(), 3 * STEP + 1, "it has another name");
+        let reader = File::open(&link).unwrap();
+        std::fs::remove_file(&link).unwrap();
+        assert_eq!(len_left(), 3 * STEP + 1, "it is open elsewhere");
+        let mapping = memmap2::MmapOptions::new().map_raw_read_only(&reader).unwrap();
+        drop(reader);
+        assert_eq!(len_left(), 3 * STEP + 1, "it is mapped elsewhere");
+        drop(mapping);
+        assert_eq!(len_left(), 1);
+    }
+}
