@@ -149,6 +149,7 @@ fn store_config(settings: &Settings) -> Result<StoreConfig, ConfigError> {
         pool: settings.flag("transientStorePoolEnable").then(|| pool_config(settings)),
         warm: settings.flag("warmMapedFileEnable"),
         ring_len: ring_len(settings)?,
+        unbudgeted_len: if settings.flag("directIo") { young_queue_bytes_max(settings) } else { 0 },
         delay_levels: delay_levels(settings)?,
         delays_in_memory_max: settings.number("delaysInMemoryMax"),
         lock_held_ms_max: settings.number("osPageCacheBusyTimeOutMills"),

@@ -24,7 +24,9 @@ const RECENT_MAX: u64 = 64 << 20;
 /// How many bytes the kernel is asked about at once, and the first step of a cold reader.
 pub(crate) const STEP_MIN: u64 = 256 << 10;
 /// The longest step of a cold reader, in bytes.
-const STEP_MAX: u64 = 4 << 20;
+const STEP_MAX: u64 = 2 * HUGE_PAGE;
+/// The largest unit of the page cache, and the cheapest to load.
+const HUGE_PAGE: u64 = 2 << 20;
 /// How many bytes stay in memory behind a cold reader, for others that read the same.
 const KEPT_BEHIND_MAX: u64 = 64 << 20;
 /// How many readers are remembered; the one that was not seen for the longest is forgotten first.
@@ -46,6 +48,10 @@ pub(crate) struct ColdReads {
     /// Zero: as fast as the device.
     bytes_per_s_max: u64,
     budget: Mutex<Budget>,
+    /// See [`StoreConfig::unbudgeted_len`].
+    unbudgeted_len: u64,
+    /// [`RECENT_MAX`], or less with a small ring.
+    recent_max: u64,
     /// What is being loaded, or waits for its turn.
     loading: Mutex<Vec<Range<u64>>>,
     /// Wakes who waits for the load of another.
@@ -97,6 +103,12 @@ impl ColdReads {
             permits: Semaphore::new(config.cold_reads_max.max(1)),
             bytes_per_s_max: config.cold_read_bytes_per_s_max,
             budget: Mutex::default(),
+            unbudgeted_len: config.unbudgeted_len,
+            recent_max: if config.ring_len > 0 {
+                RECENT_MAX.min(config.ring_len / 2)
+            } else {
+                RECENT_MAX
+            },
             loading: Mutex::default(),
             finished: Notify::new(),
             readers: Mutex::default(),
@@ -106,7 +118,7 @@ impl ColdReads {
 
     /// Everything from here on to the end of the log, which is `end`, is surely in memory.
     pub(crate) fn recent_from(&self, end: u64) -> u64 {
-        self.opened_at.max(end.saturating_sub(RECENT_MAX))
+        self.opened_at.max(end.saturating_sub(self.recent_max))
     }
 
     /// A range around `offset` of which all is in memory, if there is a long one. The kernel is asked once
@@ -150,7 +162,9 @@ impl ColdReads {
         };
         // It is never closed; and without a permit a read is slow but not wrong.
         let _permit = self.permits.acquire().await;
-        self.pay(claim.range.end - claim.range.start).await;
+        if end.saturating_sub(needed.start) >= self.unbudgeted_len {
+            self.pay(claim.range.end - claim.range.start).await;
+        }
         segment.load(claim.range.clone()).await;
         drop(claim);
         for segment in segments.within(release.clone()) {
@@ -177,12 +191,17 @@ impl ColdReads {
             Some(reader) => Reader { step: (reader.step * 2).min(STEP_MAX), ..reader },
             None => Reader { at: 0, step: STEP_MIN, released: needed.start },
         };
-        reader.at = (needed.start + reader.step).min(ahead_max).max(needed.end);
+        // Long steps are whole huge pages.
+        let from =
+            if reader.step == STEP_MAX { needed.end / HUGE_PAGE * HUGE_PAGE } else { needed.start };
+        reader.at = (from + reader.step).min(ahead_max).max(needed.end);
         let behind = reader.released..reader.at.saturating_sub(KEPT_BEHIND_MAX);
-        let is_followed = readers.iter().any(|other| behind.contains(&other.at));
+        // Not for ever: one that finds everything loaded is not seen again.
+        let is_followed = behind.end <= behind.start + KEPT_BEHIND_MAX
+            && readers.iter().any(|other| behind.contains(&other.at));
         let release = if behind.is_empty() || is_followed { 0..0 } else { behind };
         reader.released = reader.released.max(release.end);
-        let load = needed.start..reader.at;
+        let load = from.min(needed.start)..reader.at;
         if readers.len() == READERS_MAX {
             readers.pop_front();
         }
@@ -211,5 +230,27 @@ impl Reader {
     fn is_asking(&self, needed: &Range<u64>) -> bool {
         let expected = self.at.saturating_sub(self.step)..=self.at + self.step;
         expected.contains(&needed.start)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_that_is_not_seen_again_keeps_little_in_memory() {
+        let world = sim::World::new(1);
+        let clock = world.runtime(&world.node("broker")).clock;
+        let reads = ColdReads::new(clock, &StoreConfig::default(), 0);
+        // Two queues begin side by side; from then on one finds loaded what the other has asked for.
+        reads.step(&(2_000..3_000), u64::MAX);
+        let (mut at, mut released) = (reads.step(&(1_000..2_000), u64::MAX).0.end, 0);
+        while at < 1 << 30 {
+            let (load, release) = reads.step(&(at - 500..at + 500), u64::MAX);
+            assert!(load.start <= at - 500 && at + 500 <= load.end);
+            (at, released) = (load.end, released.max(release.end));
+            assert!(at - released <= 2 * KEPT_BEHIND_MAX + STEP_MAX, "{released}..{at} is kept");
+        }
+        assert_eq!(at % HUGE_PAGE, 0);
     }
 }

@@ -90,11 +90,14 @@ pub struct StoreConfig {
     /// The off-heap pool; `None`: appends go to the mapping. It works under ASYNC_FLUSH only.
     pub pool: Option<PoolConfig>,
     /// `warmMapedFileEnable`: whether all pages of the next segment are made and pinned when it is
-    /// prepared. Without it, those of the next 32 MiB are made.
+    /// prepared.
     pub warm: bool,
     /// `directIoRingSize`, with `directIo`: appends bypass the page cache through a ring of this many bytes.
     /// 0: they go to the page cache.
     pub ring_len: u64,
+    /// So many of the log's newest bytes are read from the device outside the budget for cold reads: with a ring,
+    /// what would otherwise be in the page cache. Within the budget a consumer could not catch up with a fast producer.
+    pub unbudgeted_len: u64,
     /// Flow control, cause `FLUSH`: the most bytes that may be appended and not yet durable.
     pub unflushed_bytes_max: u64,
     /// Flow control, cause `FLUSH`: a sync that lasts longer than this, in milliseconds, says that
@@ -165,6 +168,7 @@ impl Default for StoreConfig {
             pool: None,
             warm: false,
             ring_len: 0,
+            unbudgeted_len: 0,
             disk_read_count_max: 8,
             disk_read_bytes_max: 64 << 10,
             cold_reads_max: 4,

@@ -270,11 +270,15 @@ impl Dispatcher {
         stop: &Stop,
     ) -> Result<(), DispatchError> {
         let log = self.log.clone();
+        // One timer for all turns: setting one wakes a thread.
+        let mut time_is_up = clock.sleep_until(end);
         while !self.has_enough() {
             // Keys are not found before, while queues show their entries already.
             self.index.commit().await?;
-            let more = clock.timeout_at(end, log.visible().wait(self.at.position + 1));
-            let Either::Right(Ok(Ok(()))) = race(stop.stopped(), more).await else { break };
+            let more = race(log.visible().wait(self.at.position + 1), &mut time_is_up);
+            let Either::Right(Either::Left(Ok(()))) = race(stop.stopped(), more).await else {
+                break;
+            };
             self.gather(stop).await?;
         }
         Ok(())

@@ -208,6 +208,18 @@ fn is_wanted(segment: &Segment, range: &Range<u64>, wants: RecordFilter<'_>) -> 
     Ok(View::parse(&record).map_or(true, |view| wants(&view)))
 }
 
+/// Reads a byte of each cache line. These reads wait for memory side by side; those of the records' checks
+/// would wait one after the other.
+fn prefetch(slices: &[Bytes]) {
+    const CACHE_LINE: usize = 64;
+    /// In a longer slice the processor reads ahead by itself.
+    const LEN_MAX: usize = 4096;
+    for slice in slices {
+        let lines = slice[..slice.len().min(LEN_MAX)].iter().step_by(CACHE_LINE);
+        std::hint::black_box(lines.chain(slice.last()).fold(0, |all, byte| all | byte));
+    }
+}
+
 /// Neighbours, in the log and in the queue.
 struct Run {
     segment: Segment,
@@ -275,7 +287,10 @@ impl<'a> Gathered<'a> {
         if entries.is_empty() {
             return Ok(None);
         }
-        let behind = from + entries.len() as u64 / ENTRY_LEN;
+        let count = entries.len() / ENTRY_LEN as usize;
+        self.runs.reserve(count);
+        self.lens.reserve(count);
+        let behind = from + count as u64;
         let mut next = self.take(from, &entries).await?;
         let is_file_end = queue.span(from).is_none_or(|span| span.behind() == behind);
         let has_room = first < budget && self.count < self.request.count_max;
@@ -467,8 +482,11 @@ impl<'a> Gathered<'a> {
 
     /// Slices the runs, once every record of them has proven what it is.
     fn end_runs(&mut self) -> Result<(), Unread> {
-        let slice = |run: &Run| run.segment.slice(run.range.clone());
-        let slices: Vec<Bytes> = self.runs.iter().map(slice).collect::<io::Result<_>>()?;
+        let mut slices = Vec::with_capacity(self.runs.len());
+        for run in &self.runs {
+            slices.push(run.segment.slice(run.range.clone())?);
+        }
+        prefetch(&slices);
         let (queue, mut lens) = (self.request.queue.queue(), &self.lens[..]);
         for (run, slice) in self.runs.iter().zip(&slices) {
             let (own, others) = lens.split_at(run.count);

@@ -21,7 +21,7 @@ pub struct Retention {
     pub forcible: bool,
     /// `deleteCommitLogFilesInterval`, in ms: the pause between two files.
     pub delete_pause_ms: u64,
-    /// `cleanResourceInterval`, in ms: the pause between two passes.
+    /// `cleanResourceInterval`, in ms: from the start of one pass to that of the next.
     pub interval_ms: u64,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use message::record::View;
 use runtime::sync::{Closed, Either, Stop, Watermark, race};
-use runtime::{Clock, Disk, DiskSpace};
+use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
 use super::decide::{BATCH_MAX, Candidate, Moment, decide, is_above, is_due};
 use crate::commit_log::{CommitLog, Found, next_at};
@@ -67,7 +67,9 @@ impl Cleaner {
     pub(crate) async fn keep_cleaning(self: Arc<Self>, stop: Stop) {
         self.guard(self.space());
         self.guard_elsewhere();
-        while self.until_due(&stop).await {
+        let mut began = self.clock.monotonic();
+        while self.until_due(began, &stop).await {
+            began = self.clock.monotonic();
             if self.log.refusal().is_some() || self.pass(&stop).await.is_err() {
                 return;
             }
@@ -79,13 +81,14 @@ impl Cleaner {
     }
 
     /// Waits until the next pass is due, and lets queues follow meanwhile that left a stale file
-    /// behind. False when it is stopped, or the store has failed.
-    async fn until_due(&self, stop: &Stop) -> bool {
+    /// behind. False when it is stopped, or the store has failed. The interval counts from when the last
+    /// pass `began`: freeing its files may have taken all of it.
+    async fn until_due(&self, began: Monotonic, stop: &Stop) -> bool {
         let asked = self.wishes.asked.wait(self.wishes.asked.reached() + 1);
         let is_full = self.log.guard().full().is_some();
         let interval = Duration::from_millis(self.policy.interval_ms);
         let pause = if is_full { LOOK_WHILE_FULL.min(interval) } else { interval };
-        let mut due = pin!(race(asked, self.clock.sleep(pause)));
+        let mut due = pin!(race(asked, self.clock.sleep_until(began + pause)));
         let outlived = self.queues.outlived();
         let mut seen = outlived.reached();
         loop {

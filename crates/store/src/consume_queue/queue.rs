@@ -409,7 +409,7 @@ impl Queue {
 
     /// Notes that there is something to show; gives what was noted before.
     pub(crate) fn hide(&self) -> bool {
-        self.hidden.swap(true, Ordering::Relaxed)
+        replace(&self.hidden, true)
     }
 
     /// Makes every entry gathered so far visible and wakes who waits for it. Until it is written it
@@ -428,7 +428,7 @@ impl Queue {
 
     /// Notes whether there is something to write; gives what was noted before.
     pub(crate) fn set_unwritten(&self, unwritten: bool) -> bool {
-        self.unwritten.swap(unwritten, Ordering::Relaxed)
+        replace(&self.unwritten, unwritten)
     }
 
     /// Whether there is something to write.
@@ -557,6 +557,16 @@ impl Queue {
     fn write_spans(&self) -> RwLockWriteGuard<'_, Vec<Span>> {
         self.spans.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Sets a flag that has one writer, and returns what it was. An unchanged one is not written: that would take
+/// its cache line from the processor that appends.
+fn replace(flag: &AtomicBool, value: bool) -> bool {
+    let before = flag.load(Ordering::Relaxed);
+    if before != value {
+        flag.store(value, Ordering::Relaxed);
+    }
+    before
 }
 
 /// Writes fillers into a file, from its start to the place `to`.

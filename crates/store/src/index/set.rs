@@ -196,8 +196,10 @@ impl Index {
             let Some(oldest) = oldest else { return Ok(()) };
             let path = join(&self.directory, &name::text(oldest));
             self.disk.remove_file(&path).await.map_err(RemoveError::Remove)?;
-            self.state().full.remove(&oldest);
+            let removed = self.state().full.remove(&oldest);
             self.disk.sync_dir(&self.directory).await.map_err(RemoveError::Sync)?;
+            // Outside the lock: closing it frees its blocks.
+            drop(removed);
         }
     }
 

@@ -120,6 +120,30 @@ fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
 }
 
 #[test]
+fn what_a_ring_keeps_out_of_the_page_cache_is_read_outside_the_budget() {
+    // The log has 110 KB.
+    for (unbudgeted_len, is_paid_for) in [(100_000, true), (200_000, false)] {
+        let world = World::new(6);
+        let node = world.node("broker");
+        world.block_on(async {
+            let config = StoreConfig {
+                cold_read_bytes_per_s_max: 1_000,
+                unbudgeted_len,
+                ..small(FlushMode::Async)
+            };
+            let store = written(&world, &node, &config, (100, 1_000)).await;
+            let (clock, first) = (world.runtime(&node).clock, first_segment(&world, &node).await);
+            let begun = clock.monotonic();
+            for _ in 0..2 {
+                first.release(0..first.len());
+                assert_eq!(get(&store, &store.queue("Orders", 0), 0).await.count, 8);
+            }
+            assert_eq!(clock.monotonic().since(begun) > Duration::from_secs(60), is_paid_for);
+        });
+    }
+}
+
+#[test]
 fn what_several_readers_want_is_loaded_once() {
     let world = World::new(5);
     let node = world.node("broker");
