@@ -45,6 +45,10 @@ impl Service for Serving {
         config.fast_failure.then(|| Duration::from_millis(ms))
     }
 
+    fn is_quick(&self, request: &RemotingCommand) -> bool {
+        matches!(request.request_code(), RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE)
+    }
+
     fn closed(&self, connection: &Connection) {
         self.0.forget_members(connection.id());
     }

@@ -23,8 +23,8 @@ use crate::shared::{Orders, Phase, Shared};
 /// Rounds of read, serve and write in one poll, before other tasks get their turn.
 const ROUNDS_MAX: usize = 32;
 
-/// Slices in one vectored write.
-const SLICES_MAX: usize = 64;
+/// Slices in one vectored write: the answers to four pulls of 32 messages fit.
+const SLICES_MAX: usize = 136;
 
 /// A body up to this length is copied out of the read buffer, so that a request that stays for
 /// long (a suspended pull) does not hold the whole buffer.
@@ -312,12 +312,12 @@ impl Driver {
 
     fn take_requests(&mut self) -> Result<(), End> {
         let mut requests = std::mem::take(&mut self.frames);
-        for frame in requests.drain(..) {
+        for (number, frame) in requests.drain(..).enumerate() {
             let command = decode(&frame)?;
             if command.is_response() {
                 self.resolve(command);
             } else {
-                self.ordinary.start(command, &mut self.out);
+                self.ordinary.start(command, number, &mut self.out);
             }
         }
         self.frames = requests;

@@ -1,6 +1,7 @@
 //! The ordinary path: one task per request, as many as the bounds allow.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use protocol::{RemotingCommand, RequestCode, ResponseCode, SerializeType};
@@ -8,10 +9,13 @@ use runtime::Tasks;
 
 use crate::connection::Connection;
 use crate::gate::Gate;
-use crate::outbox::Outbox;
+use crate::outbox::{FrameTooLarge, Outbox};
 use crate::reply::Reply;
 use crate::serve::Service;
 use crate::shared::Shared;
+
+/// So many requests of one read may begin in the connection's task; more are spread over the processors.
+const QUICK_MAX: usize = 4;
 
 /// The ordinary path of one connection.
 pub(crate) struct Ordinary {
@@ -22,9 +26,15 @@ pub(crate) struct Ordinary {
 }
 
 impl Ordinary {
-    /// Starts the task of a request, or answers `SYSTEM_BUSY` into `out`.
-    pub(crate) fn start(&self, request: RemotingCommand, out: &mut Outbox) {
+    /// Starts the task of a request, which has this `number` in its read, or answers it into `out`.
+    pub(crate) fn start(&self, request: RemotingCommand, number: usize, out: &mut Outbox) {
+        // Not ahead of answers that wait to leave: they would never get their turn.
+        let is_quick = number < QUICK_MAX
+            && self.service.is_quick(&request)
+            && out.len_bytes() < Shared::REFILL_BYTES
+            && !self.connection.shared().has_queued();
         match self.admit() {
+            Ok(place) if is_quick => self.begin_here(place, request, out),
             Ok(place) => {
                 let (service, connection) = (self.service.clone(), self.connection.clone());
                 let patience = self.service.patience(&request);
@@ -52,6 +62,19 @@ impl Ordinary {
                 }
             }
         }
+    }
+
+    /// Serves a request in the connection's task until it is answered or has to wait.
+    fn begin_here(&self, place: Place, request: RemotingCommand, out: &mut Outbox) {
+        let slip = Slip::of(&request);
+        let mut serving = self.service.serve(self.connection.clone(), request);
+        // A task polls it again, with a waker of its own.
+        let Poll::Ready(reply) = serving.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+        else {
+            let rest = async move { place.answer(&slip, serving.await) };
+            return self.tasks.detach("request", rest);
+        };
+        place.answer_by(&slip, reply, |reply| out.push_command(&reply.command, reply.body));
     }
 
     fn admit(&self) -> Result<Place, String> {
@@ -117,16 +140,25 @@ struct Place {
 
 impl Place {
     fn answer(&self, slip: &Slip, reply: Option<Reply>) {
+        self.answer_by(slip, reply, |reply| self.shared.answer(reply));
+    }
+
+    fn answer_by(
+        &self,
+        slip: &Slip,
+        reply: Option<Reply>,
+        mut send: impl FnMut(Reply) -> Result<(), FrameTooLarge>,
+    ) {
         let Some(mut reply) = reply.filter(|_| !slip.oneway) else { return };
         slip.put_on(&mut reply.command);
-        let Err(too_large) = self.shared.answer(reply) else { return };
+        let Err(too_large) = send(reply) else { return };
         tracing::warn!(peer = %self.shared.peer, code = slip.code, "{too_large}");
         let remark = format!("the answer cannot be sent: {too_large}");
         let request = RemotingCommand::request_without_header(RequestCode(slip.code));
         let mut failure = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_ERROR);
         slip.put_on(&mut failure);
         // A remark of some hundred bytes fits any frame.
-        let _ = self.shared.answer(failure.with_remark(remark).into());
+        let _ = send(failure.with_remark(remark).into());
     }
 }
 

@@ -43,6 +43,12 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
+    /// Whether this request is most often answered without waiting, and with little work. The first few of a
+    /// read begin in the connection's own task, and get one of their own only when they wait.
+    fn is_quick(&self, _request: &RemotingCommand) -> bool {
+        false
+    }
+
     /// The connection is gone. Its pending requests have failed already.
     fn closed(&self, _connection: &Connection) {}
 }

@@ -156,6 +156,11 @@ impl Shared {
         Ok(())
     }
 
+    /// Whether something waits to be taken in by [`Shared::look_in`].
+    pub(crate) fn has_queued(&self) -> bool {
+        !self.state().queue.is_empty()
+    }
+
     /// Nobody waits for `opaque` any more.
     pub(crate) fn forget(&self, opaque: i32) {
         self.state().pending.forget(opaque);

@@ -86,6 +86,10 @@ impl Service for Tricks {
         (request.request_code() == IMPATIENT).then_some(Duration::ZERO)
     }
 
+    fn is_quick(&self, request: &RemotingCommand) -> bool {
+        matches!(request.request_code(), SLICES | HELD | BACK)
+    }
+
     fn closed(&self, _: &Connection) {
         self.closed.fetch_add(1, Ordering::Relaxed);
     }
