@@ -4,8 +4,9 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
+use std::sync::LazyLock;
 
-use memmap2::MmapRaw;
+use memmap2::{MmapOptions, MmapRaw};
 
 /// The page of every machine that this is built for; a larger one only makes ranges coarser.
 const PAGE: usize = 4096;
@@ -23,8 +24,6 @@ pub(crate) enum Advice {
     Load,
     /// Let go of the pages.
     Release,
-    /// The same as `Load`, after [`use_huge_pages`].
-    LoadHuge,
 }
 
 /// Follows the advice for `range` of the mapping, which is within it.
@@ -32,7 +31,7 @@ pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Rang
     let start = range.start / PAGE * PAGE;
     let len = range.end - start;
     let code = match advice {
-        Advice::Load | Advice::LoadHuge => POPULATE_READ,
+        Advice::Load => POPULATE_READ,
         Advice::Release => libc::MADV_DONTNEED,
     };
     // Whoever asks says for how much. The kernel's own read-ahead, which every touch of the mapping sets
@@ -63,12 +62,37 @@ pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Rang
 
 /// Asks that a touch of the mapping from `from` on makes one huge page and no more. False if the kernel has none.
 pub(crate) fn use_huge_pages(mapping: &MmapRaw, from: usize) -> bool {
-    let advise = |advice| mapping.advise_range(advice, from, mapping.len() - from).is_ok();
     // With pages of 64 KiB a huge one has 512 MiB.
-    let len = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
-    len.is_ok_and(|len| len.trim().parse() == Ok(HUGE_PAGE))
-        && advise(memmap2::Advice::HugePage)
-        && advise(memmap2::Advice::Random)
+    static FITS: LazyLock<bool> = LazyLock::new(|| {
+        let len = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
+        len.is_ok_and(|len| len.trim().parse() == Ok(HUGE_PAGE))
+    });
+    let advise = |advice| mapping.advise_range(advice, from, mapping.len() - from).is_ok();
+    *FITS && advise(memmap2::Advice::HugePage) && advise(memmap2::Advice::Random)
+}
+
+/// A mapping through which the page cache is given huge pages of a file. It is not the readers': with this
+/// advice the kernel does not count a read as a use, and evicts those pages first.
+pub(crate) struct HugePages(MmapRaw);
+
+impl HugePages {
+    /// `None` if the kernel has none.
+    pub(crate) fn of(file: &File) -> Option<Self> {
+        let mapping = MmapOptions::new().map_raw_read_only(file).ok()?;
+        use_huge_pages(&mapping, 0).then_some(Self(mapping))
+    }
+
+    /// Loads `range`, which is whole huge pages, and leaves them unmapped.
+    pub(crate) fn load(&self, range: Range<usize>) {
+        assert!(range.end <= self.0.len(), "the range is within the file");
+        for code in [POPULATE_READ, libc::MADV_DONTNEED] {
+            #[expect(unsafe_code, reason = "memmap2 has no safe form of the second")]
+            // SAFETY: the range is within a live shared mapping of a file, which nobody reads.
+            let _ = unsafe {
+                libc::madvise(self.0.as_mut_ptr().add(range.start).cast(), range.len(), code)
+            };
+        }
+    }
 }
 
 /// Keeps the pages of these bytes in memory until they are unmapped.

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw};
 
 use crate::file::{MachineFile, THROUGH_LEN, ZEROS, allocate, write_parts};
-use crate::memory::{self, Advice, HUGE_PAGE};
+use crate::memory::{self, Advice, HUGE_PAGE, HugePages};
 use crate::open_file::OpenFile;
 use crate::ring::{InRing, Ring};
 
@@ -44,13 +44,13 @@ pub(crate) struct Segment {
 
 /// What a segment's clones and views share.
 struct Shared {
-    /// Before the file, so that the file is the last to go.
     mapping: MmapRaw,
+    /// Made when it is first needed.
+    huge_pages: OnceLock<Option<HugePages>>,
+    /// After the mappings, so that it is the last to go.
     file: OpenFile,
     /// Up to where it has blocks.
     allocated: AtomicU64,
-    /// Whether the kernel has huge pages, once they were asked for.
-    has_huge_pages: OnceLock<bool>,
 }
 
 impl Drop for Shared {
@@ -88,9 +88,9 @@ impl Segment {
     fn map(file: File, allocated: u64) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             mapping: MmapOptions::new().map_raw_read_only(&file)?,
+            huge_pages: OnceLock::new(),
             file: OpenFile::new(file),
             allocated: AtomicU64::new(allocated),
-            has_huge_pages: OnceLock::new(),
         });
         Ok(Self { whole: Bytes::from_owner(View(shared.clone())), shared, in_ring: None })
     }
@@ -103,11 +103,12 @@ impl Segment {
 
     /// Loads the huge pages that lie within `range`, if the kernel has such.
     fn load_huge(&self, range: Range<usize>) {
-        let Shared { mapping, has_huge_pages, .. } = &*self.shared;
-        let (start, end) =
-            (range.start.next_multiple_of(HUGE_PAGE), range.end / HUGE_PAGE * HUGE_PAGE);
-        if start < end && *has_huge_pages.get_or_init(|| memory::use_huge_pages(mapping, 0)) {
-            self.advise(Advice::LoadHuge, start as u64..end as u64);
+        let Shared { file, huge_pages, .. } = &*self.shared;
+        let whole = range.start.next_multiple_of(HUGE_PAGE)..range.end / HUGE_PAGE * HUGE_PAGE;
+        if !whole.is_empty()
+            && let Some(huge_pages) = huge_pages.get_or_init(|| HugePages::of(file))
+        {
+            huge_pages.load(whole);
         }
     }
 
