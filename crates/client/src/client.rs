@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 
 use crate::config::ClientConfig;
 use crate::error::ClientError;
+use crate::first_alone::FirstAlone;
 use crate::inbound::Inbound;
 use crate::link::Link;
 use crate::registry::Registry;
@@ -48,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) registry: Arc<Registry>,
     /// Replies that producers wait for.
     pub(crate) replies: Arc<Replies>,
+    /// Commits under way, by broker, group and topic.
+    pub(crate) commits: FirstAlone<[String; 3]>,
     routes: Routes,
     unique_ids: UniqueIds,
     /// Held while brokers are told who lives here or who left: one after the other. In it, by
@@ -106,6 +109,7 @@ impl Client {
             link: Link::new(remoting, config.namesrv.clone(), first, config.request_timeout),
             registry,
             replies,
+            commits: FirstAlone::default(),
             routes: Routes::default(),
             unique_ids: UniqueIds::new(config.host, process as u32, (process >> 32) as u32),
             telling: tokio::sync::Mutex::default(),

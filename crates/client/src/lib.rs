@@ -33,6 +33,7 @@ mod decompress;
 mod delayed;
 mod error;
 pub mod fault;
+mod first_alone;
 mod group;
 mod inbound;
 mod lag;

@@ -162,7 +162,8 @@ impl Client {
         offset: QueueOffset,
     ) -> Result<(), ClientError> {
         let address = self.address_of(queue).await?;
-        self.0.link.ask(&address, commit_command(group, queue, offset)).await?;
+        let commit = || self.0.link.ask(&address, commit_command(group, queue, offset));
+        self.0.commits.run([&address, group, &queue.topic].map(str::to_owned), commit).await?;
         Ok(())
     }
 

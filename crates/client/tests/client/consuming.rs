@@ -117,6 +117,32 @@ fn everything_is_delivered_once_and_committed_to_its_end() {
     });
 }
 
+/// How many of eight queues have an offset after a new group's member left before its first regular commit,
+/// and how long leaving took.
+fn left_early(first_commit_takes: Duration) -> (usize, Duration) {
+    let stage = Stage::new(1, 1, 8);
+    let clock = stage.world.runtime(&stage.world.node("clients")).clock;
+    stage.play(async || {
+        stage.brokers[0].state().first_commit_takes = Some(first_commit_takes);
+        let consumer = start(&stage, "c", config(), &Arc::default());
+        stage.pause(3).await;
+        let began = clock.monotonic();
+        consumer.shutdown().await;
+        (stage.brokers[0].state().offsets.len(), clock.monotonic().since(began))
+    })
+}
+
+#[test]
+fn the_first_commits_of_a_group_do_not_overwrite_each_other() {
+    assert_eq!(left_early(Duration::from_millis(100)).0, 8);
+}
+
+#[test]
+fn a_broker_that_answers_no_commit_is_not_waited_for_once_per_queue() {
+    let (offsets, took) = left_early(Duration::from_secs(3600));
+    assert!(offsets == 0 && took < Duration::from_secs(9), "{offsets} after {took:?}");
+}
+
 #[test]
 fn a_commit_that_the_broker_has_forgotten_is_made_again_although_nothing_new_comes() {
     let stage = Stage::new(1, 1, 1);

@@ -53,6 +53,8 @@ pub(crate) struct State {
     pub(crate) offsets: BTreeMap<(String, u32), u64>,
     /// Every commit, as it came.
     pub(crate) commits: Vec<(u32, u64)>,
+    /// How long it takes to make the table of offsets. As in RocketMQ, each commit that finds none makes its own.
+    pub(crate) first_commit_takes: Option<Duration>,
     /// Headers of all sends.
     pub(crate) sends: Vec<SendMessageRequestHeader>,
     /// Heartbeats taken.
@@ -286,6 +288,20 @@ fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
 
 impl Service for FakeBroker {
     fn serve(&self, from: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
+        let takes = self.state().first_commit_takes;
+        if let Some(takes) = takes
+            && request.request_code() == RequestCode::UPDATE_CONSUMER_OFFSET
+            && self.state().offsets.is_empty()
+        {
+            let answer = self.answer(&from, &request);
+            let table = std::mem::take(&mut self.state().offsets);
+            let (state, clock) = (self.state.clone(), self.runtime.clock.clone());
+            return Box::pin(async move {
+                clock.sleep(takes).await;
+                locked(&state).offsets = table;
+                answer.map(Reply::from)
+            });
+        }
         if request.request_code() != RequestCode::PULL_MESSAGE {
             let is_send = request.request_code() == RequestCode::SEND_MESSAGE_V2;
             let is_late = is_send && matches!(self.state().script.front(), Some(Script::Late));
