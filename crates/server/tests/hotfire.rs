@@ -343,6 +343,26 @@ fn a_measurement_writes_its_figures() {
     let read = bench("consume", &[]);
     assert_eq!(read["messages"], 1503);
     assert!(read["latencyMicros"]["p50"].as_u64().unwrap() > 0);
+    let all = [
+        "consume",
+        "-n",
+        &server.namesrv,
+        "-t",
+        "hotfire-bench",
+        "--from",
+        "first",
+        "--max",
+        "1503",
+        "--json",
+    ];
+    let key =
+        |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["messageId"].to_string();
+    let all = text_of(&run(&all, ""));
+    assert_eq!(
+        all.lines().map(key).collect::<std::collections::BTreeSet<_>>().len(),
+        1503,
+        "unique keys"
+    );
     let undecided = ["--topic", "transactions", "--undecided", "5"];
     let transactions = bench("transactions", &[&count[..], &undecided].concat());
     assert_eq!(transactions["messages"], 500);

@@ -6,11 +6,13 @@
 //! the run.
 
 mod error;
+mod keys;
 mod pull;
 mod send;
 mod transaction;
 mod wire;
 
 pub use error::PipelineError;
+pub use keys::KEY_PLACEHOLDER;
 pub use pull::{PullLane, PullPage, PullPipeline, PullPipelineConfig};
 pub use send::{Outgoing, Reply, SendPipeline, SendPipelineConfig};

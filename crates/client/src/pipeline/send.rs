@@ -11,6 +11,7 @@ use protocol::{Frame, RemotingCommand, ResponseCode, SerializeType};
 use runtime::{Clock, Monotonic, Net};
 
 use super::error::PipelineError;
+use super::keys::Keys;
 use super::wire::Wire;
 
 /// How long the connect may take.
@@ -84,6 +85,7 @@ pub struct SendPipeline {
     /// What requests with these flags, batches or not, are written from.
     form: Option<((SysFlag, bool), SendForm)>,
     last_reply: LastReply,
+    keys: Option<Keys>,
 }
 
 #[derive(Clone, Copy)]
@@ -117,6 +119,7 @@ impl SendPipeline {
             sent: 0,
             form: None,
             last_reply: LastReply::default(),
+            keys: None,
         })
     }
 
@@ -124,6 +127,14 @@ impl SendPipeline {
     #[must_use]
     pub fn signed(mut self, credentials: Option<Credentials>) -> Self {
         self.wire.signs = credentials;
+        self
+    }
+
+    /// The same with a new key in place of each [`KEY_PLACEHOLDER`](super::KEY_PLACEHOLDER) in properties
+    /// and batches. `prefix` tells them from those of other connections.
+    #[must_use]
+    pub fn with_unique_keys(mut self, prefix: u64) -> Self {
+        self.keys = Some(Keys::new(prefix));
         self
     }
 
@@ -213,6 +224,10 @@ impl SendPipeline {
             match &mut self.form {
                 Some((_, form)) => form.encode(&request, &mut self.wire.out),
                 None => encode_send_request(&request, &mut self.wire.out),
+            }
+            if let Some(keys) = &mut self.keys {
+                let end = self.wire.out.len() - if message.batch { 0 } else { message.body.len() };
+                keys.fill_in(&mut self.wire.out[start..end]);
             }
             self.wire.sign(start);
             self.slots[slot] = Some(Slot { number: self.sent, at, is_ending: false });

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotfire_client::pipeline::{Outgoing, PipelineError, Reply, SendPipeline, SendPipelineConfig};
+use hotfire_client::pipeline::{
+    KEY_PLACEHOLDER, Outgoing, PipelineError, Reply, SendPipeline, SendPipelineConfig,
+};
 use hotfire_client::route::Route;
 use hotfire_client::{Producer, ProducerConfig};
 use message::{Message, Properties, batch, property};
@@ -115,7 +117,8 @@ async fn connect(
         let pipeline = SendPipeline::connect(net, clock, address, config)
             .await
             .map_err(|error| broker_away(address, &error))?
-            .signed(credentials()?);
+            .signed(credentials()?)
+            .with_unique_keys(tool.runtime.rng.next_u64());
         lanes.push(Lane { pipeline, queues });
     }
     match lanes.is_empty() {
@@ -199,8 +202,8 @@ impl Load {
         let size = args.size as usize;
         let body: Vec<u8> = (b'!'..=b'~').cycle().take(size).collect();
         let mut properties = Properties::new();
-        // As a client's message has them; the id is the same in all, nobody here looks for it.
-        properties.set(property::UNIQ_KEY, "0".repeat(32));
+        // As a client's message has them.
+        properties.set(property::UNIQ_KEY, KEY_PLACEHOLDER);
         properties.set(property::WAIT, "true");
         if let Some(tag) = &args.tag {
             properties.set(property::TAGS, tag.clone());
