@@ -22,6 +22,7 @@ use crate::pace::{Ahead, Pace};
 use crate::ring::{self, OpenRing, Ring};
 use crate::segment::Segment;
 use crate::sparse::Sparse;
+use crate::sync_thread::{Place, move_to};
 use crate::{blocking, directory, limits, lock, memory};
 
 /// The pause before a file is opened again after too many were open.
@@ -302,18 +303,24 @@ impl<S: MachineFile> MachineSegment<S> {
         self.pace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The worker waits for the device itself, so that the answer needs no thread to be woken. It hands its
-    /// other tasks to a spare thread, but not for a lone sender on a fast device.
-    async fn sync_on_worker(&self, range: Range<u64>) -> io::Result<()> {
+    /// The task waits for the device itself, so that its next sync needs no thread to be woken: on a thread of
+    /// its own if it can, else on a worker that hands its other tasks to a spare thread. For a lone sender on a
+    /// fast device neither pays.
+    async fn sync_in_task(&self, range: Range<u64>) -> io::Result<()> {
         let mut is_lone = self.pace().is_lone(&range);
         if is_lone {
+            move_to(Place::Worker).await;
             // Other senders show themselves.
             tokio::task::yield_now().await;
             is_lone = self.pace().is_lone(&range);
         }
+        let has_thread = !is_lone && move_to(Place::OwnThread).await;
         let (began, sync) = (Instant::now(), || self.segment.sync(range.clone()));
-        let synced =
-            if is_lone { blocking::briefly(sync) } else { tokio::task::block_in_place(sync) };
+        let synced = match (is_lone, has_thread) {
+            (true, _) => blocking::briefly(sync),
+            (_, true) => sync(),
+            _ => tokio::task::block_in_place(sync),
+        };
         self.pace().synced(&range, began.elapsed());
         synced
     }
@@ -357,7 +364,7 @@ impl<S: MachineFile> SegmentBackend for MachineSegment<S> {
     fn sync(&self, range: Range<u64>) -> Boxed<'_, io::Result<()>> {
         Box::pin(async move {
             if blocking::can_hand_over() {
-                return self.sync_on_worker(range).await;
+                return self.sync_in_task(range).await;
             }
             let segment = self.segment.clone();
             let done = self.handle.spawn_blocking(move || segment.sync(range));

@@ -23,6 +23,7 @@ mod rng;
 mod segment;
 mod signal;
 mod sparse;
+mod sync_thread;
 mod task;
 
 use std::io;

@@ -10,6 +10,19 @@ pub trait TaskBackend: Send + Sync {
     /// Runs the task until it ends or its node dies. A panic in it is a bug: the simulation fails,
     /// production logs it and goes on.
     fn spawn(&self, name: &'static str, task: Boxed<'static, ()>);
+
+    /// The same for a task of [`Tasks::syncing`].
+    fn spawn_syncing(&self, name: &'static str, task: Boxed<'static, ()>) {
+        self.spawn(name, task);
+    }
+}
+
+struct Syncing(Arc<dyn TaskBackend>);
+
+impl TaskBackend for Syncing {
+    fn spawn(&self, name: &'static str, task: Boxed<'static, ()>) {
+        self.0.spawn_syncing(name, task);
+    }
 }
 
 /// The door to tasks.
@@ -20,6 +33,13 @@ impl Tasks {
     /// Opens the door onto a twin.
     pub fn new(backend: impl TaskBackend + 'static) -> Self {
         Self(Arc::new(backend))
+    }
+
+    /// For tasks that sync one segment at a time and do little else. They behave as any other, and may get a
+    /// thread each.
+    #[must_use]
+    pub fn syncing(&self) -> Self {
+        Self::new(Syncing(self.0.clone()))
     }
 
     /// Starts a task that nobody waits for. `name` tells logs and traces what it is.

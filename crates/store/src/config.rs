@@ -95,8 +95,8 @@ pub struct StoreConfig {
     /// `directIoRingSize`, with `directIo`: appends bypass the page cache through a ring of this many bytes.
     /// 0: they go to the page cache.
     pub ring_len: u64,
-    /// So many of the log's newest bytes are read from the device outside the budget for cold reads: with a ring,
-    /// what would otherwise be in the page cache. Within the budget a consumer could not catch up with a fast producer.
+    /// The number of bytes at the end of the log that the rate limit of cold reads does not apply to: with a ring,
+    /// what would otherwise be in the page cache. Under the limit a consumer could not catch up with a fast producer.
     pub unbudgeted_len: u64,
     /// Flow control, cause `FLUSH`: the most bytes that may be appended and not yet durable.
     pub unflushed_bytes_max: u64,

@@ -151,7 +151,9 @@ impl Store {
         });
         let running = Running {
             committing: commit(&tasks, &log, &config),
-            flushing: start(&tasks, "store.flush", |stop| keep_flushing(log.clone(), stop)),
+            flushing: start(&tasks.syncing(), "store.flush", |stop| {
+                keep_flushing(log.clone(), stop)
+            }),
             preparing: start(&tasks, "store.prepare", |stop| keep_prepared(log.clone(), stop)),
             allocating: start(&tasks, "store.allocate", |stop| keep_allocated(log.clone(), stop)),
             warming: warm(&tasks, &log, &config),

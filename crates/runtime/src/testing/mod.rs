@@ -23,6 +23,7 @@ pub async fn suite(runtime: &Runtime) {
     clock::suite(&runtime.clock).await;
     rng::suite(&runtime.rng);
     task::suite(&runtime.tasks, &runtime.clock).await;
+    task::suite(&runtime.tasks.syncing(), &runtime.clock).await;
     disk::suite(&runtime.disk).await;
     disk_segment::suite(&runtime.disk).await;
     net::suite(runtime).await;

@@ -1,0 +1,154 @@
+//! A thread of its own for a task that syncs again and again.
+//!
+//! One sync waits for the device up to four times, and each time for a processor afterwards, while the device
+//! has nothing to do. A worker has used its share and waits for a whole time slice. A thread that only syncs,
+//! and asks for short slices, gets the processor at once.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use runtime::Boxed;
+use runtime::sync::{Either, race};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+/// The shortest that Linux gives.
+const SHORT_SLICE: Duration = Duration::from_micros(100);
+
+/// Where a task runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    Worker,
+    OwnThread,
+}
+
+thread_local! {
+    /// While a task is polled that can move.
+    static HERE: Cell<Option<Place>> = const { Cell::new(None) };
+    static WANTS_TO_MOVE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a task that may call [`move_to`], and does not unwind. It ends with this future, wherever it is.
+pub(crate) async fn run(mut task: Boxed<'static, ()>) {
+    while let Some(leaving) = until_it_moves(Place::Worker, task).await {
+        let (mut back, is_back) = oneshot::channel();
+        tokio::task::spawn_blocking(move || {
+            let _slices = ShortSlices::ask();
+            let stay = race(back.closed(), until_it_moves(Place::OwnThread, leaving));
+            if let Either::Right(Some(task)) = Handle::current().block_on(stay) {
+                drop(back.send(task));
+            }
+        });
+        let Ok(returned) = is_back.await else { return };
+        task = returned;
+    }
+}
+
+/// `None` when the task has ended.
+async fn until_it_moves(here: Place, mut task: Boxed<'static, ()>) -> Option<Boxed<'static, ()>> {
+    let moves = poll_fn(|context| {
+        HERE.set(Some(here));
+        let polled = task.as_mut().poll(context);
+        HERE.set(None);
+        match (polled, WANTS_TO_MOVE.take()) {
+            (Poll::Pending, true) => Poll::Ready(true),
+            (polled, _) => polled.map(|()| false),
+        }
+    });
+    moves.await.then_some(task)
+}
+
+/// Goes on at `place`; false in a task that cannot move.
+pub(crate) async fn move_to(place: Place) -> bool {
+    poll_fn(|_| match HERE.get() {
+        Some(here) if here != place => {
+            // No wake: it is polled where it arrives.
+            WANTS_TO_MOVE.set(true);
+            Poll::Pending
+        }
+        here => Poll::Ready(here.is_some()),
+    })
+    .await
+}
+
+/// While it lives, the thread that made it has the same share of the processors in shorter slices, and goes
+/// first when it wakes. That needs no privilege. Linux before 6.12 ignores it.
+pub(crate) struct ShortSlices(u64);
+
+impl ShortSlices {
+    /// `None` if the kernel refuses, or the operator has chosen another scheduling policy.
+    pub(crate) fn ask() -> Option<Self> {
+        replace_slice(SHORT_SLICE.as_nanos() as u64).map(Self)
+    }
+}
+
+impl Drop for ShortSlices {
+    fn drop(&mut self) {
+        replace_slice(self.0);
+    }
+}
+
+/// Sets this thread's time slice and gives the one before, in ns. Its nice value stays.
+fn replace_slice(slice: u64) -> Option<u64> {
+    #[expect(unsafe_code, reason = "std cannot ask the scheduler")]
+    // SAFETY: the structure is numbers only, and the kernel is told its size.
+    unsafe {
+        let mut own: libc::sched_attr = std::mem::zeroed();
+        let is_usual =
+            libc::syscall(libc::SYS_sched_getattr, 0, &raw mut own, size_of_val(&own), 0) == 0
+                && own.sched_policy == libc::SCHED_OTHER as u32;
+        let before = std::mem::replace(&mut own.sched_runtime, slice);
+        (is_usual && libc::syscall(libc::SYS_sched_setattr, 0, &raw const own, 0) == 0)
+            .then_some(before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+
+    use tokio::runtime::{Builder, Runtime};
+
+    use super::*;
+
+    fn one_worker() -> Runtime {
+        Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+    }
+
+    #[test]
+    fn a_task_moves_back_and_forth_and_its_timer_follows() {
+        let (runtime, (say, heard)) = (one_worker(), mpsc::channel());
+        let task = runtime.spawn(run(Box::pin(async move {
+            let worker = thread::current().id();
+            for place in [Place::OwnThread, Place::OwnThread, Place::Worker, Place::OwnThread] {
+                let (_, moved) =
+                    tokio::join!(tokio::time::sleep(Duration::from_millis(5)), move_to(place));
+                say.send((moved, thread::current().id() == worker)).unwrap();
+            }
+        })));
+        runtime.block_on(task).unwrap();
+        assert_eq!(
+            Vec::from_iter(heard),
+            [false, false, true, false].map(|on_worker| (true, on_worker))
+        );
+        assert!(
+            !runtime.block_on(runtime.spawn(move_to(Place::OwnThread))).unwrap(),
+            "others stay"
+        );
+    }
+
+    #[test]
+    fn a_task_on_its_own_thread_ends_with_its_runtime() {
+        let (runtime, (say, heard)) = (one_worker(), mpsc::channel());
+        runtime.spawn(run(Box::pin(async move {
+            say.send(move_to(Place::OwnThread).await).unwrap();
+            std::future::pending().await
+        })));
+        assert_eq!(heard.recv(), Ok(true));
+        runtime.shutdown_timeout(Duration::from_secs(60));
+        assert_eq!(heard.try_recv(), Err(mpsc::TryRecvError::Disconnected));
+    }
+}
