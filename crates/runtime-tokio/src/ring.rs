@@ -1,8 +1,9 @@
 //! Appends that bypass the page cache: they are copied into a ring of reused blocks, and written from there
 //! to their segment with `O_DIRECT`.
 //!
-//! The ring is a mapped file, so what is in it outlives a killed process; [`replay`] writes it to the
-//! segments. The file is drawn in the store's `FORMAT.md`.
+//! Until a block is in its segment it also has a slot in a mapped file, so it outlives a killed process;
+//! [`replay`] writes it to the segments. The file is drawn in the store's `FORMAT.md`. The ring itself is no
+//! file: the kernel would write all of it back twice a minute, while syncs wait.
 //!
 //! *Invariants:*
 //! - Each aligned [`BLOCK_LEN`] of a segment goes through the ring or through the page cache, never both.
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw};
 
 use crate::file::{Aligned, ZEROS, allocate, write_parts};
+use crate::sync_thread::ShortSlices;
 use crate::{directory, memory};
 
 /// No page of the cache spans a block of the ring and a cached one.
@@ -43,11 +45,21 @@ type Label = [u8; LABEL_LEN];
 
 /// The ring for the segments of one directory.
 pub(crate) struct Ring {
-    mapping: Arc<MmapRaw>,
+    shared: Arc<Shared>,
     state: Mutex<State>,
     warned: Once,
+}
+
+/// What the blocks of a ring share.
+struct Shared {
+    /// What readers see.
+    memory: MmapRaw,
+    /// A table, and as many slots as there are blocks.
+    file: MmapRaw,
+    /// The one that was used last is used next, so that few of them are dirty.
+    free_slots: Mutex<Vec<usize>>,
     /// The bytes that were written since the last flush.
-    unflushed: Arc<AtomicUsize>,
+    unflushed: AtomicUsize,
 }
 
 struct State {
@@ -70,15 +82,23 @@ impl OpenRing {
         let blocks = (len / BLOCK_LEN as u64).clamp(1, (BLOCK_LEN / ENTRY_LEN) as u64);
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
         let started = allocate(&file, 0..(blocks + 1) * BLOCK_LEN as u64).and_then(|()| {
-            let mapping = Arc::new(MmapOptions::new().map_raw(&file)?);
-            memory::use_huge_pages(&mapping, BLOCK_LEN);
+            let shared = Arc::new(Shared {
+                memory: MmapOptions::new().len(blocks as usize * BLOCK_LEN).map_anon()?.into(),
+                file: MmapOptions::new().map_raw(&file)?,
+                free_slots: Mutex::new((0..blocks as usize).rev().collect()),
+                unflushed: AtomicUsize::new(0),
+            });
+            memory::use_huge_pages(&shared.memory, 0);
+            memory::use_huge_pages(&shared.file, BLOCK_LEN);
             let (sender, ended) = mpsc::channel::<Arc<Block>>();
-            // A block keeps its error for the next sync.
-            let write = move || ended.iter().for_each(|block| drop(block.write()));
+            let write = move || {
+                let _slices = ShortSlices::ask();
+                // A block keeps its error for the next sync.
+                ended.iter().for_each(|block| drop(block.write()));
+            };
             let writer = std::thread::Builder::new().name("hotfire-ring".into()).spawn(write)?;
             let state = Mutex::new(State { blocks: VecDeque::new(), writer: Some(sender) });
-            let ring =
-                Arc::new(Ring { mapping, state, warned: Once::new(), unflushed: Arc::default() });
+            let ring = Arc::new(Ring { shared, state, warned: Once::new() });
             Ok(Self { ring, path: path.to_owned(), writer: Some(writer) })
         });
         // The error we have says more than the one we might get here.
@@ -152,9 +172,11 @@ impl Ring {
         };
         let file = file.inspect_err(warn).ok()?;
         let block = Arc::new(Block {
-            mapping: self.mapping.clone(),
-            unflushed: self.unflushed.clone(),
-            number: state.take_free(self.mapping.len() / BLOCK_LEN - 1)?,
+            shared: self.shared.clone(),
+            number: state.take_free(self.shared.memory.len() / BLOCK_LEN)?,
+            slot: locked(&self.shared.free_slots)
+                .pop()
+                .expect("a free block has given its slot back"),
             segment: segment.to_owned(),
             start,
             len: AtomicUsize::new(0),
@@ -171,9 +193,10 @@ impl Ring {
 
 /// One use of a block of the ring.
 struct Block {
-    mapping: Arc<MmapRaw>,
-    unflushed: Arc<AtomicUsize>,
+    shared: Arc<Shared>,
     number: usize,
+    /// Its place in the file, until it is written.
+    slot: usize,
     segment: PathBuf,
     /// The offset of its first byte in the segment.
     start: u64,
@@ -206,20 +229,25 @@ impl Block {
         // SAFETY: the word is aligned, within the table of a mapping that lives as long as `self`, and
         // only ever accessed through this.
         unsafe {
-            AtomicU64::from_ptr(self.mapping.as_mut_ptr().add(self.number * ENTRY_LEN).cast())
+            AtomicU64::from_ptr(self.shared.file.as_mut_ptr().add(self.slot * ENTRY_LEN).cast())
         }
     }
 
     fn set_label(&self, label: &Label) {
         // SAFETY: the bytes are this block's own part of the table, which nobody reads.
         unsafe {
-            self.mapping.as_mut_ptr().add(self.number * ENTRY_LEN + 8).cast::<Label>().write(*label)
+            self.shared
+                .file
+                .as_mut_ptr()
+                .add(self.slot * ENTRY_LEN + 8)
+                .cast::<Label>()
+                .write(*label)
         };
         self.entry().store(u64::from(crc32fast::hash(label)).to_be(), Ordering::Release);
     }
 
     fn memory(&self) -> *mut u8 {
-        self.mapping.as_mut_ptr().wrapping_add((self.number + 1) * BLOCK_LEN)
+        self.shared.memory.as_mut_ptr().wrapping_add(self.number * BLOCK_LEN)
     }
 
     fn bytes(&self) -> &[u8] {
@@ -231,8 +259,12 @@ impl Block {
     fn push(&self, _state: &mut State, bytes: &[u8]) {
         let len = self.len.load(Ordering::Relaxed);
         assert!(len + bytes.len() <= BLOCK_LEN, "appends are split at the ends of blocks");
-        // SAFETY: the range is within this block and after everything that readers see.
-        unsafe { self.memory().add(len).copy_from_nonoverlapping(bytes.as_ptr(), bytes.len()) };
+        let slot = self.shared.file.as_mut_ptr().wrapping_add((self.slot + 1) * BLOCK_LEN);
+        for to in [slot, self.memory()] {
+            // SAFETY: the range is within this block and after everything that readers see. A block that has
+            // not ended still has its slot.
+            unsafe { to.add(len).copy_from_nonoverlapping(bytes.as_ptr(), bytes.len()) };
+        }
         let before = u64::from_be(self.entry().load(Ordering::Relaxed)) as u32;
         let (len, crc) = (len + bytes.len(), crc_onto(before, bytes));
         self.entry().store(((len as u64) << 32 | u64::from(crc)).to_be(), Ordering::Release);
@@ -261,6 +293,7 @@ impl Block {
         if is_ended {
             *progress = Progress::Done;
             self.entry().store(0, Ordering::Release);
+            locked(&self.shared.free_slots).push(self.slot);
             self.is_written.store(true, Ordering::Release);
         }
         Ok(())
@@ -285,8 +318,9 @@ impl Block {
             }
             written => written,
         }?;
-        if self.unflushed.fetch_add(pages.len(), Ordering::Relaxed) + pages.len() >= UNFLUSHED_MAX {
-            self.unflushed.store(0, Ordering::Relaxed);
+        let unflushed = &self.shared.unflushed;
+        if unflushed.fetch_add(pages.len(), Ordering::Relaxed) + pages.len() >= UNFLUSHED_MAX {
+            unflushed.store(0, Ordering::Relaxed);
             file.sync_data()?;
         }
         Ok(())
@@ -402,7 +436,7 @@ impl InRing {
     /// Returns when the device has been given all that was appended in `range`. The caller flushes it.
     pub(crate) fn write(&self, range: Range<usize>) -> io::Result<()> {
         self.pieces(range).filter_map(|(_, block)| block).try_for_each(|block| block.write())?;
-        self.ring.unflushed.store(0, Ordering::Relaxed);
+        self.ring.shared.unflushed.store(0, Ordering::Relaxed);
         Ok(())
     }
 }
@@ -495,7 +529,11 @@ mod tests {
 
     /// A ring of two blocks, and a segment of eight.
     fn open(directory: &Path) -> (OpenRing, InRing, File) {
-        let open = OpenRing::create(&directory.join("ring"), 2 * BLOCK_LEN as u64).unwrap();
+        open_with(directory, 2)
+    }
+
+    fn open_with(directory: &Path, blocks: u64) -> (OpenRing, InRing, File) {
+        let open = OpenRing::create(&directory.join("ring"), blocks * BLOCK_LEN as u64).unwrap();
         let file = File::create_new(directory.join("0")).unwrap();
         file.set_len(8 * BLOCK_LEN as u64).unwrap();
         let segment = InRing::new(open.ring.clone(), &directory.join("0"), 8 * BLOCK_LEN).unwrap();
@@ -555,6 +593,22 @@ mod tests {
             assert_eq!(segment.outside(at..at + 7).count(), 0, "at {at}");
         }
         assert_eq!(&start_of(&file), b"message\0");
+    }
+
+    #[test]
+    fn while_the_device_keeps_up_the_kernel_has_two_blocks_of_the_file_to_write_back() {
+        let directory = directory();
+        let (_open, segment, file) = open_with(directory.path(), 8);
+        for number in 0..8 {
+            segment.append(&file, number * BLOCK_LEN, &[number as u8 + 1]).unwrap();
+            segment.write(0..8 * BLOCK_LEN).unwrap();
+        }
+        let ring = std::fs::read(directory.path().join("ring")).unwrap();
+        let used = ring.chunks(BLOCK_LEN).skip(1).filter(|block| block[0] != 0).count();
+        assert!(used <= 2, "{used} blocks");
+        let read =
+            |number| segment.slice(&Bytes::new(), number * BLOCK_LEN..number * BLOCK_LEN + 1)[0];
+        assert!((0..8).map(read).eq(1..=8), "readers have all of them");
     }
 
     #[test]
