@@ -59,7 +59,7 @@ async fn deal(member: &Arc<Member>, topic: &str) -> Result<(), ClientError> {
     let gained: Vec<_> =
         mine.iter().filter(|queue| owned.iter().all(|at| at.queue != **queue)).collect();
     let changed = !lost.is_empty() || !gained.is_empty();
-    release(member, lost).await;
+    release(member, lost, false).await;
     let gained: Vec<_> = gained.into_iter().map(|queue| member.own(queue)).collect();
     if changed {
         let queues = member.queues();
@@ -93,7 +93,7 @@ async fn members(member: &Member, topic: &str) -> Result<Vec<String>, ClientErro
 /// Gives queues up: stops pulling them, commits how far they came, one last time, and forgets
 /// them. Whoever gets them next begins there. Those that are consumed in order end later, after the
 /// listener's running calls: the tasks that are returned do that.
-async fn release(member: &Arc<Member>, lost: Vec<Arc<Assigned>>) -> Vec<Task> {
+async fn release(member: &Arc<Member>, lost: Vec<Arc<Assigned>>, leaves: bool) -> Vec<Task> {
     sometimes!("a member gave up a queue", !lost.is_empty());
     lost.iter().for_each(|assigned| assigned.dropped.stop());
     let (in_order, lost): (Vec<_>, Vec<_>) = lost.into_iter().partition(|at| at.ordered.is_some());
@@ -111,6 +111,9 @@ async fn release(member: &Arc<Member>, lost: Vec<Arc<Assigned>>) -> Vec<Task> {
         .map(|assigned| {
             let member = member.clone();
             member.client.0.tasks.clone().spawn("last commit", async move {
+                if leaves {
+                    queue_loop::begin_before_leaving(&member, &assigned).await;
+                }
                 commit_last(&member, &assigned).await;
                 member.disown(&assigned.queue);
             })
@@ -133,7 +136,7 @@ pub(crate) async fn release_all(member: &Arc<Member>) {
         // Its messages come again, to whoever gets the queues.
         tracing::info!(group = %member.config.group, "the listener is still busy at shutdown");
     }
-    let ending = release(member, owned).await;
+    let ending = release(member, owned, true).await;
     // With a listener that is still busy this waits in vain; its queues are free when it ends.
     let ended = async {
         for task in ending {

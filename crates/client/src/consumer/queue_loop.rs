@@ -57,6 +57,18 @@ pub(crate) async fn begin(member: &Member, assigned: &Assigned) {
     }
 }
 
+/// Finds out where a queue would have begun, so that a member that leaves early can commit it: the next one
+/// may be told to begin at the end. The end itself is not asked for: it may be past what another member has
+/// yet to consume.
+pub(crate) async fn begin_before_leaving(member: &Member, assigned: &Assigned) {
+    if assigned.ceiling().is_none()
+        && member.config.from != ConsumeFrom::Last
+        && let Ok(from) = where_to_begin(member, assigned).await
+    {
+        member.observer.begins(&assigned.queue, assigned.begin(from));
+    }
+}
+
 async fn where_to_begin(member: &Member, assigned: &Assigned) -> Result<QueueOffset, ClientError> {
     let (client, queue) = (&member.client, &assigned.queue);
     let (group, exact) = (&member.config.group, member.config.from_is_exact);

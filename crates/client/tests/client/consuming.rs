@@ -138,6 +138,25 @@ fn the_first_commits_of_a_group_do_not_overwrite_each_other() {
 }
 
 #[test]
+fn a_member_that_leaves_before_its_queues_have_begun_commits_where_the_group_begins() {
+    for (from, expected) in [(ConsumeFrom::First, vec![0, 0]), (ConsumeFrom::Last, vec![])] {
+        let stage = Stage::new(1, 1, 2);
+        stage.play(async || {
+            send(&stage, &["a", "b"]).await;
+            let consumer = start(&stage, "c", PushConfig { from, ..config() }, &Arc::default());
+            while consumer.owned().is_empty() {
+                stage.world.sleep(Duration::from_micros(10)).await;
+            }
+            consumer.shutdown().await;
+            assert_eq!(
+                Vec::from_iter(stage.brokers[0].state().offsets.values().copied()),
+                expected
+            );
+        });
+    }
+}
+
+#[test]
 fn a_broker_that_answers_no_commit_is_not_waited_for_once_per_queue() {
     let (offsets, took) = left_early(Duration::from_secs(3600));
     assert!(offsets == 0 && took < Duration::from_secs(9), "{offsets} after {took:?}");
