@@ -86,7 +86,7 @@ macro_rules! number_field {
     ($($number:ty: $expected:literal),*) => {$(
         impl FieldValue for $number {
             fn write(&self, name: &'static str, to: &mut ExtFields) {
-                to.set(name, &self.to_string());
+                to.set_number(name, self);
             }
 
             fn read(name: &'static str, from: &ExtFields) -> Result<Self, HeaderError> {

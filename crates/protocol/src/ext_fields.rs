@@ -1,5 +1,6 @@
 //! A command's custom header: names and values, both strings, in the order they were written.
 
+use std::fmt::{Display, Write};
 use std::ops::Range;
 
 /// Room for the fields of most headers, and for their bytes.
@@ -39,11 +40,22 @@ impl ExtFields {
 
     /// [`ExtFields::insert`] of texts that are borrowed.
     pub(crate) fn set(&mut self, name: &str, value: &str) {
+        self.set_with(name, |text| text.push_str(value));
+    }
+
+    /// The same for a number, which needs no `String` of its own.
+    pub(crate) fn set_number(&mut self, name: &str, value: impl Display) {
+        self.set_with(name, |text| write!(text, "{value}").expect("a String takes any text"));
+    }
+
+    fn set_with(&mut self, name: &str, push_value: impl FnOnce(&mut String)) {
         if self.fields.is_empty() {
             self.fields.reserve(USUAL_COUNT);
             self.text.reserve(USUAL_LEN);
         }
-        let value = self.push(value);
+        let start = self.text.len();
+        push_value(&mut self.text);
+        let value = start..self.text.len();
         match self.position(name) {
             Some(at) => self.fields[at].1 = value,
             None => {
@@ -76,7 +88,10 @@ impl ExtFields {
 
     fn position(&self, name: &str) -> Option<usize> {
         let text = self.text.as_bytes();
-        self.fields.iter().position(|(known, _)| &text[known.clone()] == name.as_bytes())
+        let is_it = |known: &Range<usize>| {
+            known.end - known.start == name.len() && &text[known.clone()] == name.as_bytes()
+        };
+        self.fields.iter().position(|(known, _)| is_it(known))
     }
 
     fn push(&mut self, text: &str) -> Range<usize> {

@@ -10,7 +10,9 @@ const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
 pub(crate) fn put_integer(value: i64, to: &mut BytesMut) {
     match value {
         0..10 => to.put_slice(&[b'0' + value as u8]),
-        10.. => put_positive(value as u64, to),
+        10..100 => to.put_slice(&[b'0' + value as u8 / 10, b'0' + value as u8 % 10]),
+        100..1000 => to.put_slice(&[100, 10, 1].map(|unit| b'0' + (value / unit % 10) as u8)),
+        1000.. => put_positive(value as u64, to),
         ..0 => {
             to.put_u8(b'-');
             put_positive(value.unsigned_abs(), to);

@@ -7,6 +7,7 @@ use std::fmt;
 use bytes::{BufMut, BytesMut};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 
+use crate::codec::json_scan::{self, Scan};
 use crate::error::DecodeError;
 use crate::ext_fields::ExtFields;
 use crate::head::{Head, HeadRef};
@@ -18,6 +19,9 @@ use crate::swar::{Stop, string_stop};
 
 /// Decodes a header; broken UTF-8 and lone surrogates are mended as Java does it.
 pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
+    if let Some(head) = decode_compact(header) {
+        return Ok(head);
+    }
     let text = lenient::text(header);
     match serde_json::from_str::<JsonHead>(&text) {
         Ok(head) => Ok(head.0),
@@ -26,6 +30,48 @@ pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
             .map(|head| head.0)
             .ok_or(DecodeError::Json(error)),
     }
+}
+
+/// Decodes what clients usually print, without an allocation for each name and value. `None` leaves white space,
+/// escapes, nulls and unknown members to the parser.
+fn decode_compact(header: &[u8]) -> Option<Head> {
+    let all = std::str::from_utf8(header).ok()?;
+    let text = |part: &[u8]| all.get(json_scan::place_of(part, header));
+    let number =
+        |scan: &mut Scan<'_>| i32::try_from(json_scan::integer(scan.scalar()?.bytes)?).ok();
+    let (mut head, mut scan) = (empty_head(), Scan { rest: header });
+    scan.members(|name, scan| {
+        match name {
+            b"code" => head.code = number(scan)?,
+            b"version" => head.version = number(scan)?,
+            b"opaque" => head.opaque = number(scan)?,
+            b"flag" => head.flag = number(scan)?,
+            b"language" => {
+                let name = scan.scalar()?.plain()?;
+                name.first().filter(|first| first.is_ascii_uppercase())?;
+                head.language = Language::from_name(text(name)?);
+            }
+            b"remark" => {
+                let remark = text(scan.scalar()?.plain()?)?;
+                head.remark = (!remark.is_empty()).then(|| remark.to_owned());
+            }
+            b"extFields" if head.ext_fields.is_empty() => scan.members(|name, scan| {
+                let has_room = head.ext_fields.len() < ExtFields::COUNT_MAX;
+                let (name, value) = (text(name)?, text(scan.scalar()?.plain()?)?);
+                has_room.then(|| head.ext_fields.set(name, value))
+            })?,
+            b"serializeTypeCurrentRPC" => scan.scalar()?.plain().map(drop)?,
+            _ => return None,
+        }
+        Some(())
+    })?;
+    scan.is_at_end().then_some(head)
+}
+
+/// What a header without members means.
+fn empty_head() -> Head {
+    let (language, ext_fields) = (Language::JAVA, ExtFields::new());
+    Head { code: 0, language, version: 0, opaque: 0, flag: 0, remark: None, ext_fields }
 }
 
 struct JsonHead(Head);
@@ -42,15 +88,7 @@ impl<'de> Deserialize<'de> for JsonHead {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonHead, A::Error> {
-                let mut head = Head {
-                    code: 0,
-                    language: Language::JAVA,
-                    version: 0,
-                    opaque: 0,
-                    flag: 0,
-                    remark: None,
-                    ext_fields: ExtFields::new(),
-                };
+                let mut head = empty_head();
                 while let Some(name) = map.next_key::<Cow<'de, str>>()? {
                     match &*name {
                         "code" => head.code = integer(&mut map)?,

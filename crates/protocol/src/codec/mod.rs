@@ -2,3 +2,4 @@
 
 pub(crate) mod binary;
 pub(crate) mod json;
+pub(crate) mod json_scan;

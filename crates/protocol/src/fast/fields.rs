@@ -1,6 +1,6 @@
 //! The fields of a send, by slot, interpreted as they come.
 
-use crate::fast::json_scan::{Raw, integer};
+use crate::codec::json_scan::{Raw, integer};
 
 /// How many fields a send has: `a` to `n`.
 const SLOTS: usize = 14;

@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use crate::codec::json_scan::place_of;
 use crate::fast::fields::{BORN_TIMESTAMP, PROPERTIES, QUEUE_ID, TOPIC, slot};
-use crate::fast::pattern::{OPAQUE, Pattern, place_of, take_number};
+use crate::fast::pattern::{OPAQUE, Pattern, take_number};
 use crate::fast::send_view::{SendView, send_view};
 use crate::frame::Frame;
 use crate::serialize_type::SerializeType;

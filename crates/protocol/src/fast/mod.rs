@@ -7,7 +7,6 @@
 
 mod end_transaction;
 mod fields;
-mod json_scan;
 mod last_reply;
 mod last_send;
 mod pattern;

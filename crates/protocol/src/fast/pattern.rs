@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use bytes::{BufMut, BytesMut};
 
+use crate::codec::json_scan::place_of;
 use crate::fast::walk::walk;
 use crate::frame::Frame;
 use crate::swar::eight_digits;
@@ -89,12 +90,6 @@ impl Pattern {
         self.changing.sort_by_key(|(_, place)| place.start);
         self.header.extend_from_slice(header);
     }
-}
-
-/// Where a part of a text stands in it.
-pub(crate) fn place_of(part: &[u8], text: &[u8]) -> Range<usize> {
-    let start = part.as_ptr().addr() - text.as_ptr().addr();
-    start..start + part.len()
 }
 
 /// Takes a number of up to 18 digits, as JSON writes it, without a sign.

@@ -1,6 +1,6 @@
 //! What a pull commits, seen in its frame.
 
-use crate::fast::json_scan::{Raw, integer};
+use crate::codec::json_scan::{Raw, integer};
 use crate::fast::walk::walk;
 use crate::frame::Frame;
 

@@ -1,6 +1,6 @@
 //! The answer to a send, seen in its frame.
 
-use crate::fast::json_scan::integer;
+use crate::codec::json_scan::integer;
 use crate::fast::pull_commit::{number, once, text};
 use crate::fast::walk::walk;
 use crate::frame::Frame;

@@ -1,7 +1,7 @@
 //! A send, seen in its frame.
 
+use crate::codec::json_scan::Raw;
 use crate::fast::fields::{self, Fields};
-use crate::fast::json_scan::Raw;
 use crate::fast::walk::walk;
 use crate::frame::Frame;
 use crate::request_code::RequestCode;

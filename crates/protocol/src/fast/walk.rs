@@ -1,7 +1,7 @@
 //! One pass over a header of either form: the numbers that say where it goes, and its fields.
 
 use crate::codec::binary::Reader;
-use crate::fast::json_scan::{Raw, Scan, integer};
+use crate::codec::json_scan::{Raw, Scan, integer};
 use crate::frame::Frame;
 use crate::serialize_type::SerializeType;
 
@@ -74,44 +74,21 @@ fn walk_json<'a>(
 ) -> Option<Peeked> {
     let mut scan = Scan { rest: header };
     let mut seen = Members::default();
-    scan.take(b'{')?;
-    loop {
-        match scan.key()? {
-            b"code" => set(&mut seen.code, &mut scan)?,
-            b"opaque" => set(&mut seen.opaque, &mut scan)?,
-            b"flag" => set(&mut seen.flag, &mut scan)?,
-            b"version" => set(&mut seen.version, &mut scan)?,
-            b"extFields" => {
-                seen.ext_fields.replace(()).is_none().then_some(())?;
-                each_ext_field(&mut scan, &mut field)?;
-            }
-            // None of them matters here, whatever it says; but it must be a sound scalar.
-            b"language" | b"serializeTypeCurrentRPC" | b"remark" => drop(scan.scalar()?),
-            _ => return None,
+    scan.members(|name, scan| match name {
+        b"code" => set(&mut seen.code, scan),
+        b"opaque" => set(&mut seen.opaque, scan),
+        b"flag" => set(&mut seen.flag, scan),
+        b"version" => set(&mut seen.version, scan),
+        b"extFields" => {
+            seen.ext_fields.replace(()).is_none().then_some(())?;
+            scan.members(|name, scan| field(name, scan.scalar()?))
         }
-        if !scan.more()? {
-            break;
-        }
-    }
+        // None of them matters here, whatever it says; but it must be a sound scalar.
+        b"language" | b"serializeTypeCurrentRPC" | b"remark" => scan.scalar().map(drop),
+        _ => None,
+    })?;
     if !scan.is_at_end() {
         return None;
     }
     Some(Peeked { code: seen.code?, opaque: seen.opaque?, flag: seen.flag? })
-}
-
-fn each_ext_field<'a>(
-    scan: &mut Scan<'a>,
-    field: &mut impl FnMut(&'a [u8], Raw<'a>) -> Option<()>,
-) -> Option<()> {
-    scan.take(b'{')?;
-    if scan.rest.first() == Some(&b'}') {
-        return scan.take(b'}');
-    }
-    loop {
-        let name = scan.key()?;
-        field(name, scan.scalar()?)?;
-        if !scan.more()? {
-            return Some(());
-        }
-    }
 }

@@ -46,6 +46,11 @@ fn header(serialize_type: SerializeType, bytes: &[u8]) {
 /// Every reader of the frame says the same, and what decodes can be said again.
 pub(crate) fn look(frame: &Frame) {
     let decoded = frame.decode();
+    if frame.serialize_type == SerializeType::Json && frame.header.starts_with(b"{") {
+        // White space leaves it to the parser.
+        let spaced = Frame { header: [b"{ ", &frame.header[1..]].concat().into(), ..frame.clone() };
+        assert_eq!(decoded.as_ref().ok(), spaced.decode().as_ref().ok(), "scan and parser differ");
+    }
     let mut scratch = Vec::new();
     let view = send_view(frame, &mut scratch);
     let reply = send_reply_view(frame);

@@ -1,5 +1,6 @@
 //! The fast path says what the ordinary path says, or nothing.
 
+use crate::any_bytes::look;
 use crate::recorded::{conversations, unfold};
 use crate::strategies::{command, send, serialize_type, text};
 use bytes::{Bytes, BytesMut};
@@ -15,7 +16,7 @@ use protocol::header::{
     EndTransactionRequestHeader, PullMessageRequestHeader, SendMessageRequestHeader,
     SendMessageResponseHeader,
 };
-use protocol::{RemotingCommand, RequestCode, ResponseCode, SerializeType};
+use protocol::{ExtFields, RemotingCommand, RequestCode, ResponseCode, SerializeType};
 
 fn frame_of(command: &RemotingCommand) -> Frame {
     let mut bytes = BytesMut::new();
@@ -105,6 +106,34 @@ fn what_a_recorded_pull_commits_is_seen_as_the_ordinary_path_decodes_it() {
         assert_eq!(pull_commit(&frame_of(&binary)), Some(expected));
     }
     assert!(seen >= 5, "{seen}");
+}
+
+#[test]
+fn odd_members_decode_the_same_by_scan_and_by_parser() {
+    let members = [
+        r#""code":"007""#,
+        r#""code":"-0""#,
+        r#""code":true"#,
+        r#""code":2147483648"#,
+        r#""flag":"\u0031""#,
+        r#""language":9"#,
+        r#""language":"9""#,
+        r#""language":"GO""#,
+        r#""language":true"#,
+        r#""remark":"""#,
+        r#""remark":-5"#,
+        r#""remark":"ä""#,
+        r#""extFields":{}"#,
+        r#""extFields":{"a":1,"b":false,"a":"x","":""}"#,
+        r#""extFields":{"c":"\ud800"}"#,
+    ];
+    for (first, second) in members.iter().flat_map(|first| members.map(|second| (first, second))) {
+        look(&json(&format!("{{{first},{second}}}")));
+    }
+    for count in [ExtFields::COUNT_MAX, ExtFields::COUNT_MAX + 1] {
+        let fields: Vec<String> = (0..count).map(|name| format!("\"{name}\":1")).collect();
+        look(&json(&format!("{{\"extFields\":{{{}}}}}", fields.join(","))));
+    }
 }
 
 #[test]
@@ -394,6 +423,13 @@ proptest! {
             let mut scratch = Vec::new();
             prop_assert_eq!(last.view(frame), send_view(frame, &mut scratch));
         }
+    }
+
+    #[test]
+    fn a_header_decodes_the_same_by_scan_and_by_parser(
+        frames in headers(conversations().into_iter().map(|it| it.header.into_bytes()).collect()),
+    ) {
+        frames.iter().for_each(look);
     }
 
     #[test]

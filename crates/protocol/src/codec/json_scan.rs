@@ -1,6 +1,8 @@
 //! A scan over the compact JSON that clients print. Not a parser: it refuses what it has no need
 //! to know (white space inside, nested values, `null`).
 
+use std::ops::Range;
+
 use crate::swar::{eight_digits, string_stop};
 
 /// Where the scan stands.
@@ -58,16 +60,34 @@ impl<'a> Raw<'a> {
 }
 
 impl<'a> Scan<'a> {
+    /// Takes an object. `member` is given each key, and takes its value or refuses.
+    #[inline(always)]
+    pub(crate) fn members(
+        &mut self,
+        mut member: impl FnMut(&'a [u8], &mut Self) -> Option<()>,
+    ) -> Option<()> {
+        self.take(b'{')?;
+        if self.rest.first() == Some(&b'}') {
+            return self.take(b'}');
+        }
+        loop {
+            member(self.key()?, self)?;
+            if !self.more()? {
+                return Some(());
+            }
+        }
+    }
+
     /// Takes `byte`, if it is next.
     #[inline]
-    pub(crate) fn take(&mut self, byte: u8) -> Option<()> {
+    fn take(&mut self, byte: u8) -> Option<()> {
         let (first, rest) = self.rest.split_first()?;
         (*first == byte).then(|| self.rest = rest)
     }
 
     /// Behind a member of an object: true for a comma, false for the closing brace.
     #[inline]
-    pub(crate) fn more(&mut self) -> Option<bool> {
+    fn more(&mut self) -> Option<bool> {
         let (first, rest) = self.rest.split_first()?;
         self.rest = rest;
         match first {
@@ -79,7 +99,7 @@ impl<'a> Scan<'a> {
 
     /// Takes a key without escapes, and its colon.
     #[inline(always)]
-    pub(crate) fn key(&mut self) -> Option<&'a [u8]> {
+    fn key(&mut self) -> Option<&'a [u8]> {
         // Keys of a send are one letter: look for those first.
         if let [b'"', letter, b'"', b':', rest @ ..] = self.rest
             && letter.is_ascii_alphabetic()
@@ -147,6 +167,12 @@ impl<'a> Scan<'a> {
     pub(crate) fn is_at_end(&self) -> bool {
         self.rest.iter().all(|byte| *byte == b'\n' || *byte == b'\r')
     }
+}
+
+/// Where a part of a text is in it.
+pub(crate) fn place_of(part: &[u8], text: &[u8]) -> Range<usize> {
+    let start = part.as_ptr().addr() - text.as_ptr().addr();
+    start..start + part.len()
 }
 
 /// The bytes of an escape, given what follows its backslash. Half of a surrogate pair is sound
