@@ -153,6 +153,8 @@ pub struct Queried {
     pub seen: Vec<Seen>,
     /// Messages in the answer that have not: hits of the hash alone.
     pub strangers: usize,
+    /// The address of the last record that the answer says is in the index; an empty one does not say.
+    pub indexed_to: Option<PhysicalOffset>,
 }
 
 /// One question of a broker about a half message.

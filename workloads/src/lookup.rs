@@ -14,7 +14,7 @@ use std::time::Duration;
 use hotfire_client::{Client, KeyQuery, Producer, ProducerConfig};
 use invariants::history::{Queried, Seen, What};
 use invariants::identity::Identity;
-use message::{Message, java_hash};
+use message::{Message, PhysicalOffset, java_hash};
 use runtime::sync::{Either, race};
 use runtime::{Boxed, Rng, sometimes};
 use serde::{Deserialize, Serialize};
@@ -310,6 +310,8 @@ impl AtWork<'_> {
                 count_max,
                 seen,
                 strangers,
+                indexed_to: (!answer.messages.is_empty())
+                    .then_some(PhysicalOffset(answer.index_physical)),
             }));
         }
     }

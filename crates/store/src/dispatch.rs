@@ -273,8 +273,6 @@ impl Dispatcher {
         // One timer for all turns: setting one wakes a thread.
         let mut time_is_up = clock.sleep_until(end);
         while !self.has_enough() {
-            // Keys are not found before, while queues show their entries already.
-            self.index.commit().await?;
             let more = race(log.visible().wait(self.at.position + 1), &mut time_is_up);
             let Either::Right(Either::Left(Ok(()))) = race(stop.stopped(), more).await else {
                 break;
@@ -300,6 +298,8 @@ impl Dispatcher {
     /// Shows what was gathered and wakes who waits for it.
     fn show(&mut self) {
         self.hidden.drain(..).for_each(|queue| queue.show());
+        // A key is found no earlier than its message.
+        self.index.show();
         self.delays.apply(&mut self.delay_events, self.at.position);
     }
 
@@ -327,7 +327,6 @@ impl Dispatcher {
         stop: &Stop,
         gathered: &mut Result<(), DispatchError>,
     ) -> io::Result<()> {
-        // A key is found no earlier than its message, which is shown already.
         let committed = self.index.commit().await;
         let mut reached = self.at;
         let mut left = std::mem::take(&mut self.unwritten);

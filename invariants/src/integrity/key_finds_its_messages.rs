@@ -18,7 +18,7 @@ pub(crate) struct KeyFindsItsMessages;
 const CLAIM: Claim = Claim {
     id: "I19",
     sentence: "A query by key that begins long enough after a message with that key was OK finds \
-               it, and no answer holds a message that has not the key.",
+               it, as does one whose answer says that the index has reached the message; and no answer holds a message that has not the key.",
     source: "RocketMQ #3613: messages of other keys with the same hash \
              (15.1 #24); S3 from the client's view",
     limits: "Where an answer holds as many messages as were asked for, only those newer than its \
@@ -70,9 +70,10 @@ fn missing<'a>(world: &World<'a>, queried: &Queried) -> Option<Option<&'a Sent>>
     let cut = oldest.filter(|_| queried.seen.len() >= queried.count_max);
     let is_due = |sent: &&Sent| {
         let Some((ended, placed)) = sent.ended.as_ref().zip(sent.placed()) else { return false };
+        let is_indexed = placed.address().zip(queried.indexed_to).is_some_and(|(at, to)| at <= to);
         sent.class() == Class::Ok
             && placed.queue.broker_name == queried.broker_name
-            && ended.at_ms <= since_ms
+            && (ended.at_ms <= since_ms || is_indexed && ended.at_ms < queried.started_ms)
             && cut.is_none_or(|cut| placed.address().is_some_and(|address| address > cut))
     };
     let mut due = world.history.all_sent().filter(|sent| has_key(sent, queried)).filter(is_due);
@@ -94,12 +95,16 @@ mod tests {
     }
 
     fn ask(run: &mut Run, key: &str, found: &[Identity], strangers: usize) -> usize {
+        let queried = queried(run, key, found, strangers);
+        run.event(What::Queried(queried))
+    }
+
+    fn queried(run: &Run, key: &str, found: &[Identity], strangers: usize) -> Queried {
         let started_ms = run.now_ms();
         let seen = found.iter().map(|id| seen(*id, u64::from(id.op))).collect();
         let (broker_name, topic, key) = ("b".to_owned(), "t".to_owned(), key.to_owned());
-        let count_max = 2;
-        let queried = Queried { started_ms, broker_name, topic, key, count_max, seen, strangers };
-        run.event(What::Queried(queried))
+        let (count_max, indexed_to) = (2, None);
+        Queried { started_ms, broker_name, topic, key, count_max, seen, strangers, indexed_to }
     }
 
     #[test]
@@ -126,6 +131,20 @@ mod tests {
         run.pass(2 * VISIBLE_MS_MAX);
         ask(&mut run, "k", &[], 0);
         run.assert_red(&[0, 1, 2]);
+    }
+
+    #[test]
+    fn a_young_one_is_owed_once_the_answer_says_that_it_is_indexed() {
+        for indexed in [0, 1] {
+            let mut run = Run::new(KeyFindsItsMessages, Flush::Sync);
+            let old = send(&mut run, 0, "k");
+            run.pass(2 * VISIBLE_MS_MAX);
+            send(&mut run, 1, "k");
+            run.pass(1);
+            let indexed_to = placed(indexed).address();
+            run.event(What::Queried(Queried { indexed_to, ..queried(&run, "k", &[old], 0) }));
+            if indexed == 0 { run.assert_green() } else { run.assert_red(&[2, 3, 4]) }
+        }
     }
 
     #[test]

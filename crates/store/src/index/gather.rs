@@ -1,4 +1,4 @@
-//! What dispatch collects from the records of one chunk, to be committed in one write.
+//! The keys that dispatch collects: shown chunk by chunk, committed many at a time.
 
 use std::io;
 use std::sync::Arc;
@@ -17,8 +17,10 @@ const KEYS_GATHERED_MAX: usize = 256 << 10;
 /// Dispatch's end of the index.
 pub(crate) struct Gather {
     index: Arc<Index>,
-    /// Not committed yet.
+    /// Not shown yet.
     keys: Vec<Key>,
+    /// How many are shown and not committed, at most.
+    unwritten: usize,
     /// The topic of the last record and the hash that its keys go onto: messages of one topic tend
     /// to follow each other.
     topic: String,
@@ -31,7 +33,8 @@ impl Gather {
     /// An end without anything collected.
     pub(crate) fn new(index: Arc<Index>) -> Self {
         let next = index.start();
-        Self { index, keys: Vec::new(), topic: String::new(), prefix: prefix_hash(""), next }
+        let (keys, topic) = (Vec::new(), String::new());
+        Self { index, keys, unwritten: 0, topic, prefix: prefix_hash(""), next }
     }
 
     /// Collects the keys of a record, unless the index has them; `found` are the values of its
@@ -57,7 +60,14 @@ impl Gather {
 
     /// Whether no more may be gathered before it is committed.
     pub(crate) fn has_enough(&self) -> bool {
-        self.keys.len() >= KEYS_GATHERED_MAX
+        self.unwritten + self.keys.len() >= KEYS_GATHERED_MAX
+    }
+
+    /// Lets lookups find what was collected.
+    pub(crate) fn show(&mut self) {
+        if !self.keys.is_empty() {
+            self.unwritten = self.index.show(&mut self.keys);
+        }
     }
 
     /// Commits what was collected, and what an earlier try left. Gives what a checkpoint may say
@@ -66,8 +76,11 @@ impl Gather {
     /// # Errors
     /// What the disk says; to be tried again.
     pub(crate) async fn commit(&mut self) -> io::Result<IndexMark> {
+        self.show();
         let max = KEYS_GATHERED_MAX + property::LEN_MAX;
-        runtime::always!(self.keys.len() <= max, "{} keys are in memory", self.keys.len());
-        self.index.commit(&mut self.keys).await
+        runtime::always!(self.unwritten <= max, "{} keys are in memory", self.unwritten);
+        let mark = self.index.commit().await?;
+        self.unwritten = 0;
+        Ok(mark)
     }
 }

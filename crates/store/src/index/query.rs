@@ -76,7 +76,7 @@ pub(crate) async fn query(
     log: &CommitLog,
     request: &QueryRequest<'_>,
 ) -> Result<QueryResult, ReadError> {
-    // First, so that whatever lies before it is in the files.
+    // First, so that whatever lies before it is found.
     let (index_timestamp, index_physical) = index.last_update();
     let mut lookup = look(index, log, request, true).await?;
     if lookup.found.is_empty() && lookup.damaged.is_none() && request.is_bounded() {
@@ -95,7 +95,7 @@ pub(crate) async fn query(
     Ok(QueryResult { messages, cut_short, index_timestamp, index_physical })
 }
 
-/// Walks along the chains of all files, the newest first.
+/// Looks at the keys in memory, then walks along the chains of all files, the newest first.
 async fn look<'a>(
     index: &Index,
     log: &'a CommitLog,
@@ -106,6 +106,7 @@ async fn look<'a>(
     let entries_left = if timed { QUERY_ENTRIES_MAX } else { UNTIMED_ENTRIES_MAX };
     let found = Vec::new();
     let mut lookup = Lookup { log, request, hash, timed, entries_left, found, damaged: None };
+    lookup.take_unwritten(index.unwritten(hash)).await?;
     for head in index.heads(hash) {
         if lookup.is_over() {
             break;
@@ -126,6 +127,19 @@ impl Lookup<'_> {
     /// Whether nothing more is to be read.
     fn is_over(&self) -> bool {
         self.found.len() >= self.request.count_max.min(QUERY_COUNT_MAX) || self.entries_left == 0
+    }
+
+    /// Looks at records whose keys are in no file yet.
+    async fn take_unwritten(&mut self, records: Vec<u64>) -> Result<(), ReadError> {
+        for physical in records {
+            if self.is_over() {
+                break;
+            }
+            runtime::sometimes!("store: a lookup met a key that is not written yet");
+            self.entries_left -= 1;
+            self.take(physical).await?;
+        }
+        Ok(())
     }
 
     /// Walks along the chain of one file.

@@ -1,7 +1,7 @@
 //! The IndexFiles of a store: entries go to the newest, lookups read all.
 //!
-//! *Invariant:* dispatch is the one writer. What it commits is readable at once, and is vouched for
-//! only after [`Index::sync`], which comes before the checkpoint that names it.
+//! *Invariant:* dispatch is the one writer. What it shows is found at once, in memory until it is committed,
+//! and is covered by a checkpoint only after [`Index::sync`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,6 +38,8 @@ pub(super) struct State {
     pub(super) full: BTreeMap<u64, Full>,
     /// The file that entries go to.
     pub(super) active: Option<Active>,
+    /// Keys that are shown and in no file yet, oldest first.
+    pub(super) unwritten: Vec<Key>,
     /// The keys of every record before this offset of the CommitLog were there at the start.
     pub(super) start: u64,
     /// Whether a file was made whose name may not be durable.
@@ -93,22 +95,21 @@ impl Index {
         self.state().start
     }
 
-    /// Appends `keys` and takes them out. After an error those that are left are not there yet: to
-    /// be tried again.
+    /// Takes `keys` out and lets lookups find them; gives how many are not written now.
+    pub(super) fn show(&self, keys: &mut Vec<Key>) -> usize {
+        let unwritten = &mut self.state().unwritten;
+        unwritten.append(keys);
+        unwritten.len()
+    }
+
+    /// Writes the keys that were shown. After an error some are left: to be tried again.
     ///
     /// # Errors
     /// What the disk says.
-    pub(super) async fn commit(&self, keys: &mut Vec<Key>) -> io::Result<IndexMark> {
+    pub(super) async fn commit(&self) -> io::Result<IndexMark> {
         let Some(shape) = self.shape else { return Ok(IndexMark::default()) };
-        while !keys.is_empty() {
-            let appended = match &mut self.state().active {
-                Some(active) => active.append(keys)?,
-                None => 0,
-            };
-            keys.drain(..appended);
-            if appended == 0 {
-                self.roll(shape).await?;
-            }
+        while !self.state().write_keys()? {
+            self.roll(shape).await?;
         }
         Ok(self.mark())
     }
@@ -203,6 +204,14 @@ impl Index {
         }
     }
 
+    /// The records of the unwritten keys with this hash, newest first. Ask before [`Index::heads`]: a key that
+    /// is written in between is then seen twice, and not missed.
+    pub(super) fn unwritten(&self, hash: u32) -> Vec<u64> {
+        let state = self.state();
+        let keys = state.unwritten.iter().rev().filter(|key| key.hash == hash);
+        keys.map(|key| key.physical).collect()
+    }
+
     /// Where to look for a hash, newest file first.
     pub(super) fn heads(&self, hash: u32) -> Vec<Head> {
         let Some(shape) = self.shape else { return Vec::new() };
@@ -225,6 +234,9 @@ impl Index {
     /// The store time in ms and the offset of the record of the last entry; zeros without one.
     pub(super) fn last_update(&self) -> (u64, u64) {
         let state = self.state();
+        if let Some(last) = state.unwritten.last() {
+            return (last.store_timestamp, last.physical);
+        }
         let full = state.full.values().next_back().map(|full| full.header);
         let active = state.active.as_ref().map(|active| active.header);
         let header = active.filter(|header| header.count > 1).or(full).unwrap_or(Header::EMPTY);
@@ -237,6 +249,15 @@ impl Index {
 }
 
 impl State {
+    /// Writes as many keys as the active file has room for; whether that was all of them.
+    fn write_keys(&mut self) -> io::Result<bool> {
+        if let Some(active) = self.active.as_mut().filter(|_| !self.unwritten.is_empty()) {
+            let appended = active.append(&self.unwritten)?;
+            self.unwritten.drain(..appended);
+        }
+        Ok(self.unwritten.is_empty())
+    }
+
     fn mark(&self) -> IndexMark {
         let (file, count) = match (&self.active, self.full.last_key_value()) {
             (Some(active), _) => (active.name, active.header.count),

@@ -77,6 +77,29 @@ fn the_bytes_are_those_of_rocketmq() {
 }
 
 #[test]
+fn a_key_is_found_as_soon_as_its_message_is_and_written_with_others() {
+    let world = World::new(2);
+    let node = world.node("broker");
+    world.block_on(async {
+        let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
+        put(&store, "T", b"written", "KEYS\x01k").await;
+        let (queue, written) = (store.queue("T", 0), index_files(&world, &node));
+        let young = store.appender().append(&message(&queue, b"young", &[b"KEYS\x01k"])).unwrap();
+        queue.dispatched().wait(2).await.unwrap();
+        let request =
+            QueryRequest { topic: "T", key: "k", count_max: 1, begin_ms: 0, end_ms: u64::MAX };
+        let newest = store.query(&request).await.unwrap();
+        assert_eq!(View::parse(&newest.messages[0]).unwrap().body, b"young");
+        assert_eq!(newest.index_physical, young.physical.0);
+        assert_eq!(query(&store, "T", "k").await, ["written", "young"]);
+        assert!(index_files(&world, &node) == written, "no write for one key");
+        store.dispatched().wait(young.end).await.unwrap();
+        assert!(index_files(&world, &node) != written);
+        assert_eq!(query(&store, "T", "k").await, ["written", "young"]);
+    });
+}
+
+#[test]
 fn a_key_is_a_word_of_its_topic_and_a_rollback_has_none() {
     let world = World::new(2);
     let node = world.node("broker");
