@@ -3,8 +3,8 @@
 //! Whoever touches a page of a mapping that the kernel does not hold stands still until the device
 //! has brought it, with all tasks of its thread. So a reader asks first, and has the bytes loaded
 //! off its thread: in steps that grow while it goes on in order, a few at a time, and no faster
-//! than the budget. What such a reader has left behind goes out of memory again, before the kernel
-//! looks for room among the pages of the writers.
+//! than the budget. Once its steps are long, the next is loaded while it reads the last. What such a
+//! reader has left behind goes out of memory again, before the kernel looks for room among the pages of the writers.
 //!
 //! *Invariant:* bytes that are in memory are read without waiting for anybody here.
 
@@ -57,6 +57,8 @@ pub(crate) struct ColdReads {
     /// Wakes who waits for the load of another.
     finished: Notify,
     readers: Mutex<VecDeque<Reader>>,
+    /// Wakes the task that reads ahead.
+    wanted_ahead: Notify,
     /// The kernel's last answers, oldest first: until when each counts, the range, whether it is in memory.
     answers: Mutex<VecDeque<(Monotonic, Range<u64>, bool)>>,
 }
@@ -93,6 +95,8 @@ struct Reader {
     step: u64,
     /// Everything below was released, or is none of its business.
     released: u64,
+    /// Whether it has begun to read a long last load, and the next has not begun.
+    wants_next: bool,
 }
 
 impl ColdReads {
@@ -112,6 +116,7 @@ impl ColdReads {
             loading: Mutex::default(),
             finished: Notify::new(),
             readers: Mutex::default(),
+            wanted_ahead: Notify::new(),
             answers: Mutex::default(),
         }
     }
@@ -135,9 +140,40 @@ impl ColdReads {
             }
             let is_resident = segment.is_loaded(range.clone());
             answers.push_back((now + RESIDENT_FOR, range.clone(), is_resident));
+            if is_resident {
+                self.note_read(offset);
+            }
             is_resident
         });
         is_resident.then_some(range)
+    }
+
+    /// Asks for the next step of readers whose last one was long and holds `offset`.
+    fn note_read(&self, offset: u64) {
+        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        for reader in readers.iter_mut().filter(|reader| reader.step == STEP_MAX) {
+            if (reader.at.saturating_sub(STEP_MAX)..reader.at).contains(&offset) {
+                reader.wants_next = true;
+                self.wanted_ahead.notify_one();
+            }
+        }
+    }
+
+    /// Waits until a reader wants its next step, and says where that begins. For one task.
+    pub(crate) async fn next_wanted(&self) -> u64 {
+        loop {
+            if let Some(at) = self.take_wanted() {
+                return at;
+            }
+            self.wanted_ahead.notified().await;
+        }
+    }
+
+    fn take_wanted(&self) -> Option<u64> {
+        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let reader = readers.iter_mut().find(|reader| reader.wants_next)?;
+        reader.wants_next = false;
+        Some(reader.at)
     }
 
     /// Loads `needed`, and ahead of it what the reader will ask for next; `end` is the end of the
@@ -166,10 +202,12 @@ impl ColdReads {
             self.pay(claim.range.end - claim.range.start).await;
         }
         segment.load(claim.range.clone()).await;
+        self.forget_answers(&claim.range);
         drop(claim);
         for segment in segments.within(release.clone()) {
             segment.release(release.clone());
         }
+        self.forget_answers(&release);
     }
 
     /// What to load, unless somebody loads it already.
@@ -188,8 +226,10 @@ impl ColdReads {
         let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
         let known = readers.iter().position(|reader| reader.is_asking(needed));
         let mut reader = match known.and_then(|at| readers.remove(at)) {
-            Some(reader) => Reader { step: (reader.step * 2).min(STEP_MAX), ..reader },
-            None => Reader { at: 0, step: STEP_MIN, released: needed.start },
+            Some(reader) => {
+                Reader { step: (reader.step * 2).min(STEP_MAX), wants_next: false, ..reader }
+            }
+            None => Reader { at: 0, step: STEP_MIN, released: needed.start, wants_next: false },
         };
         // Long steps are whole huge pages.
         let from =
@@ -207,6 +247,12 @@ impl ColdReads {
         }
         readers.push_back(reader);
         (load, release)
+    }
+
+    /// The kernel would say something else about this range now.
+    fn forget_answers(&self, range: &Range<u64>) {
+        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        answers.retain(|(_, asked, _)| asked.end <= range.start || range.end <= asked.start);
     }
 
     /// Waits until the budget has room for so many bytes.

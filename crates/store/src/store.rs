@@ -84,6 +84,7 @@ struct Running {
     flushing: (Stop, Task),
     preparing: (Stop, Task),
     allocating: (Stop, Task),
+    reading_ahead: (Stop, Task),
     warming: Option<(Stop, Task)>,
     dispatching: (Stop, Task),
     vouching: (Stop, Task),
@@ -156,6 +157,9 @@ impl Store {
             }),
             preparing: start(&tasks, "store.prepare", |stop| keep_prepared(log.clone(), stop)),
             allocating: start(&tasks, "store.allocate", |stop| keep_allocated(log.clone(), stop)),
+            reading_ahead: start(&tasks, "store.read_ahead", |stop| {
+                log.clone().keep_reading_ahead(stop)
+            }),
             warming: warm(&tasks, &log, &config),
             dispatching: start(&tasks, "store.dispatch", |stop| {
                 dispatcher.keep_dispatching(clock.clone(), stop)
@@ -677,6 +681,7 @@ impl Store {
         end(&running.flushing).await;
         end(&running.preparing).await;
         end(&running.allocating).await;
+        end(&running.reading_ahead).await;
         if let Some(warming) = &running.warming {
             end(warming).await;
         }

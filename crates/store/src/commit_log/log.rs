@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use runtime::sync::{Closed, Watermark};
+use runtime::sync::{Closed, Stop, Watermark, race};
 use runtime::{Clock, Disk};
 
 use super::damage::Repairs;
@@ -236,6 +236,20 @@ impl CommitLog {
     /// Reads `range`, and some of what follows, into memory, when it is its turn.
     pub(crate) async fn load(&self, segment: &Segment, range: Range<u64>) {
         self.cold.load(&self.segments, segment, range, self.committed.reached()).await;
+    }
+
+    /// Loads the next steps of readers that go through the log in order, until it is stopped. Idle, it sets no timer.
+    pub(crate) async fn keep_reading_ahead(self: Arc<Self>, stop: Stop) {
+        let reading = async {
+            loop {
+                let at = self.cold.next_wanted().await;
+                if let Some(segment) = self.segments.find(at).filter(|_| at < self.recent().start) {
+                    runtime::sometimes!("store: the log was loaded ahead of a reader");
+                    self.load(&segment, at..at + 1).await;
+                }
+            }
+        };
+        race(stop.stopped(), reading).await;
     }
 
     /// What nothing visible passes: never beyond what is promised, nor beyond what can be read.

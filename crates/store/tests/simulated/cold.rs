@@ -15,6 +15,12 @@ async fn first_segment(world: &World, node: &Node) -> SegmentFile {
     disk.open_segment("store/commitlog/00000000000000000000").await.unwrap()
 }
 
+/// Takes the segment out of memory, and waits until what the kernel said before no longer counts.
+async fn evict(world: &World, segment: &SegmentFile) {
+    segment.release(0..segment.len());
+    world.control().sleep(Duration::from_millis(100)).await;
+}
+
 /// A store with `count` messages of `len` bytes that another process wrote.
 async fn written(
     world: &World,
@@ -56,9 +62,7 @@ fn what_is_read_from_the_device_comes_in_smaller_pieces() {
         let queue = store.queue("Orders", 0);
         let segment = first_segment(&world, &node).await;
         assert_eq!(get(&store, &queue, 0).await.count, 32, "recovery has just read it");
-        segment.release(0..segment.len());
-        // What the kernel said a moment ago still counts.
-        world.control().sleep(Duration::from_millis(100)).await;
+        evict(&world, &segment).await;
         let cold = get(&store, &queue, 0).await;
         assert_eq!((cold.status, cold.count, cold.next_begin.0), (GetStatus::Found, 8, 8));
         let end = store.appended().reached();
@@ -108,7 +112,7 @@ fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
         };
         first.release(0..first.len());
         assert!(read(0).await < Duration::from_secs(5), "the first finds the budget untouched");
-        first.release(0..first.len());
+        evict(&world, &first).await;
         let paid = read(0).await;
         assert!(paid > Duration::from_secs(60), "the second pays for the first: {paid:?}");
         // Whoever appends and reads at the end does not notice.
@@ -135,12 +139,46 @@ fn what_a_ring_keeps_out_of_the_page_cache_is_read_outside_the_budget() {
             let (clock, first) = (world.runtime(&node).clock, first_segment(&world, &node).await);
             let begun = clock.monotonic();
             for _ in 0..2 {
-                first.release(0..first.len());
+                evict(&world, &first).await;
                 assert_eq!(get(&store, &store.queue("Orders", 0), 0).await.count, 8);
             }
             assert_eq!(clock.monotonic().since(begun) > Duration::from_secs(60), is_paid_for);
         });
     }
+}
+
+#[test]
+fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
+    let world = World::new(7);
+    let node = world.node("broker");
+    world.block_on(async {
+        const MIB: u64 = 1 << 20;
+        let config = StoreConfig {
+            segment_size: 16 * MIB,
+            queue_segment_entries: 1_000,
+            ..small(FlushMode::Async)
+        };
+        // Four of them fit into an answer, one into that of a read which waits for the device.
+        let store = written(&world, &node, &config, (600, 60_000)).await;
+        let (queue, disk) = (store.queue("Orders", 0), world.runtime(&node).disk);
+        let mut segments = Vec::new();
+        for base in [0, 16 * MIB, 32 * MIB] {
+            segments.push(disk.open_segment(&format!("store/commitlog/{base:020}")).await.unwrap());
+        }
+        segments.iter().for_each(|segment| segment.release(0..segment.len()));
+        let mut next = 0;
+        // To 21 MiB, across the end of a segment.
+        while next < 370 {
+            let read = get(&store, &queue, next).await;
+            assert!(read.count == 4 || next < 70, "the read at {next} waited for the device");
+            next = read.next_begin.0;
+            world.control().sleep(Duration::from_millis(50)).await;
+        }
+        world.control().sleep(Duration::from_secs(60)).await;
+        assert!(segments[1].is_loaded(0..8 * MIB));
+        assert!(!segments[2].is_loaded(0..1), "two steps ahead at most");
+        store.shutdown().await.unwrap();
+    });
 }
 
 #[test]
