@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
+use std::path::Path;
 use std::sync::LazyLock;
 
 use memmap2::{MmapOptions, MmapRaw};
@@ -58,6 +59,16 @@ pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Rang
             let _ = libc::posix_fadvise(file.as_raw_fd(), start, len, libc::POSIX_FADV_DONTNEED);
         }
     }
+}
+
+/// Reads `range` of a file into the page cache, and nothing after it.
+pub(crate) fn load(path: &Path, range: Range<usize>) -> io::Result<()> {
+    let file = File::open(path)?;
+    let mapping = MmapOptions::new().map_raw_read_only(&file)?;
+    if range.end <= mapping.len() {
+        advise(&mapping, &file, Advice::Load, range);
+    }
+    Ok(())
 }
 
 /// Asks that a touch of the mapping from `from` on makes one huge page and no more. False if the kernel has none.

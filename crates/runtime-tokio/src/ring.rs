@@ -9,6 +9,7 @@
 //! - Each aligned [`BLOCK_LEN`] of a segment goes through the ring or through the page cache, never both.
 //! - A block is reused only when all of it is in its segment and no reader holds it. An append waits for a device that
 //!   is most of the ring behind, but never for a slow reader: without a free block it goes to the page cache.
+//! - An idle ring keeps one block, and those that readers hold. The page cache has the others then.
 
 use std::collections::VecDeque;
 use std::ffi::OsStr;
@@ -19,11 +20,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak, mpsc};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use bytes::Bytes;
-use memmap2::{MmapOptions, MmapRaw};
+use memmap2::{MmapOptions, MmapRaw, UncheckedAdvice};
 
 use crate::file::{Aligned, ZEROS, allocate, write_parts};
 use crate::sync_thread::ShortSlices;
@@ -34,6 +37,8 @@ const BLOCK_LEN: usize = memory::HUGE_PAGE;
 /// The device's cache is flushed when it has been given so much: it may take no write during a flush, and
 /// one of 100 MiB lasts longer than the ring.
 const UNFLUSHED_MAX: usize = 3 * BLOCK_LEN;
+/// A ring that fills no block for this long gives its memory back.
+const IDLE_AFTER: Duration = Duration::from_secs(30);
 /// Direct writes begin and end at multiples of this, in the file and in memory.
 const ALIGNMENT: usize = 4096;
 /// A block's entry in the table at the start of the file: length and checksum, then its [`Label`].
@@ -65,6 +70,8 @@ struct Shared {
 struct State {
     /// Oldest first.
     blocks: VecDeque<Arc<Block>>,
+    /// The numbers of the others, which take no memory.
+    unused: Vec<usize>,
     /// To the thread that writes blocks; `None` once the ring is closed.
     writer: Option<mpsc::Sender<Arc<Block>>>,
 }
@@ -91,14 +98,12 @@ impl OpenRing {
             memory::use_huge_pages(&shared.memory, 0);
             memory::use_huge_pages(&shared.file, BLOCK_LEN);
             let (sender, ended) = mpsc::channel::<Arc<Block>>();
-            let write = move || {
-                let _slices = ShortSlices::ask();
-                // A block keeps its error for the next sync.
-                ended.iter().for_each(|block| drop(block.write()));
-            };
-            let writer = std::thread::Builder::new().name("hotfire-ring".into()).spawn(write)?;
-            let state = Mutex::new(State { blocks: VecDeque::new(), writer: Some(sender) });
+            let unused = (0..blocks as usize).rev().collect();
+            let state = Mutex::new(State { blocks: VecDeque::new(), unused, writer: Some(sender) });
             let ring = Arc::new(Ring { shared, state, warned: Once::new() });
+            let written = ring.clone();
+            let write = move || written.keep_writing(&ended, IDLE_AFTER);
+            let writer = std::thread::Builder::new().name("hotfire-ring".into()).spawn(write)?;
             Ok(Self { ring, path: path.to_owned(), writer: Some(writer) })
         });
         // The error we have says more than the one we might get here.
@@ -111,10 +116,15 @@ impl Drop for OpenRing {
         let mut state = locked(&self.ring.state);
         state.end_last();
         state.writer = None;
+        // The writer may want it.
+        drop(state);
         // If it panicked, its blocks are not written.
         let _ = self.writer.take().map(JoinHandle::join);
         // Otherwise the file stays for the next start.
-        if state.blocks.iter().all(|block| block.is_written.load(Ordering::Acquire))
+        if locked(&self.ring.state)
+            .blocks
+            .iter()
+            .all(|block| block.is_written.load(Ordering::Acquire))
             && let Err(error) = remove(&self.path)
         {
             tracing::warn!(path = %self.path.display(), %error, "the next start removes the ring");
@@ -133,7 +143,7 @@ impl State {
         }
     }
 
-    /// The number of a block that can be used: one of `count` that never was, or the oldest free one.
+    /// The number of a block that can be used: an unused one of the `count`, or the oldest free one.
     fn take_free(&mut self, count: usize) -> Option<usize> {
         // The others are left for readers to hold.
         let unwritten_max = count - count / 8 - 1;
@@ -141,9 +151,11 @@ impl State {
             // It keeps its error for the next sync.
             let _ = block.write();
         }
-        if self.blocks.len() < count {
-            return Some(self.blocks.len());
-        }
+        self.unused.pop().or_else(|| self.take_oldest_free())
+    }
+
+    /// Takes the oldest block out that is written and that no reader holds; gives its number.
+    fn take_oldest_free(&mut self) -> Option<usize> {
         let is_free = |block: &Arc<Block>| {
             block.is_written.load(Ordering::Acquire) && Arc::strong_count(block) == 1
         };
@@ -160,6 +172,42 @@ impl State {
 }
 
 impl Ring {
+    /// Writes the blocks that have ended, until the ring is closed.
+    fn keep_writing(&self, ended: &mpsc::Receiver<Arc<Block>>, idle_after: Duration) {
+        let _slices = ShortSlices::ask();
+        loop {
+            match ended.recv_timeout(idle_after) {
+                // A block keeps its error for the next sync.
+                Ok(block) => drop(block.write()),
+                Err(RecvTimeoutError::Timeout) => self.shrink(),
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
+    /// Gives back the memory of free blocks and slots. The page cache gets their bytes first: the store reads the
+    /// end of its log without asking whether that waits for the device.
+    fn shrink(&self) {
+        let written: Vec<(PathBuf, Range<usize>)> = (locked(&self.state).blocks.iter())
+            .filter(|block| block.is_written.load(Ordering::Acquire))
+            .map(|it| (it.segment.clone(), it.start as usize..it.start as usize + it.bytes().len()))
+            .collect();
+        for (segment, range) in &written {
+            // Retention may have taken it.
+            let _ = memory::load(segment, range.clone());
+        }
+        // One at a time: appends wait meanwhile.
+        for _ in &written {
+            let mut state = locked(&self.state);
+            let Some(number) = state.take_oldest_free() else { break };
+            give_back(&self.shared.memory, number);
+            state.unused.push(number);
+        }
+        for slot in &*locked(&self.shared.free_slots) {
+            give_back(&self.shared.file, slot + 1);
+        }
+    }
+
     /// A block for the bytes of `segment` from `start` on; `None` when they go to the page cache.
     fn begin(&self, state: &mut State, segment: &Path, start: u64) -> Option<Arc<Block>> {
         state.end_last();
@@ -503,6 +551,15 @@ fn each_block(
     Ok(())
 }
 
+/// Takes a block that nobody uses out of this process' memory.
+fn give_back(mapping: &MmapRaw, number: usize) {
+    #[expect(unsafe_code, reason = "this advice turns anonymous memory into zeros")]
+    // SAFETY: no `Block` has this part of the mapping, and the caller holds the lock under which one gets it.
+    let _ = unsafe {
+        mapping.unchecked_advise_range(UncheckedAdvice::DontNeed, number * BLOCK_LEN, BLOCK_LEN)
+    };
+}
+
 /// Durably: a ring that came back after a power loss would undo a cut of the log.
 fn remove(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path)?;
@@ -609,6 +666,43 @@ mod tests {
         let read =
             |number| segment.slice(&Bytes::new(), number * BLOCK_LEN..number * BLOCK_LEN + 1)[0];
         assert!((0..8).map(read).eq(1..=8), "readers have all of them");
+    }
+
+    #[test]
+    fn an_idle_ring_keeps_the_last_block_and_what_readers_hold() {
+        let directory = directory();
+        let (open, segment, file) = open_with(directory.path(), 4);
+        let block = |number: usize| number * BLOCK_LEN..(number + 1) * BLOCK_LEN;
+        let fill = |number: usize| {
+            segment.append(&file, block(number).start, &vec![number as u8 + 1; BLOCK_LEN]).unwrap();
+            segment.write(0..8 * BLOCK_LEN).unwrap();
+        };
+        (0..4).for_each(fill);
+        // The writer lets go of the blocks that it was sent.
+        while locked(&open.ring.state).blocks.iter().any(|block| Arc::strong_count(block) > 1) {
+            std::thread::yield_now();
+        }
+        let held = segment.slice(&Bytes::new(), block(1));
+        let (sender, ended) = mpsc::channel();
+        std::thread::scope(|scope| {
+            let ring = &open.ring;
+            scope.spawn(move || ring.keep_writing(&ended, Duration::from_millis(1)));
+            while locked(&ring.state).unused.is_empty() {
+                std::thread::yield_now();
+            }
+            drop(sender);
+        });
+        let loaded = |mapping| [0, 1, 2, 3].map(|number| memory::is_loaded(mapping, block(number)));
+        assert_eq!(loaded(&open.ring.shared.memory), [false, true, false, true]);
+        let mapped = MmapOptions::new().map_raw_read_only(&file).unwrap();
+        assert_eq!(loaded(&mapped)[..3], [true; 3], "the page cache has them");
+        assert!(segment.outside(0..block(3).end).eq([block(0), block(2)]));
+        (4..8).for_each(fill);
+        assert!(held.iter().all(|byte| *byte == 2));
+        assert_eq!(segment.outside(block(5).start..block(7).end).count(), 0, "it grows again");
+        drop(open);
+        let written = std::fs::read(directory.path().join("0")).unwrap();
+        assert!(written.chunks(BLOCK_LEN).zip(1..).all(|(block, n)| block == vec![n; BLOCK_LEN]));
     }
 
     #[test]
