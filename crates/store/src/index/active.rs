@@ -39,9 +39,24 @@ pub(super) struct Active {
 impl Active {
     /// A new file of zeros.
     pub(super) fn new(name: u64, file: SegmentFile, shape: Shape) -> Self {
-        let slots = vec![0; shape.slots as usize];
+        Self::reusing(Vec::new(), name, file, shape)
+    }
+
+    /// The same with the table of the file before, if there was one. The allocator would keep a freed table in
+    /// memory, one for each thread that ever began a file.
+    pub(super) fn reusing(mut slots: Vec<u32>, name: u64, file: SegmentFile, shape: Shape) -> Self {
+        if slots.len() == shape.slots as usize {
+            slots.fill(0);
+        } else {
+            slots = vec![0; shape.slots as usize];
+        }
         let stale = vec![false; shape.slots.div_ceil(PAGE_SLOTS) as usize];
         Self { name, file, header: Header::EMPTY, shape, slots, stale, turn: 0 }
+    }
+
+    /// Its table, for the next file.
+    pub(super) fn into_slots(self) -> Vec<u32> {
+        self.slots
     }
 
     /// The file as a clean end left it: its slots are believed. `None` when one of them cannot be.
@@ -189,5 +204,26 @@ impl Active {
             written += 1;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_file_gets_the_table_of_the_last_one_and_none_of_its_chains() {
+        let world = sim::World::new(1);
+        let disk = world.runtime(&world.node("broker")).disk;
+        world.block_on(async {
+            let shape = Shape { slots: 16, entries: 20 };
+            let create = async |name| disk.create_sparse(name, shape.file_len()).await.unwrap();
+            let mut first = Active::new(1, create("1").await, shape);
+            first.append(&[Key { hash: 3, physical: 0, store_timestamp: 0 }]).unwrap();
+            let table = first.slots.as_ptr();
+            assert_eq!(first.newest(3), 1);
+            let second = Active::reusing(first.into_slots(), 2, create("2").await, shape);
+            assert_eq!((second.slots.as_ptr(), second.newest(3)), (table, 0));
+        });
     }
 }

@@ -21,6 +21,9 @@ use crate::segment_set::RemoveError;
 /// everywhere, and to write all of it each second would cost more than the entries do.
 const SLOT_PAGES_AT_SYNC_MAX: usize = 64;
 
+/// For so many unwritten keys room is kept, 24 bytes each: what a busy broker has between two writes.
+const UNWRITTEN_KEPT_MAX: usize = 32 << 10;
+
 /// The index of one open store.
 pub(crate) struct Index {
     disk: Disk,
@@ -38,6 +41,8 @@ pub(super) struct State {
     pub(super) full: BTreeMap<u64, Full>,
     /// The file that entries go to.
     pub(super) active: Option<Active>,
+    /// The table of the last active file, until there is another.
+    spare_slots: Vec<u32>,
     /// Keys that are shown and in no file yet, oldest first.
     pub(super) unwritten: Vec<Key>,
     /// The keys of every record before this offset of the CommitLog were there at the start.
@@ -135,7 +140,8 @@ impl Index {
         let path = join(&self.directory, &name::text(name));
         let file = self.disk.create_sparse(&path, shape.file_len()).await?;
         let mut state = self.state();
-        state.active = Some(Active::new(name, file, shape));
+        let slots = std::mem::take(&mut state.spare_slots);
+        state.active = Some(Active::reusing(slots, name, file, shape));
         (state.names_dirty, state.has_directory) = (true, true);
         Ok(())
     }
@@ -254,6 +260,7 @@ impl State {
         if let Some(active) = self.active.as_mut().filter(|_| !self.unwritten.is_empty()) {
             let appended = active.append(&self.unwritten)?;
             self.unwritten.drain(..appended);
+            self.unwritten.shrink_to(UNWRITTEN_KEPT_MAX);
         }
         Ok(self.unwritten.is_empty())
     }
@@ -287,7 +294,7 @@ impl State {
         active.write_header()?;
         let full = Full { file: active.file.clone(), header: active.header, synced: false };
         self.full.insert(active.name, full);
-        self.active = None;
+        self.spare_slots = self.active.take().map(Active::into_slots).unwrap_or_default();
         Ok(())
     }
 }
