@@ -147,14 +147,14 @@ impl Cleaner {
     /// The store has failed.
     pub(crate) async fn follow(&self) -> Result<(), Closed> {
         let mut followed = self.wishes.followed.lock().await;
-        let min = self.log.min_offset();
-        if let Err(error) = self.queues.clean_outlived(min).await {
+        let (min, durable_to) = (self.log.min_offset(), self.log.flushed().reached());
+        if let Err(error) = self.queues.clean_outlived(min, durable_to).await {
             return self.failed("a file of a ConsumeQueue", error);
         }
         if *followed == min {
             return Ok(());
         }
-        if let Err(error) = self.queues.clean(min).await {
+        if let Err(error) = self.queues.clean(min, durable_to).await {
             return self.failed("a file of a ConsumeQueue", error);
         }
         if let Err(error) = self.index.clean(min).await {

@@ -16,11 +16,15 @@ const LOOK_BACK_LEN: u64 = 64;
 impl Queue {
     /// Lets go of what points to records below `min_physical`, which are gone or about to go: the
     /// first place rises first, then the files go whose last entry lies below, oldest first and
-    /// each durably, never the last one. Gives how many files went.
+    /// each durably, never the last one. Gives how many files went. The log is durable up to `durable_to`.
     ///
     /// # Errors
     /// [`RemoveError`]; after one that is not final, again is harmless.
-    pub(crate) async fn clean(&self, min_physical: u64) -> Result<u64, RemoveError> {
+    pub(crate) async fn clean(
+        &self,
+        min_physical: u64,
+        durable_to: u64,
+    ) -> Result<u64, RemoveError> {
         let end = self.end();
         if end == 0 {
             return Ok(0);
@@ -34,10 +38,27 @@ impl Queue {
             if self.min_offset() < first.behind() {
                 break;
             }
+            let is_needed = self.is_all_it_has(first.behind(), durable_to).await;
+            if is_needed.map_err(RemoveError::Remove)? {
+                self.clean_again();
+                break;
+            }
             self.remove_first(*first).await?;
             removed += 1;
         }
         Ok(removed)
+    }
+
+    /// Whether the file that ends at `end` alone would say, after a power loss, how far the queue had come.
+    ///
+    /// Scenario: 1. retention takes every message of a queue whose last file is full; 2. the next message
+    /// begins a new file, and the old one goes; 3. the power fails before that message is flushed; 4. the
+    /// start finds no message and no entry, and the queue begins at 0 again.
+    async fn is_all_it_has(&self, end: u64, durable_to: u64) -> io::Result<bool> {
+        if self.min_offset() > end {
+            return Ok(false);
+        }
+        Ok(self.entry(end).await?.is_none_or(|next| next.end() > durable_to))
     }
 
     /// The first place before `end` whose record lies at `min_physical` or behind; `end` when none

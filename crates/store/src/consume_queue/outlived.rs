@@ -24,14 +24,14 @@ impl Outlived {
         self.noted.raise_to(self.noted.reached() + 1);
     }
 
-    /// Notes a queue again whose file could not be removed; whoever looks comes back by himself.
+    /// Notes a queue again whose file could not be removed yet; whoever looks comes back by himself.
     pub(super) fn keep(&self, topic: &Arc<str>, queue_id: u32) {
         self.locked().insert((topic.clone(), queue_id));
     }
 
-    /// Takes one of them.
-    pub(super) fn take(&self) -> Option<(Arc<str>, u32)> {
-        self.locked().pop_first()
+    /// Takes all of them.
+    pub(super) fn take(&self) -> BTreeSet<(Arc<str>, u32)> {
+        std::mem::take(&mut self.locked())
     }
 
     /// How often one was noted.

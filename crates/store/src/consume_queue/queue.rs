@@ -407,6 +407,11 @@ impl Queue {
         Ok(span)
     }
 
+    /// Has the cleaner's next pass come back to it.
+    pub(super) fn clean_again(&self) {
+        self.common.outlived.keep(&self.topic, self.queue_id);
+    }
+
     /// Notes that there is something to show; gives what was noted before.
     pub(crate) fn hide(&self) -> bool {
         replace(&self.hidden, true)

@@ -110,10 +110,14 @@ impl Queues {
     ///
     /// # Errors
     /// [`RemoveError`]; the queues that come after are as before.
-    pub(crate) async fn clean(&self, min_physical: u64) -> Result<u64, RemoveError> {
+    pub(crate) async fn clean(
+        &self,
+        min_physical: u64,
+        durable_to: u64,
+    ) -> Result<u64, RemoveError> {
         let mut removed = 0;
         for queue in self.all() {
-            removed += queue.clean(min_physical).await?;
+            removed += queue.clean(min_physical, durable_to).await?;
         }
         Ok(removed)
     }
@@ -123,12 +127,18 @@ impl Queues {
     ///
     /// # Errors
     /// [`RemoveError`]; again comes back to the queues that are left.
-    pub(crate) async fn clean_outlived(&self, min_physical: u64) -> Result<(), RemoveError> {
+    pub(crate) async fn clean_outlived(
+        &self,
+        min_physical: u64,
+        durable_to: u64,
+    ) -> Result<(), RemoveError> {
         let outlived = &self.common.outlived;
-        while let Some((topic, queue_id)) = outlived.take() {
+        let mut left = outlived.take();
+        while let Some((topic, queue_id)) = left.pop_first() {
             let Some(queue) = self.find(&topic, queue_id) else { continue };
-            if let Err(error) = queue.clean(min_physical).await {
+            if let Err(error) = queue.clean(min_physical, durable_to).await {
                 outlived.keep(&topic, queue_id);
+                left.iter().for_each(|(topic, queue_id)| outlived.keep(topic, *queue_id));
                 return Err(error);
             }
         }

@@ -218,3 +218,30 @@ fn a_file_that_was_stale_while_it_was_the_last_goes_once_it_is_not() {
         assert_eq!(read_all(&store, &orders).await.len(), 1);
     });
 }
+
+/// Found by `delay_power`: the stale file went while the next message was not flushed, and after a power loss
+/// the queue began at 0.
+#[test]
+fn a_stale_file_stays_until_the_next_message_is_durable() {
+    let world = World::new(7);
+    let node = world.node("broker");
+    world.block_on(async {
+        let flush = store::FlushMode::Async;
+        let config = store::StoreConfig { flush, flush_pages_least: 1_000, ..forgetful() };
+        let store = open(&world, &node, config).await.unwrap();
+        let (orders, bills) = (store.queue("Orders", 0), store.queue("Bills", 0));
+        fill(&store, &orders, 20).await;
+        fill(&store, &bills, 20).await;
+        world.sleep(KEPT * 2 + Duration::from_secs(30)).await;
+        let files = || {
+            let image = world.disk_image(&node).cache;
+            image.keys().filter(|path| path.contains("consumequeue/Orders/0")).count()
+        };
+        assert_eq!((orders.min_offset().0, files()), (20, 1));
+        fill(&store, &orders, 1).await;
+        world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(files(), 2, "the old one alone says that the queue has come to 20");
+        world.sleep(Duration::from_secs(30)).await;
+        assert_eq!(files(), 1);
+    });
+}
