@@ -1,13 +1,12 @@
 //! What a seed makes of a scenario: everything that is drawn, drawn before anything runs.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use runtime::Rng;
-use workloads::scenario::{self, Group, NemesisKind, Scenario, Target};
+use workloads::scenario::{self, Group, Scenario};
 
+use crate::faults::strikes;
 use crate::plan::{BrokerPlan, ClockOff, CutOff, Flush, Phases, Plan, Replication};
-use crate::strike::{Danger, Strike};
 
 /// The plan of a scenario and a seed. `rng` is the stream of that seed from which plans are drawn;
 /// each part has a stream of its own there.
@@ -177,132 +176,6 @@ fn cut_off(plan: &mut Plan, rng: &Rng) {
     plan.cut_off = cut.into_iter().map(|node| CutOff { node, hears: rng.chance(0.5) }).collect();
 }
 
-/// The strikes that `rng` draws, in order of their time. Where several classes of fault could
-/// strike, a random half of them stays away: all of them always finds less.
-fn strikes(scenario: &Scenario, nodes: &[String], rng: &Rng) -> Vec<Strike> {
-    let phase_ms = scenario.phases.fault * 1_000;
-    let swarm = scenario.nemeses.len() > 3;
-    let mut strikes = Vec::new();
-    for nemesis in &scenario.nemeses {
-        let times = nemesis.times.draw(rng);
-        let stays_away = swarm && rng.chance(0.5);
-        let targets: Vec<&String> =
-            nodes.iter().filter(|node| hits(nemesis.target, node)).collect();
-        if stays_away || targets.is_empty() {
-            continue;
-        }
-        if nemesis.in_turn {
-            let pause_ms = phase_ms / targets.len() as u64;
-            for (turn, node) in (0..).zip(targets.iter().rev()) {
-                let mut one = strike(nemesis.kind, (*node).clone(), pause_ms, rng);
-                one.at += Duration::from_millis(turn * pause_ms);
-                strikes.push(one);
-            }
-            continue;
-        }
-        for _ in 0..times {
-            let node = targets[rng.below(targets.len() as u64) as usize].clone();
-            let mut one = strike(nemesis.kind, node, phase_ms, rng);
-            one.at_leader = nemesis.target == Target::Leader;
-            let others = targets.iter().filter(|node| nemesis.together && ***node != one.node);
-            strikes.extend(others.map(|node| {
-                let mut other = one.clone();
-                other.node.clone_from(node);
-                other
-            }));
-            strikes.push(one);
-        }
-    }
-    strikes.sort_by_key(|strike| strike.at);
-    strikes
-}
-
-/// The longest time that a machine is down, and some more: a slow start is slow at least so long.
-const SLOW_START_MIN: Duration = Duration::from_secs(15);
-
-/// Longer than a name server waits for a broker that says nothing.
-const ABSENCE_MIN: Duration = Duration::from_secs(160);
-
-/// Longer than brokers take to replace a leader whose disk stands still.
-const STALL_MIN: Duration = Duration::from_secs(40);
-
-fn hits(target: Target, node: &str) -> bool {
-    let (broker, namesrv) = (node.starts_with("broker"), node.starts_with("namesrv"));
-    match target {
-        Target::Broker | Target::Leader => broker,
-        Target::Namesrv => namesrv,
-        Target::Client => !broker && !namesrv,
-        Target::Any => true,
-    }
-}
-
-fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
-    let at = Duration::from_millis(rng.below(phase_ms.max(1)));
-    // Short ones are common, and some are long enough for every lease and timeout.
-    let scale = [500, 5_000, 40_000][rng.below(3) as usize];
-    let lasts = Duration::from_millis(50 + rng.below(scale));
-    let sign = if rng.chance(0.5) { 1 } else { -1 };
-    let amount = match kind {
-        NemesisKind::ClockJump => {
-            let scale = [1_000, 60_000, 6 * 3_600_000][rng.below(3) as usize];
-            sign * (1 + rng.below(scale)) as i64
-        }
-        NemesisKind::ClockDrift => sign * (1 + rng.below(100_000)) as i64,
-        NemesisKind::SyncError | NemesisKind::RemoveError => 1 + rng.below(3) as i64,
-        NemesisKind::SlowDisk => 2 + rng.below(50) as i64,
-        // Operations of the disk after which the power fails, or the second strike comes.
-        NemesisKind::PowerFailAmid
-        | NemesisKind::KillInRecovery
-        | NemesisKind::PowerFailInRecovery => {
-            let scale = [4, 20, 80][rng.below(3) as usize];
-            1 + rng.below(scale) as i64
-        }
-        NemesisKind::WritebackError
-        | NemesisKind::ReadError
-        | NemesisKind::WriteError
-        | NemesisKind::BitRot
-        | NemesisKind::MisdirectedWrite
-        | NemesisKind::BadSector
-        | NemesisKind::Latency
-        | NemesisKind::Loss
-        | NemesisKind::Clog
-        | NemesisKind::Refuse
-        | NemesisKind::SlowReader
-        | NemesisKind::Bandwidth
-        | NemesisKind::AcceptError => rng.below(1 << 40) as i64,
-        NemesisKind::ClockSkew => sign * (1 + rng.below(30_000)) as i64,
-        NemesisKind::ReplaceMachine => sign * (1 + rng.below(3_600_000)) as i64,
-        NemesisKind::SlowStart => 10 + rng.below(90) as i64,
-        _ => 0,
-    };
-    let lasts = match kind {
-        // A disk that is slow when its machine starts is so until it has started.
-        NemesisKind::SlowStart => lasts + SLOW_START_MIN,
-        NemesisKind::StalledDisk => lasts + STALL_MIN,
-        NemesisKind::Absence => ABSENCE_MIN + lasts * 3,
-        _ => lasts,
-    };
-    let mut strike = Strike::new(at, kind, node, lasts).with_amount(amount);
-    match kind {
-        NemesisKind::PowerFailInDanger => {
-            let dangers =
-                [Danger::Unnamed, Danger::TableReplaced, Danger::Checkpoint, Danger::NewLogFile];
-            strike.danger = Some(dangers[rng.below(dangers.len() as u64) as usize]);
-            strike.count = 1 + rng.below(6);
-        }
-        NemesisKind::SlowFiles => {
-            strike.files = SLOW_FILES[rng.below(SLOW_FILES.len() as u64) as usize].to_owned();
-            strike.delay_ms = [20, 200, 2_000][rng.below(3) as usize];
-        }
-        _ => {}
-    }
-    strike
-}
-
-/// Parts of the paths of files that may be slow while the others are not.
-const SLOW_FILES: [&str; 5] =
-    ["/config/", "/consumequeue/", "/index/", "/checkpoint", "/commitlog/"];
-
 /// Whose clocks are wrong from the beginning: those of all clients, in one seed of four. Brokers and
 /// they need not agree on what time it is.
 fn clocks_off(clients: &[String], rng: &Rng) -> Vec<ClockOff> {
@@ -326,49 +199,6 @@ mod tests {
         all.into_iter().find(|scenario| scenario.name == "everything").expect("it is there")
     }
 
-    fn drawn(seed: u8) -> Vec<Strike> {
-        let nodes = ["namesrv-0", "broker-0", "producer-0"].map(str::to_owned);
-        strikes(&everything(), &nodes, &Rng::from_seed([seed; 32]))
-    }
-
-    #[test]
-    fn a_seed_draws_the_same_strikes_again_and_another_draws_others() {
-        assert_eq!(drawn(1), drawn(1));
-        assert_ne!(drawn(1), drawn(2));
-    }
-
-    #[test]
-    fn what_strikes_together_strikes_everybody_at_one_moment() {
-        let blackout = scenario::named("blackout").expect("it is there");
-        let nodes = ["namesrv-0", "broker-0-0", "broker-0-1"].map(str::to_owned);
-        let drawn = strikes(&blackout, &nodes, &Rng::from_seed([1; 32]));
-        let power = drawn.iter().filter(|strike| strike.kind == NemesisKind::PowerFail);
-        let moments: Vec<_> = power.map(|strike| (strike.at, strike.node.as_str())).collect();
-        assert!(!moments.is_empty() && moments.len().is_multiple_of(2));
-        for pair in moments.chunks(2) {
-            assert!(pair[0].0 == pair[1].0 && pair[0].1 != pair[1].1, "{moments:?}");
-        }
-    }
-
-    #[test]
-    fn what_strikes_in_turn_strikes_each_once_and_the_last_first() {
-        let upgrade = scenario::named("upgrade").expect("it is there");
-        let nodes = ["namesrv-0", "broker-0-0", "broker-0-1", "broker-0-2"].map(str::to_owned);
-        let drawn = strikes(&upgrade, &nodes, &Rng::from_seed([1; 32]));
-        let stops = drawn.iter().filter(|strike| strike.kind == NemesisKind::Stop);
-        let struck: Vec<_> = stops.map(|strike| strike.node.as_str()).collect();
-        assert_eq!(struck, ["broker-0-2", "broker-0-1", "broker-0-0"]);
-    }
-
-    #[test]
-    fn a_random_half_of_the_classes_stays_away() {
-        let kinds = |seed| -> std::collections::BTreeSet<NemesisKind> {
-            drawn(seed).iter().map(|strike| strike.kind).collect()
-        };
-        let mean: usize = (0..50).map(|seed| kinds(seed).len()).sum::<usize>() / 50;
-        assert!((6..=16).contains(&mean), "{mean}");
-    }
-
     #[test]
     fn whoever_is_cut_off_is_a_name_server_and_not_the_only_one() {
         let mut cuts = 0;
@@ -382,16 +212,6 @@ mod tests {
             assert!(all_live && gone <= plan.nodes().len(), "{plan:?}");
         }
         assert!((5..60).contains(&cuts), "{cuts} of 200");
-    }
-
-    #[test]
-    fn targets_are_what_they_say() {
-        for seed in 0..50 {
-            for strike in drawn(seed) {
-                let slow = strike.kind == NemesisKind::SlowDisk;
-                assert!(!slow || strike.node == "broker-0", "{strike:?}");
-            }
-        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 mod capsule;
 pub mod draw;
+mod faults;
 mod plan;
 pub mod shrink;
 mod strike;

@@ -501,7 +501,7 @@ impl Director {
         Stage {
             runtime: self.control.runtime(node),
             namesrv: self.namesrv.clone(),
-            credentials: self.has_accounts.then(|| servers::credentials(node.name())),
+            credentials: self.has_accounts.then(|| super::config::credentials(node.name())),
             recorder: self.recorder.held_by(node.name()),
             incarnation: self.control.incarnation(node) as u32 - 1,
             quiet: self.quiet.clone(),

@@ -1,6 +1,7 @@
 //! One seed: its world, its plan, its phases, its verdict.
 
 mod class;
+mod config;
 mod culprit;
 mod deletion;
 mod director;

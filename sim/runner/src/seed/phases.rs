@@ -22,7 +22,7 @@ use super::director::{Client, Director};
 use super::log::Log;
 use super::observer::Observer;
 use super::patience;
-use super::servers::{self, Role, Server};
+use super::servers::{Role, Server};
 use super::{tell, verdict};
 use crate::outcome::{Broken, SeedOutcome};
 
@@ -102,25 +102,25 @@ async fn play(director: &mut Director, plan: &Plan, stalls: &mut Vec<Broken>) {
 /// The servers, with what each promises.
 fn prepare(control: &Control, plan: &Plan) -> Director {
     let namesrvs: Vec<Node> = plan.namesrvs.iter().map(|name| control.node(name)).collect();
-    let addresses = servers::namesrv_addresses(&namesrvs);
+    let addresses = super::config::namesrv_addresses(&namesrvs);
     let mut cluster = Cluster::new();
     let mut brokers: Vec<(Node, BrokerConfig)> = Vec::new();
     for broker in &plan.brokers {
         let node = control.node(&broker.node);
         let master = plan.brokers.iter().find(|other| other.name() == broker.name());
         let master = master.map_or(node.clone(), |master| control.node(&master.node));
-        let mut config = servers::broker_config((&node, &master), addresses.clone(), broker);
+        let mut config = super::config::broker_config((&node, &master), addresses.clone(), broker);
         if broker.replication == sim_capsule::Replication::Raft {
             let members = plan.brokers.iter().filter(|other| other.name() == broker.name());
             let members: Vec<Node> = members.map(|other| control.node(&other.node)).collect();
-            servers::elect(&mut config, &node, &members, broker.preferred_leader);
+            super::config::elect(&mut config, &node, &members, broker.preferred_leader);
         }
         if let Some(bytes) = broker.disk_bytes {
             sim::fault::full_disk::capacity(control, &node, bytes);
         }
         if broker.accounts {
-            let text = servers::ACCOUNTS.as_bytes();
-            control.lay_file(&node, servers::ACL_FILE, text).expect("a path below the root");
+            let text = super::config::ACCOUNTS.as_bytes();
+            control.lay_file(&node, super::config::ACL_FILE, text).expect("a path below the root");
         }
         let replication = replication(broker.replication);
         let known = cluster.entry(broker.name().to_owned());

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig, Peers};
+use broker::{Broker, BrokerConfig};
 use ha::{Memory, Seat};
-use hotfire_client::Credentials;
 use invariants::disk::NodeDisk;
 use invariants::history::{Standing, What};
 use invariants::ledger::Fault;
@@ -13,23 +12,13 @@ use namesrv::{Namesrv, NamesrvConfig};
 use runtime::Clock;
 use runtime::sync::{Either, Stop, race};
 use sim::{Control, Life, Node};
-use sim_capsule::{BrokerPlan, Flush, Replication};
-use store::{Copies, FlushMode, Hours, PoolConfig, Retention, Store, StoreConfig, StoreHandles};
+use store::{Store, StoreConfig, StoreHandles};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The port of every name server.
-const NAMESRV_PORT: u16 = 9876;
-/// The port of every broker.
-const BROKER_PORT: u16 = 10_911;
+use super::config::NAMESRV_PORT;
 
 /// What a slave leaves for its next start when its log has gone another way than its master's.
 const CUT_PLAN: &str = "store/cut-to";
-/// The port where brokers of one name meet.
-const SLAVES_PORT: u16 = 10_912;
-
-/// Longer than in production: each tick costs a run some messages.
-const ELECTION_TICK_MS: u64 = 300;
-
 /// How often a broker that elects is asked for its round.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// A look that comes later than this was held up by a pause.
@@ -124,107 +113,6 @@ pub(crate) enum News {
     },
 }
 
-/// The addresses of name servers.
-pub(crate) fn namesrv_addresses(nodes: &[Node]) -> Vec<String> {
-    nodes.iter().map(|node| format!("{}:{NAMESRV_PORT}", node.ip())).collect()
-}
-
-/// How long a broker keeps messages.
-pub(crate) fn retention(plan: &BrokerPlan) -> Retention {
-    let usual = Retention::default();
-    match plan.kept_ms {
-        Some(reserved_ms) => Retention { reserved_ms, hours: Hours::ALL, ..usual },
-        None => usual,
-    }
-}
-
-/// The off-heap pool of a broker that has one.
-fn pool(plan: &BrokerPlan) -> PoolConfig {
-    if !plan.pool_scarce {
-        return PoolConfig::default();
-    }
-    PoolConfig {
-        buffers: 2,
-        commit_interval_ms: 3_000,
-        commit_thorough_ms: 3_000,
-        // More than it holds.
-        commit_pages_least: 1_000,
-    }
-}
-
-/// The file of the accounts, where a broker has some.
-pub(crate) const ACL_FILE: &str = "accounts.yml";
-/// What stands in it: all clients have the one account.
-pub(crate) const ACCOUNTS: &str = "accounts:
-- {accessKey: everybody, secretKey: 12345678, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}
-";
-
-/// With what a client signs. The first producer has a wrong key: what it sends must leave no trace.
-pub(crate) fn credentials(client: &str) -> Credentials {
-    let secret_key = if client == "producer-0" { "87654321" } else { "12345678" };
-    Credentials { access_key: "everybody".to_owned(), secret_key: secret_key.to_owned() }
-}
-
-/// A broker's configuration; `master` is the node of the first of its name.
-pub(crate) fn broker_config(
-    (node, master): (&Node, &Node),
-    namesrv: Vec<String>,
-    plan: &BrokerPlan,
-) -> BrokerConfig {
-    let usual = StoreConfig::default();
-    let store = StoreConfig {
-        segment_size: plan.segment_size,
-        queue_segment_entries: plan.queue_segment_entries,
-        index_slots: plan.index_slots,
-        index_entries: plan.index_entries,
-        queue_files_open_max: plan.queue_files_open_max,
-        queue_syncs_max: plan.queue_syncs_max,
-        delays_in_memory_max: plan.delays_in_memory_max.unwrap_or(usual.delays_in_memory_max),
-        flush: match plan.flush {
-            Flush::Sync => FlushMode::Sync,
-            Flush::Async => FlushMode::Async,
-        },
-        pool: plan.pool.then(|| pool(plan)),
-        retention: retention(plan),
-        ..usual
-    };
-    let usual = BrokerConfig::new(plan.name(), store);
-    let has_copies = !plan.replication.is_alone();
-    let role = match (plan.replication, plan.id) {
-        (Replication::SyncMaster, 0) => broker::Role::SyncMaster,
-        (_, 0) => broker::Role::AsyncMaster,
-        _ => broker::Role::Slave,
-    };
-    let copies = match role {
-        broker::Role::AsyncMaster => Copies::Ignored,
-        broker::Role::SyncMaster => Copies::Counted,
-        broker::Role::Slave => Copies::Followed,
-    };
-    BrokerConfig {
-        store: StoreConfig { copies, ..usual.store.clone() },
-        id: plan.id as i64,
-        configured_id: plan.id as i64,
-        role,
-        ha_listen: has_copies.then(|| format!("{}:{SLAVES_PORT}", node.ip())),
-        ha_optional: false,
-        ha_master: (plan.id > 0).then(|| format!("{}:{SLAVES_PORT}", master.ip())),
-        slave_timeout_ms: plan.sync_flush_timeout_ms,
-        ha_heartbeat_ms: 1_000,
-        ha_silence_ms_max: 5_000,
-        listen: format!("{}:{BROKER_PORT}", node.ip()),
-        acl_file: plan.accounts.then(|| ACL_FILE.to_owned()),
-        namesrv,
-        duplicate_window_ms: plan.duplicate_window_ms.unwrap_or(0),
-        default_topic_queue_nums: plan.topic_queues,
-        sync_flush_timeout_ms: plan.sync_flush_timeout_ms,
-        transaction_timeout_ms: plan.transaction_timeout_ms.unwrap_or(usual.transaction_timeout_ms),
-        transaction_check_interval_ms: plan
-            .transaction_interval_ms
-            .unwrap_or(usual.transaction_check_interval_ms),
-        ..usual
-    }
-}
-
 /// Whether a server begins as the master of a pair, by its configuration and what it remembers.
 pub(crate) fn is_master(control: &Control, server: &Server) -> bool {
     let Role::Broker(config) = &server.role else { return false };
@@ -238,20 +126,6 @@ pub(crate) fn is_master(control: &Control, server: &Server) -> bool {
         Some(seat) => seat == Seat::Master,
         None => config.role != broker::Role::Slave,
     }
-}
-
-/// Makes a broker one of those that elect their leader: `own` is its node, `all` are theirs.
-pub(crate) fn elect(config: &mut BrokerConfig, own: &Node, all: &[Node], preferred: Option<u64>) {
-    let address = |node: &Node| format!("{}:{SLAVES_PORT}", node.ip());
-    let number = all.iter().position(|node| node.name() == own.name()).unwrap_or_default();
-    config.peers = Some(Peers {
-        group: config.name.clone(),
-        own: number as u64 + 1,
-        addresses: (1..).zip(all.iter().map(address)).collect(),
-        preferred,
-        write_names: true,
-        tick_ms: ELECTION_TICK_MS,
-    });
 }
 
 /// Starts a server on its node, which runs nothing yet, and sends the news. Returns when the start
