@@ -86,6 +86,9 @@ impl Broker {
             clock: runtime.clock.clone(),
             tasks: runtime.tasks.clone(),
         };
+        if let Some(election) = &election {
+            election.watch_recovery(config.store.recovery.clone());
+        }
         loop {
             let mut config = config.clone();
             let memory = replication::take_seat(runtime, &mut config, election.as_ref()).await?;

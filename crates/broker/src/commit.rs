@@ -41,7 +41,10 @@ pub(crate) fn take_in_order(
     out: &mut Outbox,
 ) -> bool {
     match code {
-        RequestCode::UPDATE_CONSUMER_OFFSET => take_frame(state, frame, out),
+        // Without a quorum, the ordinary path rejects the commit.
+        RequestCode::UPDATE_CONSUMER_OFFSET => {
+            state.lacks_majority().is_none() && take_frame(state, frame, out)
+        }
         RequestCode::QUERY_CONSUMER_OFFSET => answer_known(state, frame, out),
         RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE => {
             take_from_pull(state, frame);

@@ -11,6 +11,7 @@ use ha::{
 };
 use protocol::body::{ClusterInfo, KvTable};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Client, ClientConfig};
 use runtime::{Boxed, Runtime};
 use store::{Copies, FlushMode, Store};
 
@@ -47,7 +48,9 @@ pub(crate) async fn elect(
         is_synced: config.store.flush == FlushMode::Sync,
         path: path(config, ELECTION_FILE),
     };
-    let started = Election::start(handles(runtime), election).await;
+    // Messages in the transient store pool are lost with the process, whether or not the machine reboots.
+    let boot_id = runtime.disk.boot_id().filter(|_| config.store.pool_in_use().is_none());
+    let started = Election::start_in_boot(handles(runtime), election, boot_id).await;
     started.map(Some).map_err(|error| match error {
         ElectionError::Listen(source) => StartError::Listen { address: listen, source },
         ElectionError::File(source) => {
@@ -87,7 +90,12 @@ pub(crate) async fn take_seat(
     // Whoever was promoted just now was told so by an operator who had looked.
     if leads && !memory.promoting {
         let own = (config.cluster.as_str(), config.name.as_str(), config.id);
-        if let Some(seat) = seat_at_start(&handles(runtime), own, &memory).await {
+        // A master on a new disk remembers no replicas, although one of them may have replaced it.
+        let mut known = memory.clone();
+        if known.epochs.is_empty() {
+            known.peers.extend(registered_master(runtime, config).await);
+        }
+        if let Some(seat) = seat_at_start(&handles(runtime), own, &known).await {
             tracing::warn!("another broker leads by now; this one follows it");
             (memory.seat, memory.promoting) = (Some(seat), false);
             memory.save(&runtime.disk, &path).await?;
@@ -112,6 +120,25 @@ pub(crate) async fn take_seat(
         Role::Slave => Copies::Followed,
     };
     Ok(Some(memory))
+}
+
+/// Returns the replication address of another master that is registered under this broker's name.
+async fn registered_master(runtime: &Runtime, config: &BrokerConfig) -> Option<String> {
+    let client = Client::new(runtime.into(), None, ClientConfig::default());
+    let found = async {
+        let master = find_master(&client, config).await.filter(|it| *it != addresses(config).0)?;
+        let status = request(&client, &master, RequestCode::GET_BROKER_HA_STATUS).await.ok()?;
+        let status: serde_json::Value = serde_json::from_slice(&status.body).unwrap_or_default();
+        if let Some(address) = status["haServerAddr"].as_str() {
+            return Some(address.to_owned());
+        }
+        // The master is an older version or denies the request, so assume the default haListenPort.
+        let (host, port) = master.rsplit_once(':')?;
+        Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(1)?))
+    };
+    let found = found.await;
+    client.shutdown().await;
+    found
 }
 
 fn path(config: &BrokerConfig, file: &str) -> String {
@@ -198,18 +225,30 @@ pub(crate) async fn start(
 
 async fn ask(state: &State, address: &str, code: RequestCode) -> Result<RemotingCommand, String> {
     let client = state.outbound.get().ok_or("the broker starts")?;
+    request(client, address, code).await
+}
+
+async fn request(
+    client: &Client,
+    address: &str,
+    code: RequestCode,
+) -> Result<RemotingCommand, String> {
     let reply = client.request(address, RemotingCommand::request_without_header(code), ASK_MAX);
     reply.await.map_err(|error| error.to_string())
 }
 
-/// The master of this broker's name, as a name server knows it.
 async fn master_of(state: &State) -> Option<String> {
-    for namesrv in &state.config.namesrv {
-        let Ok(reply) = ask(state, namesrv, RequestCode::GET_BROKER_CLUSTER_INFO).await else {
+    find_master(state.outbound.get()?, &state.config).await
+}
+
+/// Returns the client address of this broker name's master, from the first name server that has one.
+async fn find_master(client: &Client, config: &BrokerConfig) -> Option<String> {
+    for namesrv in &config.namesrv {
+        let Ok(reply) = request(client, namesrv, RequestCode::GET_BROKER_CLUSTER_INFO).await else {
             continue;
         };
         let Ok(clusters) = ClusterInfo::decode(&reply.body) else { continue };
-        let broker = clusters.broker_addr_table.get(&state.config.name);
+        let broker = clusters.broker_addr_table.get(&config.name);
         if let Some(master) = broker.and_then(|broker| broker.broker_addrs.get(&0)) {
             return Some(master.clone());
         }

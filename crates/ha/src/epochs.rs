@@ -56,15 +56,26 @@ impl Epochs {
         self.begin_numbered(self.next_number(promoted), writer, (first, start))
     }
 
-    /// Takes over the epochs of a slave that has all of this log, before what it has beyond is taken back: those
-    /// bytes are not of an epoch that began here and was lost. Its number still counts for the next one.
+    /// Adopts the epochs of a slave that contains this whole log, before the missing tail is fetched from
+    /// it. The tail does not belong to an epoch that began here and was lost, but that epoch's number is
+    /// still not reused.
+    ///
+    /// The slave may know later epochs, for example when this store was restored from a backup. They are
+    /// adopted unless they follow a promotion: a replaced master must not outrank its successor.
     pub(crate) fn adopt(&mut self, theirs: &Epochs) {
         if let (Some(own), Some(last)) = (self.last(), theirs.last())
-            && own.rank() >= last.rank()
+            && own.number / PROMOTION >= last.number / PROMOTION
         {
             self.clone_from(theirs);
             self.0.extend((own.rank() > last.rank()).then_some(Epoch { start: u64::MAX, ..own }));
         }
+    }
+
+    /// Returns true if the last epoch of `other` has the number of an epoch here, but another writer.
+    pub(crate) fn conflicts_with(&self, other: &Epochs) -> bool {
+        other.last().is_some_and(|last| {
+            self.0.iter().any(|own| own.number == last.number && own.writer != last.writer)
+        })
     }
 
     /// Begins the epoch of the member that was elected in `round`.
@@ -77,10 +88,10 @@ impl Epochs {
         ELECTION + round
     }
 
-    /// The number of the newest epoch that a log reaches which ends at `end`; 0 for none.
-    pub(crate) fn reached(&self, end: u64) -> u64 {
-        let reached = self.0.iter().rev().find(|epoch| epoch.start <= end);
-        reached.map_or(0, |epoch| epoch.number)
+    /// Returns the newest epoch that a log ending at `end` reaches. A slave learns its master's epochs
+    /// before it has replicated them, so this may be older than the last one.
+    pub(crate) fn reached(&self, end: u64) -> Option<Epoch> {
+        self.0.iter().rev().find(|epoch| epoch.start <= end).copied()
     }
 
     fn begin_numbered(&mut self, number: u64, writer: u64, (first, start): (u64, u64)) -> Epoch {
@@ -149,6 +160,34 @@ mod tests {
         assert_eq!(master.begin(9, (0, 150), false).number, 3);
         assert_eq!(master.common(150, &slave, 150), Some(150));
         assert_eq!(master.common(150, &other_slave, 130), Some(100));
+    }
+
+    #[test]
+    fn a_restored_master_continues_after_its_later_epochs_but_not_after_a_promotion() {
+        let slave = epochs(&[(7, 0), (8, 100), (9, 200)]);
+        let mut restored = epochs(&[(7, 0)]);
+        restored.adopt(&slave);
+        assert_eq!(restored.begin(5, (0, 250), false).number, 4);
+        assert_eq!(restored.common(250, &slave, 250), Some(250));
+        let (mut replaced, mut promoted) = (slave.clone(), slave);
+        let successor = promoted.begin(6, (0, 250), true);
+        replaced.adopt(&promoted);
+        assert!(replaced.begin(4, (0, 250), false).rank() < successor.rank());
+    }
+
+    #[test]
+    fn an_epoch_with_a_second_writer_is_a_conflict() {
+        let own = epochs(&[(7, 0), (8, 100)]);
+        assert!(own.conflicts_with(&epochs(&[(7, 0), (9, 40)])));
+        assert!(!own.conflicts_with(&own));
+        assert!(!own.conflicts_with(&epochs(&[(7, 0), (9, 40), (5, 60)])));
+    }
+
+    #[test]
+    fn a_log_reaches_only_the_epochs_that_start_within_it() {
+        let known = epochs(&[(7, 0), (8, 100)]);
+        let reached = |end| known.reached(end).map(|epoch| epoch.number);
+        assert_eq!((reached(99), reached(100)), (Some(1), Some(2)));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use runtime::Monotonic;
 use runtime::sync::{Either, give_way, race};
 use store::{AppendError, CopyError, Part};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, split};
@@ -19,8 +20,16 @@ const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_FOR_LEADER: Duration = Duration::from_millis(10);
 /// The pause before a full disk, or one that does not keep up, is tried again.
 const PAUSE_WHILE_BUSY: Duration = Duration::from_millis(100);
-/// How long a master that starts again looks for slaves that hold what it has lost.
+/// How long a starting master waits for its slaves without receiving any missing log data.
 const TAKE_BACK_MAX: Duration = Duration::from_secs(5);
+
+/// The election round in which a follower replicates.
+#[derive(Clone, Copy)]
+struct Following {
+    round: u64,
+    /// The follower has caught up once the leader's commit point and its own log reach this offset.
+    target: u64,
+}
 
 /// Why a slave does not follow, or not any more.
 #[derive(Debug, thiserror::Error)]
@@ -171,6 +180,7 @@ impl Ha {
         if round.is_some_and(|round| number != Epochs::of_round(round)) {
             return Err(Trouble::Refused("it has not begun to lead".into()));
         }
+        self.check_writer(&hello, &welcome.epochs)?;
         let noted = self.change(|memory| {
             (memory.epochs, memory.sync) = (welcome.epochs.clone(), welcome.sync);
             for peer in welcome.peers.iter().filter(|peer| **peer != shared.config.ha_address) {
@@ -184,14 +194,25 @@ impl Ha {
             (known.address, known.is_connected, known.trouble) = (Some(master.into()), true, None);
             known.for_clients.clone_from(&welcome.address);
         }
+        runtime::sometimes!("ha: a follower saved its leader's epochs");
         tracing::info!(master, from = hello.end, "following the master");
         let (mut from, mut to) = split(stream);
         let agreed = AtomicU64::new(0);
-        let report = self.report(&mut to, &agreed, round);
+        let following = round.map(|round| Following { round, target: catch_up_target(&welcome) });
+        let report = self.report(&mut to, &agreed, following);
         match race(self.take(&mut from, &agreed, None), report).await {
             Either::Left(ended) => ended,
             Either::Right(ended) => Ok(ended?),
         }
+    }
+
+    /// Rejects an elected leader that reuses the number of an epoch that another process wrote.
+    fn check_writer(&self, own: &Hello, leader: &Epochs) -> Result<(), Trouble> {
+        if self.0.election.is_some() && own.epochs.conflicts_with(leader) {
+            let cause = "its epoch already has another writer; its store may be an old backup";
+            return Err(Trouble::Refused(cause.into()));
+        }
+        Ok(())
     }
 
     /// Does what a master demands of a log that does not fit its own: cut it, or begin it elsewhere.
@@ -206,6 +227,7 @@ impl Ha {
             let cause = "its log is older than this one; promote a slave, or start the last master";
             return Err(Trouble::Refused(cause.into()));
         }
+        self.check_writer(hello, &epochs)?;
         // Not on the master's word alone.
         let common =
             hello.epochs.common(hello.end, &epochs, end).filter(|common| *common < hello.end);
@@ -250,6 +272,7 @@ impl Ha {
                 }
                 Frame::Table { table, text } if to.is_none() => {
                     self.take_table(table, text).await?;
+                    runtime::sometimes!("ha: a slave saved a table");
                     continue;
                 }
                 Frame::Table { .. } => continue,
@@ -289,31 +312,33 @@ impl Ha {
         &self,
         to: &mut (impl AsyncWrite + Unpin),
         agreed: &AtomicU64,
-        round: Option<u64>,
+        following: Option<Following>,
     ) -> io::Result<()> {
         let Self(shared) = self;
         let store = &shared.store;
         // Whoever was told before may be another one.
         let (mut again, mut is_complete) = (true, false);
-        let start = self.memory().epochs.last().map_or(0, |epoch| epoch.start);
         loop {
             let held = store.held().reached();
             // Read behind the other: what is held is appended.
             let appended = store.appended().reached();
             let agreed = agreed.load(Ordering::Acquire);
             store.agree(agreed);
-            if let (Some(election), Some(round)) = (&shared.election, round) {
+            if let (Some(election), Some(Following { round, target })) =
+                (&shared.election, following)
+            {
                 // Asked behind the lengths: whatever is confirmed here is in the log of which this member
                 // tells the next round.
                 if election.leader().0 != round {
                     return Ok(());
                 }
-                // What was acknowledged before the leader was elected ends where its epoch begins.
-                if !is_complete && agreed >= start && held >= agreed {
+                if !is_complete && agreed >= target && held >= agreed {
                     is_complete = true;
+                    runtime::sometimes!("ha: a follower caught up");
                     election.is_complete();
                 }
             }
+            runtime::always!(held <= appended, "a slave confirms {held} but appended {appended}");
             frame::write(to, &Frame::Ack { appended, held }).await?;
             if let Some(commits) = shared.tables.commits(std::mem::take(&mut again)) {
                 frame::write(to, &Frame::Commits(commits)).await?;
@@ -334,29 +359,39 @@ impl Ha {
         let Self(shared) = self;
         let peers = self.memory().peers.clone();
         let clock = &shared.handles.clock;
-        let end = clock.monotonic() + TAKE_BACK_MAX;
-        // Without a promise that they hold it, nobody is waited for. Nor by a slave that was promoted: it
-        // was chosen because it holds the most.
+        let mut end = clock.monotonic() + TAKE_BACK_MAX;
+        // An asynchronous master does not wait for unreachable slaves. Neither does a promoted slave,
+        // which was chosen because its log is the longest.
         let waits = shared.config.copies.is_some() && !self.memory().promoting;
         let mut left = peers;
         while !left.is_empty() && clock.monotonic() < end && !shared.changed.is_stopped() {
             let mut silent = Vec::new();
             for peer in left {
                 let before = shared.store.copied_to();
-                match clock.timeout_at(end, self.take_back_from(&peer)).await {
-                    Ok(Ok(())) => {
+                match race(self.take_back_from(&peer), self.stalled(&mut end)).await {
+                    Either::Left(Ok(())) => {
                         let after = shared.store.copied_to();
                         runtime::sometimes!(
                             "ha: a master took back what it had lost",
                             after > before
                         );
                         if after > before {
-                            tracing::warn!(peer, before, after, "took back what was lost here");
+                            tracing::warn!(
+                                peer,
+                                before,
+                                after,
+                                "recovered the log tail from a slave"
+                            );
                         }
                     }
-                    Ok(Err(Trouble::Broken(_))) => silent.push(peer),
-                    Ok(Err(trouble)) => tracing::info!(peer, %trouble, "nothing to take back"),
-                    Err(_elapsed) => tracing::warn!(peer, "what it holds is not all taken back"),
+                    Either::Left(Err(Trouble::Broken(_))) => silent.push(peer),
+                    Either::Left(Err(trouble)) => {
+                        tracing::info!(peer, %trouble, "no log tail to recover")
+                    }
+                    Either::Right(()) => tracing::warn!(
+                        peer,
+                        "failed to recover the log tail from a slave: the transfer stalled"
+                    ),
                 }
             }
             left = silent;
@@ -364,6 +399,16 @@ impl Ha {
                 break;
             }
             clock.sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns at `deadline`, which is extended for as long as the log grows.
+    async fn stalled(&self, deadline: &mut Monotonic) {
+        let (store, clock) = (&self.0.store, &self.0.handles.clock);
+        loop {
+            let more = store.appended().wait(store.appended().reached() + 1);
+            let Ok(Ok(())) = clock.timeout_at(*deadline, more).await else { return };
+            *deadline = clock.monotonic() + TAKE_BACK_MAX;
         }
     }
 
@@ -392,4 +437,14 @@ impl Ha {
             Either::Right(ended) => Ok(ended?),
         }
     }
+}
+
+/// Returns the offset that a follower must reach, as a commit point, before it counts as complete.
+///
+/// Every message that the follower confirmed before it lost data ends at or below the leader's log end.
+/// The start of the epoch is not enough: the first epoch starts at 0, also on a store that already
+/// contains messages. An older leader does not send its log end, so any non-zero commit point must do.
+fn catch_up_target(welcome: &Welcome) -> u64 {
+    let start = welcome.epochs.last().map_or(0, |epoch| epoch.start);
+    welcome.end.unwrap_or(1).max(start)
 }

@@ -55,6 +55,9 @@ pub(crate) struct Welcome {
     pub(crate) address: String,
     /// All members that were met.
     pub(crate) peers: Vec<String>,
+    /// The end of the master's log when it accepted the slave. Older versions omit it.
+    #[serde(default)]
+    pub(crate) end: Option<u64>,
 }
 
 /// That it may not, or not yet.

@@ -218,6 +218,7 @@ impl Ha {
         let log = (self.0.store.min_offset().0, self.0.store.copied_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
         self.change(|memory| memory.epochs.begin_round(round, writer, log)).await?;
+        runtime::sometimes!("ha: a leader began its epoch");
         self.0.replicas.lead(round, log.1);
         tracing::info!(round, start = log.1, "this member leads");
         Ok(true)
@@ -353,11 +354,23 @@ impl Ha {
         self.memory().epochs.last().map_or(0, |epoch| epoch.number)
     }
 
+    /// Returns the address on which this broker accepts other replicas.
+    pub fn ha_address(&self) -> &str {
+        &self.0.config.ha_address
+    }
+
     /// What this member and those that follow it are.
     pub fn status(&self) -> Status {
         let config = &self.0.config;
         let master = self.master().clone();
-        let epoch = self.memory().epochs.last();
+        let epoch = self.memory().epochs.reached(self.0.store.copied_to());
+        let waiting = self.0.election.as_ref().and_then(Election::waiting_for);
+        let trouble = match (master.trouble.or_else(|| self.lacks_majority()), waiting) {
+            (Some(trouble), Some(waiting)) if !config.leads => {
+                Some(format!("{trouble}; {waiting}"))
+            }
+            (trouble, _) => trouble,
+        };
         Status {
             id: config.id,
             address: config.address.clone(),
@@ -367,7 +380,7 @@ impl Ha {
             epoch_start: epoch.map_or(0, |epoch| epoch.start),
             end: self.0.store.appended().reached(),
             master: master.address.filter(|_| !config.leads).map(|at| (at, master.is_connected)),
-            trouble: master.trouble.or_else(|| self.lacks_majority()),
+            trouble,
             replicas: self.0.replicas.list(),
             members: self.0.election.as_ref().map(Election::members).unwrap_or_default(),
             number: self.0.election.as_ref().map(Election::id),
@@ -524,7 +537,8 @@ impl Ha {
 impl Candidate for Ha {
     fn position(&self) -> LogPosition {
         let end = self.0.store.copied_to();
-        LogPosition { epoch: self.memory().epochs.reached(end), end }
+        let epoch = self.memory().epochs.reached(end).map_or(0, |epoch| epoch.number);
+        LogPosition { epoch, end }
     }
 
     fn leads(&self) -> Option<u64> {

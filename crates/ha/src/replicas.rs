@@ -48,7 +48,7 @@ pub struct Status {
     pub leads: bool,
     /// Whether a message waits for a slave.
     pub sync: bool,
-    /// The number of its epoch; 0 when the log was never copied.
+    /// The number of the newest epoch that its log reaches; 0 if the log was never replicated.
     pub epoch: u64,
     /// Where that epoch begins; 0 from a broker that does not say.
     #[serde(default)]
@@ -284,6 +284,10 @@ impl Replicas {
                 if let Some(lead) = self.lead_now().as_mut() {
                     lead.is_settled = true;
                 }
+                runtime::always!(
+                    copied <= self.store.appended().reached(),
+                    "the commit point {copied} is beyond the leader's log"
+                );
                 self.store.agree(copied);
             }
             return;

@@ -175,7 +175,7 @@ impl Ha {
         let mut peers = self.memory().peers.clone();
         peers.push(config.ha_address.clone());
         let (sync, address) = (config.copies.is_some(), config.address.clone());
-        Welcome { epochs, sync, address, peers }
+        Welcome { epochs, sync, address, peers, end: Some(self.0.store.copied_to()) }
     }
 
     /// Sends the log to a slave for as long as it listens. `epoch` is the last one that it was told of.

@@ -267,6 +267,11 @@ impl DiskBackend for MachineDisk {
         directory::space(&self.root).map_err(|error| naming("ask the space of", &self.root, error))
     }
 
+    fn boot_id(&self) -> Option<String> {
+        let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        Some(id.trim().to_owned()).filter(|id| !id.is_empty())
+    }
+
     fn space_at(&self, path: &str) -> io::Result<DiskSpace> {
         let path = self.resolve(path)?;
         let there = directory::existing(&path);

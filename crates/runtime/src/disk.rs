@@ -9,6 +9,7 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -105,6 +106,10 @@ pub trait DiskBackend: Send + Sync {
     fn space_at(&self, _path: &str) -> io::Result<DiskSpace> {
         self.space()
     }
+    /// See [`Disk::boot_id`]. The default is unknown.
+    fn boot_id(&self) -> Option<String> {
+        None
+    }
 }
 
 /// What a twin provides for one segment.
@@ -148,12 +153,25 @@ pub trait SegmentBackend: Send + Sync {
 
 /// The door to files.
 #[derive(Clone)]
-pub struct Disk(Arc<dyn DiskBackend>);
+pub struct Disk(Arc<dyn DiskBackend>, Arc<AtomicU64>);
 
 impl Disk {
     /// Opens the door onto a twin.
     pub fn new(backend: impl DiskBackend + 'static) -> Self {
-        Self(Arc::new(backend))
+        Self(Arc::new(backend), Arc::default())
+    }
+
+    /// Returns an identifier of the machine's current boot, or `None` if the platform has none.
+    /// While it is unchanged, the page cache still contains what earlier processes wrote.
+    pub fn boot_id(&self) -> Option<String> {
+        self.0.boot_id()
+    }
+
+    /// Returns how many segment files this handle and its clones have started to open, including
+    /// new sparse files.
+    /// The count rises throughout a store's recovery, so it shows whether a startup makes progress.
+    pub fn segments_opened(&self) -> u64 {
+        self.1.load(Ordering::Relaxed)
     }
 
     /// Creates a segment of `len` zero bytes whose blocks are really allocated.
@@ -185,6 +203,7 @@ impl Disk {
     /// # Errors
     /// `NotFound`, or what the operating system says.
     pub async fn open_segment(&self, path: &str) -> io::Result<SegmentFile> {
+        self.1.fetch_add(1, Ordering::Relaxed);
         self.0.open_segment(path).await
     }
 
@@ -205,6 +224,7 @@ impl Disk {
     /// # Errors
     /// `AlreadyExists`; `NotFound` when its directory is missing; what the operating system says.
     pub async fn create_sparse(&self, path: &str, len: u64) -> io::Result<SegmentFile> {
+        self.1.fetch_add(1, Ordering::Relaxed);
         self.0.create_sparse(path, len).await
     }
 
@@ -214,6 +234,7 @@ impl Disk {
     /// # Errors
     /// `NotFound`, or what the operating system says.
     pub async fn open_sparse(&self, path: &str) -> io::Result<SegmentFile> {
+        self.1.fetch_add(1, Ordering::Relaxed);
         self.0.open_sparse(path).await
     }
 

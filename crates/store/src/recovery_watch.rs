@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// How far the walk along the log is, seen from another task. By default nobody watches, and a
 /// long recovery tells itself in the log.
 #[derive(Clone, Debug, Default)]
-pub struct RecoveryWatch(Option<Arc<Walk>>);
+pub struct RecoveryWatch(Arc<Walk>);
 
 #[derive(Debug, Default)]
 struct Walk {
+    is_watched: bool,
     read: AtomicU64,
     total: AtomicU64,
 }
@@ -17,28 +18,31 @@ struct Walk {
 impl RecoveryWatch {
     /// One that somebody watches, and shows: the log is spared lines about it.
     pub fn watched() -> Self {
-        Self(Some(Arc::default()))
+        Self(Arc::new(Walk { is_watched: true, ..Walk::default() }))
     }
 
     /// Bytes of the CommitLog read so far, and at the most to be read; `None` before the walk
     /// along it begins.
     pub fn seen(&self) -> Option<(u64, u64)> {
-        let walk = self.0.as_ref()?;
+        let walk = self.is_watched().then_some(&self.0)?;
         let total = walk.total.load(Ordering::Acquire);
         (total > 0).then(|| (walk.read.load(Ordering::Relaxed).min(total), total))
     }
 
+    /// Returns the bytes of the CommitLog that the latest recovery has read, watched or not.
+    pub fn bytes_read(&self) -> u64 {
+        self.0.read.load(Ordering::Relaxed)
+    }
+
     /// Whether somebody watches.
     pub(crate) fn is_watched(&self) -> bool {
-        self.0.is_some()
+        self.0.is_watched
     }
 
     /// So many bytes are read of so many.
     pub(crate) fn tell(&self, read: u64, total: u64) {
-        if let Some(walk) = &self.0 {
-            walk.read.store(read, Ordering::Relaxed);
-            walk.total.store(total, Ordering::Release);
-        }
+        self.0.read.store(read, Ordering::Relaxed);
+        self.0.total.store(total, Ordering::Release);
     }
 }
 
@@ -58,5 +62,6 @@ mod tests {
         let nobody = RecoveryWatch::default();
         nobody.tell(1, 2);
         assert_eq!((nobody.seen(), nobody.is_watched()), (None, false));
+        assert_eq!(nobody.bytes_read(), 1);
     }
 }

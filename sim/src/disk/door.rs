@@ -363,6 +363,10 @@ impl DiskBackend for SimDisk {
         })
     }
 
+    fn boot_id(&self) -> Option<String> {
+        Some(self.disk.state().boots.to_string())
+    }
+
     fn space(&self) -> io::Result<DiskSpace> {
         self.guard("")?;
         let state = self.disk.state();

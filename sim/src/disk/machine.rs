@@ -56,6 +56,8 @@ pub(crate) struct State {
     /// Who holds the lock of which file.
     pub(crate) locks: BTreeMap<String, u64>,
     numbers: u64,
+    /// How many times the machine has lost power.
+    pub(crate) boots: u64,
     /// A task will write dirty pages back.
     pub(crate) writeback_due: bool,
     /// Some page's writeback failed, and no sync of everything has said so yet.
@@ -128,6 +130,7 @@ impl NodeDisk {
     /// The power goes. The process must have been fenced.
     pub(crate) fn power_fail(&self) {
         let mut state = self.state();
+        state.boots += 1;
         let rng = &self.0.crashes;
         let drawn = [0.0, 0.1, 0.5, 0.5, 0.9, 1.0][rng.below(6) as usize];
         let lost = state.knobs.lost.unwrap_or(drawn);

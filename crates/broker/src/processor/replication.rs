@@ -23,7 +23,10 @@ const PASS_ON_PAUSE: Duration = Duration::from_millis(20);
 /// Refuses what would change a slave: its master's log and tables would not have it. And what would
 /// change an elected leader that a majority does not follow.
 pub(super) fn check_role(state: &State, code: RequestCode) -> Result<(), Refusal> {
-    if !is_for_master(code) {
+    // A slave accepts these two, but a leader without a quorum must not: it may have been replaced.
+    let needs_quorum =
+        matches!(code, RequestCode::UPDATE_CONSUMER_OFFSET | RequestCode::LOCK_BATCH_MQ);
+    if !(is_for_master(code) || needs_quorum && !state.is_slave()) {
         return Ok(());
     }
     if !state.is_slave() {
@@ -146,6 +149,7 @@ pub(super) fn status(state: &State, request: &RemotingCommand) -> Answer {
     });
     let mut body = json!({
         "master": status.leads,
+        "haServerAddr": ha.ha_address(),
         "masterCommitLogMaxOffset": if status.leads { status.end } else { 0 },
         "inSyncSlaveNums": status.replicas.iter().filter(|replica| replica.in_sync).count(),
         "haConnectionInfo": connections.collect::<Vec<_>>(),

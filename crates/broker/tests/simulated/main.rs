@@ -7,6 +7,7 @@ mod client_library;
 mod clients;
 mod delay;
 mod durability;
+mod failover;
 mod flow;
 mod members;
 mod metrics;

@@ -19,6 +19,8 @@ pub(crate) struct Decision {
     pub(crate) round: u64,
     /// Who leads in it, once that is decided.
     pub(crate) leader: Option<u64>,
+    /// The [`Report::process`] of the report that elected the leader; 0 if unknown.
+    pub(crate) process: u64,
     /// Who should lead, if its log allows it: an operator asked for it.
     pub(crate) wish: Option<u64>,
     /// Who elects.
@@ -40,6 +42,9 @@ pub(crate) enum Step {
         round: u64,
         /// Who.
         member: u64,
+        /// See [`Decision::process`].
+        #[serde(default)]
+        process: u64,
     },
     /// Others are members from now on, and one of them is looked for that leads: what was confirmed to an
     /// earlier leader was counted among the earlier members.
@@ -55,13 +60,17 @@ impl Decision {
     /// What is decided behind the entry `index` of the log.
     pub(crate) fn apply(&mut self, index: u64, step: Step) {
         match step {
-            Step::Seek { wish } => (self.round, self.leader, self.wish) = (index, None, wish),
+            Step::Seek { wish } => {
+                (self.round, self.leader, self.process, self.wish) = (index, None, 0, wish)
+            }
             Step::Change { members, wish } => {
                 let members = Members { since: index, all: members };
-                *self = Self { round: index, leader: None, wish, members };
+                *self = Self { round: index, leader: None, process: 0, wish, members };
             }
-            Step::Lead { round, member } if round == self.round && self.leader.is_none() => {
-                self.leader = Some(member);
+            Step::Lead { round, member, process }
+                if round == self.round && self.leader.is_none() =>
+            {
+                (self.leader, self.process) = (Some(member), process);
             }
             Step::Lead { .. } => {}
         }
@@ -103,6 +112,23 @@ pub(crate) struct Report {
     pub(crate) is_complete: bool,
     /// Whether it has never heard of a decision: its disk is new.
     pub(crate) is_new: bool,
+    /// A random number that identifies the reporting process. Only that process may lead on the strength
+    /// of this report, because a later one may have a shorter log. Older versions send none, which is 0.
+    #[serde(default)]
+    pub(crate) process: u64,
+    /// The last index of its Raft log. It falls when the store is restored from a backup.
+    #[serde(default)]
+    pub(crate) last_index: Option<u64>,
+    /// True until the process has led or caught up with a leader. Until then `is_complete` comes from its
+    /// disk, which may be an old backup.
+    #[serde(default)]
+    pub(crate) is_unverified: bool,
+    /// True if it recently lost its quorum as the leader, so another member should lead.
+    #[serde(default)]
+    pub(crate) is_isolated: bool,
+    /// True while its broker is starting and the recovery of its store makes progress.
+    #[serde(default)]
+    pub(crate) is_recovering: bool,
 }
 
 /// Who may lead in the round of `decision`, of `members` in all. The first of `preferred` that may, else
@@ -128,6 +154,25 @@ pub(crate) fn choose(
     let mut able = answers.iter().filter(|(.., position)| may_lead(*position));
     let wished = preferred.iter().find(|id| able.clone().any(|(able, ..)| able == *id));
     wished.copied().or_else(|| able.find(|(.., it)| *it == longest).map(|(id, ..)| *id))
+}
+
+/// Chooses a leader as [`choose`] does, without relying on a member whose store may be an old backup.
+///
+/// Unverified members count towards a quorum only if the others `timed_out`. The longest log leads then,
+/// whichever member is preferred. So a restored member cannot help a lagging member to win while a member
+/// with a longer log is reachable.
+pub(crate) fn choose_verified(
+    decision: &Decision,
+    members: usize,
+    reports: &[(u64, Report)],
+    (preferred, timed_out): (&[u64], bool),
+) -> Option<u64> {
+    let verified = |(id, it): &(u64, Report)| {
+        (*id, Report { is_complete: it.is_complete && !it.is_unverified, ..*it })
+    };
+    let verified: Vec<_> = reports.iter().map(verified).collect();
+    let unverified = || choose(decision, members, reports, &[]).filter(|_| timed_out);
+    choose(decision, members, &verified, preferred).or_else(unverified)
 }
 
 #[cfg(test)]
@@ -173,6 +218,18 @@ mod tests {
     }
 
     #[test]
+    fn a_restarted_member_does_not_help_a_lagging_member_to_win() {
+        let restored = (1, Report { is_unverified: true, ..report(3, 10, true) });
+        let reports = [restored, (2, report(3, 800, true)), (3, report(3, 900, true))];
+        let decision = Decision { round: ROUND, ..Decision::default() };
+        let chosen = |reports, timed_out| choose_verified(&decision, 3, reports, (&[2], timed_out));
+        assert_eq!(chosen(&reports, false), Some(3));
+        assert_eq!(chosen(&reports, true), Some(3));
+        assert_eq!(chosen(&reports[..2], false), None, "the third member may still report");
+        assert_eq!(chosen(&reports[..2], true), Some(2), "the third member is down");
+    }
+
+    #[test]
     fn an_answer_of_another_round_and_one_without_a_log_count_for_nothing() {
         let old = Report { round: ROUND - 1, ..report(3, 900, true) };
         let starting = Report { position: None, ..report(3, 900, true) };
@@ -183,12 +240,12 @@ mod tests {
     fn one_leader_a_round_and_none_of_a_round_that_is_over() {
         let mut decision = Decision::default();
         decision.apply(4, Step::Seek { wish: None });
-        decision.apply(5, Step::Lead { round: 4, member: 2 });
-        decision.apply(6, Step::Lead { round: 4, member: 3 });
+        decision.apply(5, Step::Lead { round: 4, member: 2, process: 0 });
+        decision.apply(6, Step::Lead { round: 4, member: 3, process: 0 });
         let expected = Decision { round: 4, leader: Some(2), ..Decision::default() };
         assert_eq!(decision, expected);
         decision.apply(7, Step::Seek { wish: Some(3) });
-        decision.apply(8, Step::Lead { round: 4, member: 1 });
+        decision.apply(8, Step::Lead { round: 4, member: 1, process: 0 });
         let expected = Decision { round: 7, wish: Some(3), ..Decision::default() };
         assert_eq!(decision, expected);
     }
@@ -197,12 +254,15 @@ mod tests {
     fn other_members_begin_another_round() {
         let mut decision = Decision::default();
         decision.apply(4, Step::Seek { wish: None });
-        decision.apply(5, Step::Lead { round: 4, member: 2 });
+        decision.apply(5, Step::Lead { round: 4, member: 2, process: 0 });
         let members = Members::configured(&[(2, "b:1".into()), (3, "c:1".into())].into());
         decision.apply(6, Step::Change { members: members.all.clone(), wish: Some(2) });
         let members = Members { since: 6, ..members };
-        assert_eq!(decision, Decision { round: 6, leader: None, wish: Some(2), members });
-        decision.apply(7, Step::Lead { round: 4, member: 1 });
+        assert_eq!(
+            decision,
+            Decision { round: 6, leader: None, process: 0, wish: Some(2), members }
+        );
+        decision.apply(7, Step::Lead { round: 4, member: 1, process: 0 });
         assert_eq!(decision.leader, None, "chosen by others");
         decision.apply(8, Step::Seek { wish: None });
         assert_eq!(decision.members.since, 6);

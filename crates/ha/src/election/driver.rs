@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::mem;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -11,16 +12,21 @@ use runtime::sync::{Either, race};
 use runtime::{Monotonic, Rng};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::decision::{Decision, Report, Step, choose};
-use super::handle::{Election, ElectionConfig, Event};
+use super::decision::{Decision, Report, Step, choose, choose_verified};
+use super::handle::{Candidate, Election, ElectionConfig, Event};
 use super::ledger::Ledger;
 use super::letter::{Letter, Vote};
 use super::members::{Change, Members};
+use super::waiting::waiting_for;
 
 /// After so many ticks without a word a member counts as gone.
 const SILENCE_TICKS: u32 = 10;
-/// How long a member may take to start in its new role, in ticks.
+/// How long an elected member may take to start as the leader without making progress, in ticks.
 const BEGIN_TICKS: u32 = 150;
+/// How long an election waits for more reports before it relies on restarted members, in ticks.
+const UNVERIFIED_TICKS: u32 = 20;
+/// How long other members are preferred after a leader has lost its quorum, in ticks.
+const ISOLATED_TICKS: u32 = 300;
 /// Members that do not decide hear of the others once in so many ticks.
 const SELDOM_TICKS: u32 = 5;
 /// How often the same step is proposed again, in ticks.
@@ -78,16 +84,30 @@ pub(super) struct Driver {
     changes: Vec<(Change, Monotonic)>,
     /// Since when the last decision holds.
     decided_at: Monotonic,
+    /// When this member was last not the Raft leader.
+    following_at: Monotonic,
+    /// See [`Report::process`].
+    process: u64,
+    /// The last round that this process saw without a leader, and so reported for.
+    reported: u64,
+    /// See [`Report::is_unverified`].
+    is_unverified: bool,
+    /// When this member last led without a quorum.
+    isolated_at: Option<Monotonic>,
+    /// The progress of the store's recovery, and when it last changed.
+    recovered: (u64, Monotonic),
 }
 
 impl Driver {
-    pub(super) async fn open(election: Election) -> io::Result<Self> {
+    pub(super) async fn open(election: Election, boot_id: Option<String>) -> io::Result<Self> {
         let config = &election.0.config;
         let members = Members::configured(&config.members);
         let disk = election.0.handles.disk.clone();
         let (mut ledger, is_new) = Ledger::open(disk, config.path.clone(), members).await?;
-        ledger.page.is_complete &= config.is_synced || ledger.page.is_closed;
-        ledger.page.is_closed = false;
+        // A process crash leaves the page cache intact. A reboot does not.
+        let is_same_boot = boot_id.is_some() && ledger.page.boot_id == boot_id;
+        ledger.page.is_complete &= config.is_synced || ledger.page.is_closed || is_same_boot;
+        (ledger.page.is_closed, ledger.page.boot_id) = (false, boot_id);
         let before = ledger.page.decision.round;
         ledger.page.led = ledger.page.led.max(before);
         if !is_new {
@@ -102,6 +122,7 @@ impl Driver {
         let mut driver = Self {
             tick: election.0.config.tick,
             rng: election.0.handles.rng.stream("ha/election"),
+            process: election.0.handles.rng.stream("ha/process").next_u64().max(1),
             election,
             raft,
             before,
@@ -117,6 +138,11 @@ impl Driver {
             replaced_at: None,
             changes: Vec::new(),
             decided_at,
+            following_at: decided_at,
+            reported: 0,
+            is_unverified: true,
+            isolated_at: None,
+            recovered: (0, decided_at),
         };
         driver.link();
         Ok(driver)
@@ -151,7 +177,9 @@ impl Driver {
             match race(inbox.recv(), clock.sleep_until(wake_at)).await {
                 Either::Left(None) => return,
                 Either::Left(Some(Event::Close { clean, done })) => {
-                    self.raft.mut_store().page.is_closed = clean;
+                    let page = &mut self.raft.mut_store().page;
+                    // After a failed write or fsync, the page cache cannot be trusted either.
+                    (page.is_closed, page.boot_id) = (clean, None);
                     // Without it this member counts as one that was not closed in order.
                     let _ = self.raft.mut_store().save().await;
                     let _ = done.send(());
@@ -217,6 +245,34 @@ impl Driver {
         let silent_ms = |heard: &Heard| now.since(heard.at).as_millis() as u64;
         let silent_ms = self.heard.iter().map(|(id, heard)| (*id, silent_ms(heard)));
         self.election.state().silent_ms = silent_ms.collect();
+        self.check_health(now);
+    }
+
+    /// Records whether this member has lost its quorum, whether its recovery makes progress, and which
+    /// members an election waits for.
+    fn check_health(&mut self, now: Monotonic) {
+        let (candidate, bytes_read) = {
+            let state = self.election.state();
+            (state.candidate.clone(), state.recovery.bytes_read())
+        };
+        let decision = &self.raft.store().page.decision;
+        let is_leader = |it: &Arc<dyn Candidate>| it.leads() == Some(decision.round);
+        if candidate.filter(is_leader).is_some_and(|it| it.is_alone()) {
+            self.isolated_at = Some(now);
+        }
+        let progress = bytes_read + self.election.0.handles.disk.segments_opened();
+        if progress != self.recovered.0 {
+            self.recovered = (progress, now);
+        }
+        // Members report to each other less often than to the Raft leader.
+        let silence = self.ticks(2 * SILENCE_TICKS);
+        let report_of = |id: u64| match self.heard.get(&id) {
+            _ if id == self.election.id() => Some(self.report()),
+            Some(it) if !it.is_gone && now.since(it.at) <= silence => Some(it.report),
+            _ => None,
+        };
+        let waiting = waiting_for(&decision.members, report_of);
+        self.election.state().waiting_for = waiting;
     }
 
     /// Stands for election at once.
@@ -265,13 +321,17 @@ impl Driver {
                 if is_chosen {
                     let page = &mut self.raft.mut_store().page;
                     (page.led, page.is_complete) = (round, true);
+                    self.is_unverified = false;
                     self.save().await;
                     self.election.state().led = round;
                 }
                 // Whoever asked may be gone.
                 let _ = done.send(is_chosen.then_some(round));
             }
-            Event::Complete => self.raft.mut_store().page.is_complete = true,
+            Event::Complete => {
+                (self.raft.mut_store().page.is_complete, self.is_unverified) = (true, false);
+                self.save().await;
+            }
             Event::Wish(member) => self.ask(Letter::Wish(member)),
             Event::Change(change) => self.ask(Letter::Change(change)),
             Event::Refused { by, cause } => {
@@ -305,7 +365,10 @@ impl Driver {
             return Err("this member's disk is new; choose one that holds messages".into());
         }
         let leader = self.raft.raft.leader_id;
-        if leader != INVALID_ID {
+        // A majority can be running and still elect no leader, because too few members are complete.
+        let is_blocked = self.raft.store().page.decision.leader.is_none()
+            && self.election.waiting_for().is_some();
+        if leader != INVALID_ID && !is_blocked {
             return Err(format!(
                 "n{} is there, and a majority follows it",
                 leader.saturating_sub(1)
@@ -318,7 +381,8 @@ impl Driver {
             "an operator has given up a majority of the members; this one goes on alone"
         );
         self.raft = votes(&self.election.0.config, ledger).map_err(|error| error.to_string())?;
-        self.may_vote = true;
+        (self.may_vote, self.is_unverified) = (true, false);
+        self.reported = self.raft.store().page.decision.round;
         self.has_decided();
         // Nobody else has a vote.
         self.stand();
@@ -344,9 +408,10 @@ impl Driver {
                     let page = &mut self.raft.mut_store().page;
                     page.led = page.led.max(report.round);
                 }
-                // Its disk was replaced: it needs everything again, whatever it had confirmed.
+                // A member whose disk was replaced or restored needs entries that it had confirmed.
+                let kept = if report.is_new { 0 } else { report.last_index.unwrap_or(u64::MAX) };
                 let progress = self.raft.raft.mut_prs().get_mut(from);
-                if let Some(progress) = progress.filter(|it| report.is_new && it.matched > 0) {
+                if let Some(progress) = progress.filter(|it| it.matched > kept) {
                     progress.matched = 0;
                     progress.become_probe();
                 }
@@ -368,9 +433,14 @@ impl Driver {
                 let (own, members) =
                     (self.election.0.config.id, &self.raft.store().page.decision.members);
                 let Some(mut message) = vote.message(from, own, members) else { return };
-                if message.msg_type == MessageType::MsgHeartbeat {
-                    // The one that decides has not heard yet that this disk is new.
-                    message.commit = message.commit.min(self.raft.raft.raft_log.last_index());
+                let log = &self.raft.raft.raft_log;
+                if message.msg_type == MessageType::MsgHeartbeat
+                    && message.commit > log.last_index()
+                {
+                    // This member confirmed entries that it no longer has, so its disk is new or restored.
+                    // The entries that it does have may differ from the leader's.
+                    message.commit = log.committed;
+                    self.raft.mut_store().page.is_complete &= !self.is_unverified;
                 }
                 if self.is_new && !self.may_vote && !self.heard.contains_key(&from) {
                     // First it must hear which round it is.
@@ -405,19 +475,30 @@ impl Driver {
         let page = &self.raft.store().page;
         let candidate = self.election.state().candidate.clone();
         let Decision { round, leader, .. } = page.decision;
-        // A leader that hears nobody may still be heard, and would be taken for well.
-        let is_deaf = self.raft.raft.leader_id == INVALID_ID
-            && candidate.as_ref().is_some_and(|it| it.is_alone());
+        // A leader without a quorum steps down, even if it still reaches the Raft leader.
+        let is_alone = candidate.as_ref().is_some_and(|it| it.is_alone());
+        let has_lost_quorum =
+            is_alone && candidate.as_ref().is_some_and(|it| it.leads() == Some(round));
+        let is_within = |at: Monotonic, ticks| self.now().since(at) <= self.ticks(ticks);
         Report {
             round,
             declines: leader == Some(self.election.0.config.id)
-                && (round <= self.before || is_deaf),
+                && (round <= self.before || has_lost_quorum),
             position: candidate.as_ref().map(|candidate| candidate.position()),
-            leads: candidate.as_ref().and_then(|candidate| candidate.leads()).filter(|_| !is_deaf),
+            leads: candidate
+                .as_ref()
+                .and_then(|candidate| candidate.leads())
+                .filter(|_| !has_lost_quorum),
+            is_isolated: has_lost_quorum
+                || self.isolated_at.is_some_and(|at| is_within(at, ISOLATED_TICKS)),
+            is_recovering: candidate.is_none() && is_within(self.recovered.1, BEGIN_TICKS),
             is_settled: candidate.as_ref().is_some_and(|candidate| candidate.is_settled()),
             is_stuck: candidate.is_some_and(|candidate| candidate.is_stuck()),
             is_complete: page.is_complete,
             is_new: self.is_new,
+            process: self.process,
+            last_index: Some(self.raft.raft.raft_log.last_index()),
+            is_unverified: self.is_unverified,
         }
     }
 
@@ -454,6 +535,7 @@ impl Driver {
             }
             self.save().await;
             self.write_all(ready.take_persisted_messages());
+            runtime::sometimes!("ha: a vote or a Raft entry was persisted");
             let mut light = self.raft.advance(ready);
             if let Some(commit) = light.commit_index() {
                 self.raft.mut_store().page.commit = commit;
@@ -469,11 +551,31 @@ impl Driver {
         let after = &self.raft.store().page.decision;
         if *after != before {
             tracing::info!(round = after.round, leader = after.leader, "the members have decided");
+            self.decline_unless_reported();
             // Obeyed first, then durable, then told.
             self.obey();
             self.save().await;
             self.has_decided();
+            runtime::sometimes!("ha: a member was elected", self.election.is_chosen());
             self.tell(true);
+        }
+    }
+
+    /// Declines a round for which this member was elected on the report of another process. That process
+    /// may have had a longer log, and may already have written the round's epoch.
+    fn decline_unless_reported(&mut self) {
+        let page = &mut self.raft.mut_store().page;
+        let Decision { round, leader, process, .. } = page.decision;
+        let has_reported = match process {
+            // An older version made the decision.
+            0 => self.reported == round,
+            process => process == self.process,
+        };
+        if leader.is_none() {
+            self.reported = round;
+        } else if leader == Some(self.election.id()) && !has_reported {
+            runtime::sometimes!("ha: a member declined a round that an earlier process had won");
+            (page.led, self.before) = (page.led.max(round), self.before.max(round));
         }
     }
 
@@ -513,6 +615,7 @@ impl Driver {
     fn decide(&mut self) -> bool {
         if self.raft.raft.state != StateRole::Leader {
             self.changes.clear();
+            self.following_at = self.now();
             return false;
         }
         let config = &self.election.0.config;
@@ -530,8 +633,10 @@ impl Driver {
                     reports.iter().find(|(id, _)| *id == leader).map(|(_, report)| *report);
                 let begins = now.since(self.decided_at) <= self.ticks(BEGIN_TICKS);
                 let declines = |it: Report| it.round == decision.round && it.declines;
-                let leads =
-                    |it: Report| it.leads == Some(decision.round) || begins && !declines(it);
+                let leads = |it: Report| {
+                    it.leads == Some(decision.round)
+                        || (begins || it.is_recovering) && !declines(it)
+                };
                 // Nobody is served by a leader whose disk stands still, as long as others' disks do not.
                 let is_able = |it: &Report| it.is_complete && !it.is_stuck && it.position.is_some();
                 let has_other =
@@ -562,14 +667,18 @@ impl Driver {
             None => {
                 let members = &decision.members;
                 reports.retain(|(id, _)| members.votes(*id));
-                let is_stuck = |id: &u64| reports.iter().any(|(of, it)| of == id && it.is_stuck);
+                let is_unfit = |it: &Report| it.is_stuck || it.is_isolated;
+                let is_stuck = |id: &u64| reports.iter().any(|(of, it)| of == id && is_unfit(it));
                 let preferred = [decision.wish, config.preferred].into_iter().flatten();
                 let mut preferred: Vec<u64> = preferred.filter(|id| !is_stuck(id)).collect();
                 let mut able: Vec<&(u64, Report)> =
-                    reports.iter().filter(|(_, it)| !it.is_stuck).collect();
+                    reports.iter().filter(|(_, it)| !is_unfit(it)).collect();
                 able.sort_by_key(|(_, it)| std::cmp::Reverse(it.position));
                 preferred.extend(able.into_iter().map(|(id, _)| *id));
-                let chosen = choose(&decision, members.voters(), &reports, &preferred);
+                let timed_out = now.since(self.decided_at.max(self.following_at))
+                    > self.ticks(UNVERIFIED_TICKS);
+                let chosen =
+                    choose_verified(&decision, members.voters(), &reports, (&preferred, timed_out));
                 // Who is wished for may be able to lead once all have said what they hold, and so may one with a
                 // better disk.
                 let waits = now.since(self.decided_at) <= silence
@@ -578,7 +687,11 @@ impl Driver {
                         .any(|(_, it)| it.round != decision.round || it.position.is_none());
                 let is_wished = |id: &u64| decision.wish.is_none_or(|wish| wish == *id);
                 let chosen = chosen.filter(|id| !waits || is_wished(id) && !is_stuck(id));
-                chosen.map(|member| Step::Lead { round: decision.round, member })
+                reports.iter().find(|(id, _)| Some(*id) == chosen).map(|(member, it)| Step::Lead {
+                    round: decision.round,
+                    member: *member,
+                    process: it.process,
+                })
             }
         };
         step.is_some_and(|step| self.propose(step))
@@ -594,7 +707,9 @@ impl Driver {
             && is_past(self.decided_at, pause)
             && self.replaced_at.is_none_or(|at| is_past(at, RETURN_AFTER_STUCK_TICKS));
         let is_able = |(id, it): &(u64, Report)| {
-            decision.members.votes(*id) && it.is_complete && !it.is_stuck
+            decision.members.votes(*id)
+                && it.is_complete
+                && !(it.is_stuck || it.is_isolated || it.is_unverified)
         };
         let able: Vec<_> = reports.iter().copied().filter(is_able).collect();
         let would_lead = choose(decision, decision.members.voters(), &able, &[preferred]) == wish;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use runtime::sync::{Stop, Watermark, race};
 use runtime::{Boxed, Stream, Task};
 use serde::{Deserialize, Serialize};
+use store::RecoveryWatch;
 use tokio::sync::{mpsc, oneshot};
 
 use super::decision::{Decision, LogPosition};
@@ -121,6 +122,10 @@ pub(super) struct State {
     pub(super) refusals: BTreeMap<u64, String>,
     /// Why a broker was refused last.
     pub(super) refused: String,
+    /// The members that prevent an election, as a sentence for the status.
+    pub(super) waiting_for: Option<String>,
+    /// The progress of the store's recovery.
+    pub(super) recovery: RecoveryWatch,
 }
 
 impl Election {
@@ -183,6 +188,16 @@ impl Election {
         let state = self.state();
         let is_refused = state.decision.members.is_outvoted(state.refusals.len());
         state.refusals.values().next().filter(|_| is_refused).cloned()
+    }
+
+    /// Names the members that prevent an election, if too few can vote.
+    pub(crate) fn waiting_for(&self) -> Option<String> {
+        self.state().waiting_for.clone()
+    }
+
+    /// Sets the recovery to observe. An elected member is not replaced while its recovery makes progress.
+    pub fn watch_recovery(&self, recovery: RecoveryWatch) {
+        self.state().recovery = recovery;
     }
 
     /// Takes a member in or out, if the others agree on who leads within some seconds.

@@ -51,6 +51,9 @@ pub(crate) struct Page {
     pub(crate) is_complete: bool,
     /// Whether the store was closed in order.
     pub(crate) is_closed: bool,
+    /// The boot of the machine whose page cache contains all that this member confirmed, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) boot_id: Option<String>,
     /// Whether it began on an empty disk and may not vote before it has heard of a decision. A file alone
     /// says nothing: a start that fails writes one, too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -163,7 +166,7 @@ impl Ledger {
                 Standing::Member | Standing::Joining => Standing::Joining,
             };
         }
-        page.decision = Decision { round: at, leader: None, wish: Some(own), members };
+        page.decision = Decision { round: at, leader: None, process: 0, wish: Some(own), members };
         page.is_complete = true;
     }
 }

@@ -29,6 +29,9 @@ pub(crate) enum Letter {
         /// Whether an operator gave the members that address.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_given: bool,
+        /// True if the writer expects keepalives. Older versions close the link when they receive one.
+        #[serde(default)]
+        wants_keepalive: bool,
     },
     /// What the writer holds and obeys.
     Report(Report),
@@ -138,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_message_arrives_as_it_was_sent() {
-        let lead = Note { term: 3, step: Some(Step::Lead { round: 8, member: 2 }) };
+        let lead = Note { term: 3, step: Some(Step::Lead { round: 8, member: 2, process: 0 }) };
         let won = Note { term: 3, step: None };
         let mut sent = Message {
             msg_type: MessageType::MsgAppend,

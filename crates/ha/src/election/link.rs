@@ -1,11 +1,14 @@
 //! The connections between members: each one writes to every other one, and reads what they write.
+//!
+//! Writes to a half-open connection succeed until TCP gives up, which takes about 15 minutes. So the reader
+//! returns keepalives, and the writer reconnects when they stop.
 
 use std::io;
 use std::time::Duration;
 
 use runtime::Listener;
 use runtime::sync::{Either, race};
-use tokio::io::{AsyncReadExt, split};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::handle::{Election, Event};
@@ -18,6 +21,23 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 /// The same for one that does not know this one.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
+/// The minimum interval between two keepalives on a link, in ticks.
+const KEEPALIVE_TICKS: u32 = 3;
+/// The writer reconnects after this many ticks without a keepalive. Members write at least every ten ticks.
+const RECONNECT_TICKS: u32 = 20;
+/// The reader closes a link after this many ticks without a message.
+const IDLE_TICKS: u32 = 60;
+/// The keepalive: a single byte that is not the kind of any frame.
+const KEEPALIVE: u8 = 0;
+
+/// Why a link ended without an I/O error.
+enum LinkEnd {
+    Closed,
+    /// The peer does not accept this member.
+    Refused,
+    /// The keepalives stopped, or the peer is an older version that sends none.
+    Silent,
+}
 
 impl Election {
     /// Writes letters to one member for as long as it is one there. Those that cannot be delivered at once
@@ -30,7 +50,14 @@ impl Election {
         let clock = self.0.handles.clock.clone();
         while !letters.is_closed() {
             let ended = self.write_to((to, &address), &mut letters).await;
-            let pause = if let Ok(true) = ended { PAUSE_AFTER_REFUSAL } else { PAUSE };
+            let pause = match ended {
+                Ok(LinkEnd::Silent) => {
+                    runtime::sometimes!("ha: a silent election link was replaced");
+                    continue;
+                }
+                Ok(LinkEnd::Refused) => PAUSE_AFTER_REFUSAL,
+                Ok(LinkEnd::Closed) | Err(_) => PAUSE,
+            };
             tracing::debug!(address, error = ?ended.err(), "no connection to another member");
             let _ = self.0.events.send(Event::Gone { member: to });
             while letters.try_recv().is_ok() {}
@@ -38,40 +65,47 @@ impl Election {
         }
     }
 
-    /// Writes until the connection ends; whether the other one refuses this one.
+    /// Connects to a member and writes messages to it until the link ends.
     async fn write_to(
         &self,
         (member, address): (u64, &str),
         letters: &mut UnboundedReceiver<Letter>,
-    ) -> io::Result<bool> {
+    ) -> io::Result<LinkEnd> {
         let handles = &self.0.handles;
         let stream = handles.net.connect(address, WAIT_MAX).await?;
         let (mut from, mut to) = split(stream);
         while letters.try_recv().is_ok() {}
         let (mut next, mut introduced) = (None, None);
+        let patience = self.0.config.tick * RECONNECT_TICKS;
+        let mut deadline = handles.clock.monotonic() + patience;
         loop {
             // First, and again whenever the members have changed.
             let since = self.state().decision.members.since;
             let introduction =
                 (introduced.replace(since) != Some(since)).then(|| self.introduction());
-            for letter in introduction.into_iter().chain(next) {
+            for letter in introduction.into_iter().chain(next.take()) {
                 let frame = Frame::Letter(serde_json::to_vec(&letter)?.into());
                 let written = handles.clock.timeout(WAIT_MAX, frame::write(&mut to, &frame)).await;
                 written.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
             }
-            // The other one writes nothing here, unless it refuses this one: whatever comes is the end.
+            // The peer writes only keepalives and refusals. An idle link needs no timer, because the
+            // deadline is checked whenever there is a message to send.
             match race(from.read_u8(), letters.recv()).await {
+                Either::Left(Ok(KEEPALIVE)) => deadline = handles.clock.monotonic() + patience,
+                Either::Right(Some(_)) if handles.clock.monotonic() > deadline => {
+                    return Ok(LinkEnd::Silent);
+                }
                 Either::Right(Some(letter)) => next = Some(letter),
-                Either::Right(None) => return Ok(false),
+                Either::Right(None) => return Ok(LinkEnd::Closed),
                 Either::Left(first) => {
                     let first = [first?];
                     let mut answer = (&first[..]).chain(from);
                     let read = handles.clock.timeout(WAIT_MAX, frame::read(&mut answer)).await;
                     if let Ok(Ok(Frame::Refused(Refused { cause, .. }))) = read {
                         let _ = self.0.events.send(Event::Refused { by: member, cause });
-                        return Ok(true);
+                        return Ok(LinkEnd::Refused);
                     }
-                    return Ok(false);
+                    return Ok(LinkEnd::Closed);
                 }
             }
         }
@@ -88,6 +122,7 @@ impl Election {
             since: members.since,
             address: config.members.get(&config.id).cloned().unwrap_or_default(),
             is_given: members.all.get(&config.id).is_some_and(|own| own.is_given),
+            wants_keepalive: true,
         }
     }
 
@@ -126,13 +161,27 @@ impl Election {
             // An election that has ended needs no address.
             let _ = self.0.events.send(Event::Letter { from: id, letter });
         }
+        let wants_keepalive =
+            matches!(serde_json::from_slice(&text), Ok(Letter::From { wants_keepalive: true, .. }));
+        let (clock, tick) = (&self.0.handles.clock, self.0.config.tick);
+        let mut keepalive_at = clock.monotonic();
         let refused = loop {
             // Again before each letter: it may have been removed meanwhile.
             let id = match self.sender(&text) {
                 Ok(id) => id,
                 Err(cause) => break cause,
             };
-            let Ok(Frame::Letter(text)) = frame::read(&mut stream).await else { return };
+            let next = async {
+                if wants_keepalive && clock.monotonic() >= keepalive_at {
+                    keepalive_at = clock.monotonic() + tick * KEEPALIVE_TICKS;
+                    stream.write_u8(KEEPALIVE).await?;
+                    stream.flush().await?;
+                }
+                frame::read(&mut stream).await
+            };
+            let Ok(Ok(Frame::Letter(text))) = clock.timeout(tick * IDLE_TICKS, next).await else {
+                return;
+            };
             let Ok(letter) = serde_json::from_slice(&text) else { return };
             if self.0.events.send(Event::Letter { from: id, letter }).is_err() {
                 return;

@@ -23,6 +23,7 @@ mod link;
 mod members;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -56,6 +57,19 @@ impl Election {
     /// # Errors
     /// [`ElectionError`].
     pub async fn start(handles: Handles, config: ElectionConfig) -> Result<Self, ElectionError> {
+        Self::start_in_boot(handles, config, None).await
+    }
+
+    /// Starts the election for a member whose confirmed messages are always in the page cache of the boot
+    /// `boot_id`. After a process crash within one boot, that member has lost nothing and votes at once.
+    ///
+    /// # Errors
+    /// [`ElectionError`].
+    pub async fn start_in_boot(
+        handles: Handles,
+        config: ElectionConfig,
+        boot_id: Option<String>,
+    ) -> Result<Self, ElectionError> {
         let listener = handles.net.listen(&config.listen).await.map_err(ElectionError::Listen)?;
         let (events, inbox) = mpsc::unbounded_channel();
         let election = Self(Arc::new(Shared {
@@ -67,7 +81,7 @@ impl Election {
             ended: Stop::new(),
             tasks: Mutex::default(),
         }));
-        let driver = Driver::open(election.clone()).await.map_err(ElectionError::File)?;
+        let driver = Driver::open(election.clone(), boot_id).await.map_err(ElectionError::File)?;
         election.spawn("ha.election", driver.run(inbox));
         election.spawn("ha.election.listen", election.clone().keep_listening(listener));
         Ok(election)

@@ -217,6 +217,21 @@ fn a_leader_whose_disk_was_replaced_does_not_lead_on() {
 }
 
 #[test]
+fn an_elected_member_is_replaced_only_when_its_recovery_stops_making_progress() {
+    run(|world, nodes| async move {
+        let (members, round) = led_by_the_second(&world, &nodes).await;
+        members[1].election.set_candidate(None);
+        let disk = members[1].election.0.handles.disk.clone();
+        for file in 0..40 {
+            disk.create_sparse(&format!("queue-{file}"), 20).await.unwrap();
+            world.sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(members[0].election.leader().0, round, "it was replaced during its recovery");
+        until(&world, "another round begins", || members[0].election.leader().0 > round).await;
+    });
+}
+
+#[test]
 fn whoever_is_wished_for_leads() {
     run(|world, nodes| async move {
         let (members, mut round) = that_keep_up(&world, &nodes).await;

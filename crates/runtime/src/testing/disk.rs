@@ -13,6 +13,8 @@ pub(super) async fn suite(disk: &Disk) {
     only_paths_below_the_root(disk).await;
     one_lock_at_a_time(disk).await;
     space(disk);
+    assert_eq!(disk.boot_id(), disk.boot_id(), "the boot id changed without a reboot");
+    assert!(disk.boot_id().is_some_and(|id| !id.is_empty()), "the boot id is missing");
     pinned_memory_is_as_it_was(disk);
 }
 

@@ -1,0 +1,189 @@
+//! Brokers that have lost their quorum or their disk must not act as the master.
+
+use broker::{Broker, BrokerConfig, Peers, Role};
+use protocol::body::LockBatchRequestBody;
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use sim::fault::{bandwidth, partition, wiped_disk};
+use sim::{Control, Node, World};
+use store::FlushMode;
+
+use crate::scene::{SECOND, commit_header, config, send_header, send_request};
+
+const NAMES: [&str; 3] = ["one", "two", "three"];
+
+/// Up to three brokers of one name, a name server and a client.
+struct Cluster {
+    control: Control,
+    client: remoting::Client,
+}
+
+fn run(seed: u64, scenario: impl AsyncFnOnce(Cluster)) {
+    let world = World::new(seed);
+    for name in NAMES {
+        world.node(name);
+    }
+    let (namesrv, client) = (world.node("namesrv"), world.node("client"));
+    let handles = remoting::Handles::from(&world.runtime(&client));
+    let client = remoting::Client::new(handles, None, remoting::ClientConfig::default());
+    let (control, runtime) = (world.control(), world.runtime(&namesrv));
+    world.block_on(async {
+        control.spawn_on(&namesrv, async move {
+            let config =
+                namesrv::NamesrvConfig { listen: "namesrv:9876".into(), ..Default::default() };
+            let _namesrv = namesrv::Namesrv::start(&runtime, config).await.expect("it starts");
+            std::future::pending::<()>().await;
+        });
+        scenario(Cluster { control: control.clone(), client }).await;
+    });
+}
+
+impl Cluster {
+    fn node(&self, at: usize) -> Node {
+        self.control.node(NAMES[at])
+    }
+
+    /// Returns the configuration of a SYNC_MASTER (`at` is 0) or one of its slaves.
+    fn replica(&self, at: usize) -> BrokerConfig {
+        let host = self.node(at).ip();
+        BrokerConfig {
+            listen: format!("{host}:10911"),
+            namesrv: vec!["namesrv:9876".into()],
+            id: at as i64,
+            configured_id: at as i64,
+            role: if at == 0 { Role::SyncMaster } else { Role::Slave },
+            ha_listen: Some(format!("{host}:20000")),
+            ha_optional: false,
+            ha_master: (at > 0).then(|| format!("{}:20000", self.node(0).ip())),
+            ..config(FlushMode::Sync)
+        }
+    }
+
+    /// Returns the configuration of a member of a DLedger group.
+    fn member(&self, at: usize) -> BrokerConfig {
+        let addresses =
+            (1..).zip((0..3).map(|at| format!("{}:20000", self.node(at).ip()))).collect();
+        let (group, own) = ("group".into(), at as u64 + 1);
+        let peers =
+            Peers { group, own, addresses, preferred: Some(1), write_names: false, tick_ms: 100 };
+        BrokerConfig { peers: Some(peers), ..self.replica(at) }
+    }
+
+    /// Runs a broker and restarts it whenever its role changes.
+    fn start(&self, at: usize, config: BrokerConfig) {
+        let runtime = self.control.runtime(&self.node(at));
+        self.control.spawn_on(&self.node(at), async move {
+            let mut broker = Broker::start(&runtime, config.clone()).await.expect("it starts");
+            loop {
+                broker.changed().await;
+                broker.stop().await.expect("it stops");
+                let restarted = Broker::start_in(&runtime, config.clone(), broker.election());
+                broker = restarted.await.expect("it restarts");
+            }
+        });
+    }
+
+    async fn request(&self, at: usize, request: RemotingCommand) -> Option<RemotingCommand> {
+        let (client, address) = (self.client.clone(), format!("{}:10911", self.node(at).ip()));
+        let response = async move { client.request(&address, request, 3 * SECOND).await.ok() };
+        self.control.on(&self.control.node("client"), response).await.flatten()
+    }
+
+    async fn code(&self, at: usize, request: RemotingCommand) -> Option<ResponseCode> {
+        self.request(at, request).await.map(|response| response.response_code())
+    }
+
+    async fn send(&self, at: usize, body: &str) {
+        let code = self.code(at, send_request(&send_header(""), body)).await;
+        assert_eq!(code, Some(ResponseCode::SUCCESS));
+    }
+
+    /// Returns the first status of a broker, waiting up to two minutes for the broker to listen.
+    async fn status(&self, at: usize) -> ha::Status {
+        for _ in 0..12_000 {
+            let request =
+                RemotingCommand::request_without_header(RequestCode::GET_BROKER_HA_STATUS);
+            if let Some(response) = self.request(at, request).await {
+                return ha::Status::read(&response.body).expect("it is a status");
+            }
+            self.control.sleep(SECOND / 100).await;
+        }
+        panic!("{} does not respond", NAMES[at]);
+    }
+
+    async fn promote(&self, at: usize) {
+        let request = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+        assert_eq!(self.code(at, request).await, Some(ResponseCode::SUCCESS));
+        self.control.sleep(3 * SECOND).await;
+    }
+
+    fn restart(&self, at: usize) {
+        self.control.restart(&self.node(at));
+        self.start(at, self.replica(at));
+    }
+}
+
+#[test]
+fn a_leader_without_a_quorum_rejects_offset_commits_and_locks() {
+    run(1, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.control.sleep(20 * SECOND).await;
+        assert!(cluster.status(0).await.leads);
+        cluster.send(0, "first").await;
+        let codes = async || {
+            let commit = RemotingCommand::request(
+                RequestCode::UPDATE_CONSUMER_OFFSET,
+                &commit_header("CG", 1),
+            );
+            let lock = RemotingCommand::request_without_header(RequestCode::LOCK_BATCH_MQ);
+            let lock = lock.with_body(LockBatchRequestBody::default().encode());
+            [cluster.code(0, commit).await, cluster.code(0, lock).await]
+        };
+        assert_eq!(codes().await, [Some(ResponseCode::SUCCESS); 2]);
+        for other in 1..3 {
+            partition::both_ways(&cluster.control, &cluster.node(0), &cluster.node(other));
+        }
+        cluster.control.sleep(3 * SECOND).await;
+        assert_eq!(codes().await, [Some(ResponseCode::SERVICE_NOT_AVAILABLE); 2]);
+    });
+}
+
+#[test]
+fn a_replaced_master_on_an_empty_disk_starts_as_a_slave() {
+    run(2, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.send(0, "first").await;
+        cluster.control.kill(&cluster.node(0));
+        wiped_disk::wipe(&cluster.control, &cluster.node(0));
+        cluster.promote(1).await;
+        cluster.restart(0);
+        assert!(!cluster.status(0).await.leads);
+        cluster.control.sleep(10 * SECOND).await;
+        assert_eq!(cluster.status(0).await.end, cluster.status(1).await.end);
+    });
+}
+
+#[test]
+fn a_promoted_slave_fetches_a_longer_log_for_as_long_as_that_takes() {
+    run(3, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        // The reconnect tells this slave about the other one.
+        cluster.control.kill(&cluster.node(2));
+        cluster.restart(2);
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.control.kill(&cluster.node(2));
+        for _ in 0..100 {
+            cluster.send(0, &"x".repeat(20_000)).await;
+        }
+        cluster.control.kill(&cluster.node(0));
+        let end = cluster.status(1).await.end;
+        // 2 MB take about 15 s.
+        bandwidth::one_way(&cluster.control, &cluster.node(1), &cluster.node(2), Some(130_000));
+        cluster.restart(2);
+        assert!(cluster.status(2).await.end < end);
+        cluster.promote(2).await;
+        let promoted = cluster.status(2).await;
+        assert_eq!((promoted.leads, promoted.end), (true, end));
+    });
+}
