@@ -18,6 +18,7 @@ use crate::node::Node;
 use crate::removal::Removal;
 use crate::task::{FailureSlot, SimTasks, Spawner};
 use crate::trace::{Aspect, Event, Trace};
+use crate::trap::Traps;
 
 /// The controls of a world: its nodes' lives, its time, its trace. Clones control the same world
 /// and may be moved into tasks.
@@ -35,6 +36,7 @@ struct Shared {
     /// The nodes by the executor's names for them, under a lock of their own: who asks may be a task
     /// that is dropped while the machines are held.
     nodes: Mutex<Vec<(NodeId, Node)>>,
+    traps: Traps,
 }
 
 /// What belongs to a node besides its name.
@@ -73,7 +75,16 @@ impl Control {
             failure,
             census: Census::default(),
         };
-        Self(Arc::new(Shared { ground, madsim, hub, spawner, epoch_ms, machines, nodes }))
+        Self(Arc::new(Shared {
+            ground,
+            madsim,
+            hub,
+            spawner,
+            epoch_ms,
+            machines,
+            nodes,
+            traps: Traps::default(),
+        }))
     }
 
     /// The node of that name, made and started if there is none yet.
@@ -301,6 +312,21 @@ impl Control {
     /// Returns when the node's disk was in that state so many times more, and still is.
     pub async fn disk_dangers(&self, node: &Node, danger: Danger, count: u64) {
         self.disk(node).after_dangers(danger, count).await;
+    }
+
+    /// Returns the node that reaches the `sometimes!` probe `name` for the `count`th time after this call.
+    pub fn probe_reached(
+        &self,
+        name: &str,
+        count: u64,
+    ) -> impl Future<Output = Option<Node>> + use<> {
+        let reached = self.0.traps.set(name, count);
+        async { reached.await.ok() }
+    }
+
+    /// Records that the running node has reached the probe `name`.
+    pub(crate) fn reach_probe(&self, name: &str) {
+        self.0.traps.reached(name, || self.here());
     }
 
     /// The true wall clock, in milliseconds since the Unix epoch: what a clock without fault shows.

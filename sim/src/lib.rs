@@ -30,6 +30,7 @@ mod rng;
 mod task;
 mod timer;
 mod trace;
+mod trap;
 mod waits;
 mod world;
 

@@ -7,6 +7,8 @@ use std::rc::Rc;
 use runtime::Rng;
 use runtime::probe::Observer;
 
+use crate::control::Control;
+
 /// How often a probe was reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProbeCount {
@@ -20,6 +22,7 @@ pub struct ProbeCount {
 /// for the whole of a seed: a site that may misbehave at all does so now and then.
 pub struct Probes {
     root: Rng,
+    control: Control,
     state: RefCell<State>,
 }
 
@@ -41,8 +44,8 @@ const AWAKE: f64 = 0.25;
 const MISBEHAVES: f64 = 0.25;
 
 impl Probes {
-    pub(crate) fn new(root: Rng) -> Rc<Self> {
-        Rc::new(Self { root, state: RefCell::default() })
+    pub(crate) fn new(root: Rng, control: Control) -> Rc<Self> {
+        Rc::new(Self { root, control, state: RefCell::default() })
     }
 
     /// Lets `buggify!` sites misbehave from now on, or not. Off at first.
@@ -67,6 +70,9 @@ impl Observer for Probes {
         let count = state.goals.entry(name).or_default();
         count.reached += 1;
         count.held += u64::from(held);
+        if held {
+            self.control.reach_probe(name);
+        }
     }
 
     fn buggify(&self, name: &'static str) -> bool {

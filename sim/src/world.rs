@@ -41,10 +41,10 @@ impl World {
         let (trace, incidents) = (Trace::default(), Incidents::default());
         let removals = Removals::default();
         let ground = Ground { timers, trace, root: root.clone(), incidents, removals, keeper };
-        let probes = Probes::new(root);
-        runtime::probe::install(Some(probes.clone()));
         let failure = FailureSlot::default();
         let control = Control::new(ground, madsim.handle().clone(), failure.clone());
+        let probes = Probes::new(root, control.clone());
+        runtime::probe::install(Some(probes.clone()));
         Self { seed, madsim, control, probes, failure }
     }
 

@@ -119,6 +119,17 @@ pub enum NemesisKind {
     MisdirectedWrite,
     /// The machine loses power and comes back with an empty disk.
     WipeDisk,
+    /// For more than a minute, the broker reaches only one of the other brokers. Clients still reach it.
+    PartialPartition,
+    /// The stores of a group are backed up and its leader is killed. Later one member is restored from
+    /// its backup. In half of the cases the whole group restarts at that moment.
+    Restore,
+    /// A group starts as a single broker. At the start of the fault phase that broker is stopped and
+    /// becomes a member, and the other members start with empty stores and replicate slowly.
+    Convert,
+    /// A broker is killed, loses power or stalls at a probe in the product code, such as just after it has
+    /// persisted a vote or truncated its log.
+    AtProbe,
 }
 
 impl NemesisKind {

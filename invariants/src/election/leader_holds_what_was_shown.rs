@@ -41,6 +41,10 @@ impl Invariant for LeaderHoldsWhatWasShown {
         for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {
             let (earlier, later) =
                 if other.round < standing.round { (other, standing) } else { (standing, other) };
+            if earlier.round == 0 && later.start == 0 {
+                // The first epoch of a converted broker includes its existing log, so it starts at 0.
+                continue;
+            }
             found.check(earlier.shown <= later.start, [*index, event.index], || {
                 let (shown, start) = (earlier.shown, later.start);
                 format!(
@@ -65,6 +69,17 @@ fn may_have_lost(world: &World<'_>, copy: &Replica) -> bool {
 mod tests {
     use super::*;
     use crate::testing::{Run, stands};
+
+    #[test]
+    fn the_log_of_a_converted_broker_may_start_the_first_epoch_but_must_not_be_lost() {
+        let mut run = Run::elected(LeaderHoldsWhatWasShown::default());
+        let converted = run.event(stands("n", Standing { shown: 100, ..Standing::default() }));
+        run.event(stands("n", Standing { round: 1, ..Standing::default() }));
+        run.assert_green();
+        let short = Standing { round: 2, start: 30, ..Standing::default() };
+        let short = run.event(stands("slave", short));
+        run.assert_red(&[converted, short]);
+    }
 
     #[test]
     fn an_old_leader_that_shows_its_unconfirmed_tail_is_caught() {

@@ -56,6 +56,12 @@ const ABSENCE_MIN: Duration = Duration::from_secs(160);
 /// Longer than brokers take to replace a leader whose disk stands still.
 const STALL_MIN: Duration = Duration::from_secs(40);
 
+/// Longer than a group with a quorum may be unavailable.
+const PARTIAL_PARTITION_MIN: Duration = Duration::from_secs(60);
+
+/// Long enough for an election between a backup and its restore.
+const BACKUP_AGE_MIN: Duration = Duration::from_secs(12);
+
 fn hits(target: Target, node: &str) -> bool {
     let (broker, namesrv) = (node.starts_with("broker"), node.starts_with("namesrv"));
     match target {
@@ -110,6 +116,8 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
         NemesisKind::SlowStart => lasts + SLOW_START_MIN,
         NemesisKind::StalledDisk => lasts + STALL_MIN,
         NemesisKind::Absence => ABSENCE_MIN + lasts * 3,
+        NemesisKind::PartialPartition => PARTIAL_PARTITION_MIN + lasts / 4,
+        NemesisKind::Restore => BACKUP_AGE_MIN + lasts / 4,
         _ => lasts,
     };
     let mut strike = Strike::new(at, kind, node, lasts).with_amount(amount);
@@ -120,6 +128,24 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
             strike.danger = Some(dangers[rng.below(dangers.len() as u64) as usize]);
             strike.count = 1 + rng.below(6);
         }
+        NemesisKind::PartialPartition => {
+            strike.at /= 2;
+            strike.place = rng.below(1 << 20);
+        }
+        NemesisKind::Restore => {
+            strike.at /= 2;
+            strike.whole_group = rng.chance(0.5);
+        }
+        NemesisKind::Convert => {
+            strike.at = Duration::ZERO;
+            strike.bytes = [2_000, 5_000, 20_000][rng.below(3) as usize];
+        }
+        NemesisKind::AtProbe => {
+            strike.at /= 2;
+            strike.probe = PROBES[rng.below(PROBES.len() as u64) as usize].to_owned();
+            strike.count = 1 + rng.below(2);
+            strike.place = rng.below(3);
+        }
         NemesisKind::SlowFiles => {
             strike.files = SLOW_FILES[rng.below(SLOW_FILES.len() as u64) as usize].to_owned();
             strike.delay_ms = [20, 200, 2_000][rng.below(3) as usize];
@@ -128,6 +154,17 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
     }
     strike
 }
+
+/// The `sometimes!` probes that mark a narrow window in which a crash or a stall is dangerous.
+const PROBES: [&str; 7] = [
+    "ha: a vote or a Raft entry was persisted",
+    "ha: a leader began its epoch",
+    "ha: a slave's log was cut",
+    "ha: a follower saved its leader's epochs",
+    "ha: a follower caught up",
+    "ha: a member was elected",
+    "ha: a slave saved a table",
+];
 
 /// Parts of the paths of files that may be slow while the others are not.
 const SLOW_FILES: [&str; 5] =

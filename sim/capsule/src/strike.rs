@@ -62,6 +62,12 @@ pub struct Strike {
     /// Whether the kernel forgets the page at once, so that the next read sees the device.
     #[serde(default, skip_serializing_if = "is_false")]
     pub uncached: bool,
+    /// Whether the other brokers of the group also restart.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub whole_group: bool,
+    /// The `sometimes!` probe that triggers the fault.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub probe: String,
     /// All parameters in one number, as files of format 1 have them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     amount: Option<i64>,
@@ -103,6 +109,8 @@ impl Strike {
             files: String::new(),
             outwards: false,
             uncached: false,
+            whole_group: false,
+            probe: String::new(),
             amount: None,
         }
     }

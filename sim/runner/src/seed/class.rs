@@ -27,6 +27,8 @@ pub(crate) fn of_strike(strike: &Strike) -> Option<String> {
         NemesisKind::SlowDisk if strike.slower == 0 => "stalled_disk",
         NemesisKind::FullDisk
         | NemesisKind::SyncError
+        | NemesisKind::Restore
+        | NemesisKind::AtProbe
         | NemesisKind::PowerFailAmid
         | NemesisKind::PowerFailInDanger
         | NemesisKind::RemoveError

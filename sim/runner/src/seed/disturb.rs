@@ -23,6 +23,14 @@ pub(crate) fn begin(control: &Control, node: &Node, strike: &Strike) {
         NemesisKind::AcceptError => {
             accept_error::chance(control, node, strike.percent as f64 / 100.0);
         }
+        NemesisKind::PartialPartition => {
+            let is_broker = |other: &Node| other.name().starts_with("broker");
+            let mut brokers: Vec<Node> = others(control, node).filter(is_broker).collect();
+            if !brokers.is_empty() {
+                brokers.remove(strike.place as usize % brokers.len());
+            }
+            brokers.iter().for_each(|other| partition::both_ways(control, node, other));
+        }
         _ => others(control, node).for_each(|other| between(control, (node, &other), strike)),
     }
 }
@@ -69,7 +77,7 @@ pub(crate) fn end(control: &Control, node: &Node, kind: NemesisKind) {
     }
     for other in others(control, node) {
         match kind {
-            NemesisKind::Partition | NemesisKind::OneWay => {
+            NemesisKind::Partition | NemesisKind::PartialPartition | NemesisKind::OneWay => {
                 partition::heal(control, node, &other);
             }
             NemesisKind::Clog => clog::both_ways(control, node, &other, Duration::ZERO),
@@ -93,6 +101,7 @@ pub(crate) fn is_between_nodes(kind: NemesisKind) -> bool {
     matches!(
         kind,
         NemesisKind::Partition
+            | NemesisKind::PartialPartition
             | NemesisKind::OneWay
             | NemesisKind::Reset
             | NemesisKind::HalfOpen

@@ -57,6 +57,7 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
             None => played.await,
         }
         director.observer.catch_up();
+        stalls.extend(director.outage().map(|outage| verdict::stall(&outage, &director)));
         (director, stalls)
     };
     let (director, stalls) = log.watch(|| world.block_on(played));
@@ -144,11 +145,11 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
     director.namesrv = addresses;
     director.has_accounts = plan.brokers.iter().any(|broker| broker.accounts);
     for node in namesrvs {
-        director.add_server(Server { node, role: Role::Namesrv });
+        director.add_server(Server::new(node, Role::Namesrv));
     }
-    for (node, config) in brokers {
-        director.add_server(Server { node, role: Role::Broker(Box::new(config)) });
-    }
+    let servers =
+        brokers.into_iter().map(|(node, it)| Server::new(node, Role::Broker(Box::new(it))));
+    director.add_brokers(servers.collect(), &plan.strikes);
     director
 }
 

@@ -12,9 +12,11 @@ use namesrv::{Namesrv, NamesrvConfig};
 use runtime::Clock;
 use runtime::sync::{Either, Stop, race};
 use sim::{Control, Life, Node};
+use sim_capsule::Strike;
 use store::{Store, StoreConfig, StoreHandles};
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::availability::LastServed;
 use super::config::NAMESRV_PORT;
 
 /// What a slave leaves for its next start when its log has gone another way than its master's.
@@ -40,6 +42,15 @@ pub(crate) struct Server {
     pub(crate) node: Node,
     /// What runs there.
     pub(crate) role: Role,
+    /// When it was last seen to lead a group with a quorum.
+    pub(crate) served: LastServed,
+}
+
+impl Server {
+    /// Returns a server that has not started yet.
+    pub(crate) fn new(node: Node, role: Role) -> Self {
+        Self { node, role, served: LastServed::default() }
+    }
 }
 
 /// News of a server for whoever directs the run.
@@ -80,6 +91,13 @@ pub(crate) enum News {
         fault: Fault,
         /// The class of fault that it counts as.
         class: &'static str,
+    },
+    /// A broker reached the probe at which this fault was waiting.
+    AtProbe {
+        /// The node.
+        node: Node,
+        /// The fault to inject now.
+        strike: Box<Strike>,
     },
     /// A broker takes the messages of its name from now on.
     Leads {
@@ -141,7 +159,9 @@ pub(crate) async fn start(
     let node = server.node.clone();
     match server.role {
         Role::Namesrv => start_namesrv(&control, node, to).await,
-        Role::Broker(config) => start_broker(&control, node, *config, (twice, stop), to).await,
+        Role::Broker(config) => {
+            start_broker(&control, node, (*config, server.served), (twice, stop), to).await
+        }
     }
 }
 
@@ -165,7 +185,7 @@ async fn start_namesrv(control: &Control, node: Node, to: UnboundedSender<News>)
 async fn start_broker(
     control: &Control,
     node: Node,
-    config: BrokerConfig,
+    (config, served): (BrokerConfig, LastServed),
     (twice, stop): (bool, Stop),
     to: UnboundedSender<News>,
 ) {
@@ -203,6 +223,7 @@ async fn start_broker(
     let about = node.clone();
     // As `hotfire broker` does, if nobody kills it first.
     let in_order = control.stream(&format!("fault/failed/{node}/{incarnation}")).chance(0.5);
+    let truth = control.clone();
     control.spawn_on(&node, async move {
         let mut started = Broker::start(&runtime, config.clone()).await;
         let end = started.as_ref().map(|_| ()).map_err(ToString::to_string);
@@ -223,7 +244,8 @@ async fn start_broker(
                 }
                 _ => Ok(()),
             };
-            let watching = watch_member(broker, (&config, &about), &runtime.clock, &to);
+            let serves = || served.set(truth.now_true_ms());
+            let watching = watch_member(broker, (&config, &about), &runtime.clock, (&to, serves));
             let ended = race(watching, race(broker.failed(), stop.stopped()));
             let Either::Left(()) = race(broker.changed(), ended).await else { break };
             // The start recovers what is left.
@@ -268,13 +290,16 @@ async fn watch_member(
     broker: &Broker,
     (config, node): (&BrokerConfig, &Node),
     clock: &Clock,
-    to: &UnboundedSender<News>,
+    (to, serves): (&UnboundedSender<News>, impl Fn()),
 ) {
     let Some(peers) = &config.peers else { return std::future::pending().await };
     let name = &config.name;
     let tell = |what| drop(to.send(News::Seen(Box::new(what))));
     let (store, mut last, mut has_risen) = (broker.store(), None::<Standing>, false);
     while let Some(status) = broker.copies() {
+        if status.leads && status.trouble.is_none() && status.replicas.iter().any(|it| it.in_sync) {
+            serves();
+        }
         let standing = Standing {
             round: status.epoch,
             start: status.epoch_start,

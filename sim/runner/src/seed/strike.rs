@@ -73,6 +73,7 @@ pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
             let for_ms = strike.lasts.as_millis() as u64;
             Some(vec![Fault::Network { what: format!("Removed for {for_ms} ms"), for_ms }])
         }
+        NemesisKind::Restore | NemesisKind::Convert | NemesisKind::AtProbe => Some(Vec::new()),
         NemesisKind::Stop | NemesisKind::PowerFailAmid | NemesisKind::PowerFailInDanger => {
             alive(life)?;
             Some(Vec::new())

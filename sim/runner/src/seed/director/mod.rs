@@ -1,5 +1,7 @@
 //! Directs a run: starts servers and clients, strikes, undoes, heals.
 
+mod operations;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,6 +9,7 @@ use std::time::Duration;
 
 use invariants::history::What;
 use invariants::ledger::Fault;
+use invariants::promise::Replication;
 use runtime::Rng;
 use runtime::sync::{Either, Stop, race};
 use sim::{Control, Life, Node};
@@ -15,6 +18,8 @@ use tokio::sync::mpsc;
 use workloads::scenario::NemesisKind;
 use workloads::{Recorder, Stage, Workload};
 
+use self::operations::Operations;
+use super::availability::{self, Served};
 use super::observer::Observer;
 use super::servers::{self, DOWN, News, Server};
 use super::strike::Ambush;
@@ -82,6 +87,11 @@ pub(crate) struct Director {
     away: Arc<AtomicUsize>,
     /// Raised when nothing strikes any more.
     healed: Stop,
+    operations: Operations,
+    /// When each DLedger group was first seen to serve, in ms of true time.
+    first_served: BTreeMap<String, u64>,
+    /// The first outage of a group that had a healthy quorum.
+    outage: Option<String>,
     steps: u64,
     news: (mpsc::UnboundedSender<News>, mpsc::UnboundedReceiver<News>),
     /// The node on which starts are carried out.
@@ -118,6 +128,9 @@ impl Director {
             followed: BTreeMap::new(),
             away: Arc::default(),
             healed: Stop::new(),
+            operations: Operations::default(),
+            first_served: BTreeMap::new(),
+            outage: None,
             steps: 0,
             news: mpsc::unbounded_channel(),
             stagehand,
@@ -188,6 +201,7 @@ impl Director {
         loop {
             self.note_doubts();
             self.observer.catch_up();
+            self.check_availability();
             if done(self) {
                 return true;
             }
@@ -207,6 +221,30 @@ impl Director {
                 Either::Left(Some(news)) => self.hear(news),
                 Either::Left(None) | Either::Right(()) => {}
             }
+        }
+    }
+
+    /// Returns the first outage of a DLedger group that had a healthy quorum.
+    pub(crate) fn outage(&self) -> Option<String> {
+        self.outage.clone()
+    }
+
+    fn check_availability(&mut self) {
+        let watch = self.observer.watch();
+        let groups = watch.cluster().iter().filter(|(_, it)| it.replication == Replication::Raft);
+        for (name, group) in groups {
+            let is_member =
+                |it: &&Server| group.copies.iter().any(|copy| copy.node == it.node.name());
+            let last_ms = self.servers.values().filter(is_member).map(|it| it.served.get()).max();
+            let Some(last_ms) = last_ms.filter(|ms| *ms > 0 && self.outage.is_none()) else {
+                continue;
+            };
+            let first_ms = *self.first_served.entry(name.clone()).or_insert(last_ms);
+            let now_ms = self.control.now_true_ms();
+            let outage =
+                availability::outage(group, Served { first_ms, last_ms }, watch.ledger(), now_ms);
+            let at = self.control.elapsed().as_secs();
+            self.outage = outage.map(|outage| format!("at {at} s, {name} had {outage}"));
         }
     }
 
@@ -277,6 +315,7 @@ impl Director {
     fn take(&mut self, step: Step) {
         match step {
             Step::Strike(strike) => self.strike(strike),
+            Step::Undo(strike) if strike.kind == NemesisKind::Restore => self.restore(&strike),
             Step::Undo(strike) => strike::undo(&self.control, &strike),
             // One that was struck twice while it was down is up since the first of its starts.
             // Another would be a kill that no ledger knows.
@@ -294,6 +333,9 @@ impl Director {
     }
 
     fn strike(&mut self, mut strike: Strike) {
+        if strike.kind == NemesisKind::Restore {
+            return self.back_up(strike);
+        }
         if let Some(leader) = self.leader_beside(&strike.node).filter(|_| strike.at_leader) {
             leader.name().clone_into(&mut strike.node);
         }
@@ -317,6 +359,8 @@ impl Director {
         match strike.kind {
             NemesisKind::Promote => self.promote_below(&node),
             NemesisKind::RemoveMember => self.remove_for(&node, strike.lasts),
+            NemesisKind::Convert => self.convert(&strike),
+            NemesisKind::AtProbe => self.wait_at_probe(&strike),
             _ => {}
         }
         let ends = |fault: &Fault| {
@@ -549,6 +593,7 @@ impl Director {
                     self.step_down(&old);
                 }
             }
+            News::AtProbe { node, strike } => self.strike_at_probe(&node, *strike),
             News::Seen(what) => {
                 self.recorder.record(*what);
             }
@@ -575,6 +620,7 @@ impl Director {
                     let fault = if clean { Fault::Stopped } else { Fault::ProcessKill };
                     self.end(&node, fault);
                     self.ended(&node);
+                    self.finish_conversion(&node);
                 }
             }
             News::Struck { node, fault, class } => {

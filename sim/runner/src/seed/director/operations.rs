@@ -1,0 +1,148 @@
+//! Faults that take several steps: backup and restore, converting a single broker to a group, and
+//! faults that wait at a probe.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use invariants::ledger::Fault;
+use runtime::sync::{Either, race};
+use sim::fault::wiped_disk;
+use sim::{DiskImages, Node};
+use sim_capsule::Strike;
+use workloads::scenario::NemesisKind;
+
+use super::super::servers::{News, Role, Server};
+use super::{Director, Step};
+
+/// The downtime of a group that restarts as a whole. All members return together, because a restored
+/// member is safe only while the others are reachable.
+const RESTART_DOWNTIME: Duration = Duration::from_millis(500);
+
+/// The state of the operations in progress.
+#[derive(Default)]
+pub(super) struct Operations {
+    backups: BTreeMap<Node, DiskImages>,
+    /// The members of a group whose first member still runs as a single broker.
+    unconverted: Vec<Server>,
+    /// Whether the shutdown of that broker has been requested.
+    is_converting: bool,
+}
+
+impl Director {
+    /// Adds and starts the brokers. A group that is converted later starts as a single broker.
+    pub(crate) fn add_brokers(&mut self, brokers: Vec<Server>, strikes: &[Strike]) {
+        let group_of = |server: &Server| match &server.role {
+            Role::Broker(config) if config.peers.is_some() => Some(config.name.clone()),
+            _ => None,
+        };
+        let convert = strikes.iter().find(|strike| strike.kind == NemesisKind::Convert);
+        let target =
+            convert.and_then(|it| brokers.iter().find(|server| server.node.name() == it.node));
+        let converted = target.and_then(group_of);
+        for mut server in brokers {
+            if converted.is_some() && group_of(&server) == converted {
+                self.operations.unconverted.push(server.clone());
+                let Role::Broker(config) = &mut server.role else { continue };
+                if self.operations.unconverted.len() > 1 {
+                    continue;
+                }
+                (config.peers, config.ha_listen) = (None, None);
+            }
+            self.add_server(server);
+        }
+    }
+
+    /// Stops the single broker that becomes the first member of a group.
+    pub(super) fn convert(&mut self, strike: &Strike) {
+        for member in &mut self.operations.unconverted {
+            if let Role::Broker(config) = &mut member.role {
+                config.slave_catch_up_rate = Some(strike.bytes);
+            }
+        }
+        if let Some(stop) =
+            self.operations.unconverted.first().and_then(|it| self.stops.get(&it.node))
+        {
+            self.operations.is_converting = true;
+            stop.stop();
+        }
+    }
+
+    /// Starts all members of the group, if `stopped` is the single broker that is being converted.
+    pub(super) fn finish_conversion(&mut self, stopped: &Node) {
+        let Operations { unconverted, is_converting, .. } = &mut self.operations;
+        if *is_converting && unconverted.first().is_some_and(|first| first.node == *stopped) {
+            for member in std::mem::take(unconverted) {
+                self.add_server(member);
+            }
+        }
+    }
+
+    /// Backs up every store of a group, kills its leader so that the backups miss an election, and
+    /// schedules the restore.
+    pub(super) fn back_up(&mut self, strike: Strike) {
+        for node in self.group_of(&strike.node) {
+            self.log(&node, "is backed up");
+            self.operations.backups.insert(node.clone(), self.control.disk_image(&node));
+        }
+        let mut kill =
+            Strike::new(strike.at, NemesisKind::Kill, strike.node.clone(), Duration::ZERO);
+        kill.at_leader = true;
+        self.strike(kill);
+        self.at(self.control.elapsed() + strike.lasts, Step::Undo(strike));
+    }
+
+    /// Replaces the store of one member with its backup.
+    pub(super) fn restore(&mut self, strike: &Strike) {
+        let leader = self.leader_beside(&strike.node).filter(|_| strike.at_leader).cloned();
+        let Some(node) = leader.or_else(|| self.control.find(&strike.node)) else { return };
+        let Some(backup) = self.operations.backups.remove(&node) else { return };
+        self.log(&node, "is restored from its backup");
+        self.observer.count("restore");
+        for member in self.group_of(&strike.node) {
+            if member == node || strike.whole_group {
+                self.end(&member, Fault::ProcessKill);
+                self.ended_for(&member, RESTART_DOWNTIME);
+            }
+        }
+        wiped_disk::wipe(&self.control, &node);
+        for (path, bytes) in &backup.cache {
+            self.control.lay_file(&node, path, bytes).expect("the path comes from this disk");
+        }
+        self.observer.fault(node.name(), Fault::DiskLost);
+    }
+
+    /// Waits in the background until any broker reaches the probe that triggers this fault.
+    pub(super) fn wait_at_probe(&self, strike: &Strike) {
+        let reached = self.control.probe_reached(&strike.probe, strike.count);
+        let (healed, news, strike) =
+            (self.healed.clone(), self.news.0.clone(), Box::new(strike.clone()));
+        self.control.spawn_on(&self.stagehand, async move {
+            if let Either::Right(Some(node)) = race(healed.stopped(), reached).await {
+                // The receiver is gone when the run is over.
+                let _ = news.send(News::AtProbe { node, strike });
+            }
+        });
+    }
+
+    /// Injects the fault that was waiting at a probe. No simulated time has passed since `node` reached it.
+    pub(super) fn strike_at_probe(&mut self, node: &Node, mut strike: Strike) {
+        if self.healed.is_stopped() {
+            return;
+        }
+        self.log(node, &format!("reached the probe `{}`", strike.probe));
+        self.observer.count("at_probe");
+        let kinds = [NemesisKind::Kill, NemesisKind::PowerFail, NemesisKind::Pause];
+        (strike.kind, strike.at_leader) = (kinds[strike.place as usize % kinds.len()], false);
+        node.name().clone_into(&mut strike.node);
+        self.strike(strike);
+    }
+
+    /// Returns the brokers that have the same broker name as `node`.
+    fn group_of(&self, node: &str) -> Vec<Node> {
+        let name = |at: &Node| self.broker_of(at).map(|(name, _)| name);
+        let Some(wanted) = self.control.find(node).and_then(|node| name(&node)) else {
+            return Vec::new();
+        };
+        self.servers.keys().filter(|at| name(at).as_ref() == Some(&wanted)).cloned().collect()
+    }
+}
