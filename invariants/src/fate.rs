@@ -127,13 +127,30 @@ pub fn fate(said: &Said, replica: &Replica, ledger: &Ledger) -> Fate {
     fate_since(said, replica, ledger, 0)
 }
 
-/// The same for a copy that had it when the ledger got the entry with index `held`: what struck
-/// before took nothing, unless it lay in wait.
+/// Returns the fate of a message on a replica that had it when the fault log received the entry with
+/// index `held`. Earlier faults count only if their effect was latent.
 pub(crate) fn fate_since(said: &Said, replica: &Replica, ledger: &Ledger, held: usize) -> Fate {
+    first_loss(said, replica, ledger, held, |_| true)
+}
+
+/// Returns the fate of a committed message on a replica. A step-down truncates only uncommitted
+/// messages, so it is no excuse here.
+pub(crate) fn committed_fate(said: &Said, replica: &Replica, ledger: &Ledger) -> Fate {
+    first_loss(said, replica, ledger, 0, |fault| !matches!(fault, Fault::SteppedDown { .. }))
+}
+
+/// Returns the fate of a message after those faults from index `held` on that match `applies`.
+fn first_loss(
+    said: &Said,
+    replica: &Replica,
+    ledger: &Ledger,
+    held: usize,
+    applies: fn(&Fault) -> bool,
+) -> Fate {
     let struck = |entry: &Entry| entry.index >= held && entry.at_ms >= said.from_ms;
     let mut since =
         ledger.of(&replica.node).filter(|entry| struck(entry) || lies_in_wait(entry, ledger, said));
-    match since.find(|entry| excuses(entry, said, replica, ledger)) {
+    match since.find(|entry| applies(&entry.fault) && excuses(entry, said, replica, ledger)) {
         None => Fate::Kept,
         Some(entry) if matches!(entry.fault, Fault::DiskLost | Fault::Deleted(_)) => {
             Fate::Gone(entry.index)
@@ -199,7 +216,7 @@ fn excuses(entry: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> bo
         | Fault::Stopped
         | Fault::GaveUp
         | Fault::Leads { .. } => false,
-        // Its log is cut to what it shares with the one that it follows.
+        // The replica truncates what the new leader lacks. See `committed_fate` for the exception.
         Fault::SteppedDown { .. } => true,
     }
 }

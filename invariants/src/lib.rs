@@ -6,7 +6,8 @@
 //!
 //! *Invariant:* this package is pure. It knows no clock, no randomness and no file; it observes and
 //! changes nothing. Whatever a property excuses, it excuses with an entry of the ledger, by way of
-//! the one function [`promise::owes`].
+//! the one function [`promise::owes`]. The exception is the reference model in `model.rs`, which
+//! checks durability independently of that function.
 //!
 //! How to use it: make a [`Watch`] with [`all`] properties, feed it, and read its violations.
 //!
@@ -30,6 +31,7 @@ pub mod invariant;
 pub mod ledger;
 mod liveness;
 mod long_poll;
+mod model;
 mod name_servers;
 mod order;
 pub mod outcome;
@@ -67,6 +69,7 @@ use invariant::Invariant;
 pub fn all() -> Vec<Box<dyn Invariant>> {
     let families = [
         durability::all(),
+        vec![Box::new(model::ReferenceModel) as Box<dyn Invariant>],
         phantom::all(),
         integrity::all(),
         order::all(),

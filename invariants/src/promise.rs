@@ -9,22 +9,29 @@
 //! | alone | while its copy keeps it | |
 //! | asynchronous master, `OK` | while the copy that serves keeps it | another copy serves from now on and had not got it |
 //! | synchronous master, seen | as with an asynchronous master: a slave may have been missing | |
-//! | synchronous master, `OK` | while one of those that had it keeps it | as many copies as had to have it may have lost it; or one began to serve without it while it could not reach the others |
+//! | synchronous master, `OK` | while one of those that had it keeps it | as many copies as had to have it may have lost it; or, under ASYNC_FLUSH, a master lost it unflushed and could not reach a slave when it restarted |
 //! | raft, `OK` | while a majority keeps it | more than a minority may have lost it |
-//! | any, `WEAK` | as with an asynchronous master | |
+//! | any, `WEAK` or `WAIT=false` | as with an asynchronous master | |
 //! | any, `UNKNOWN` | never | |
 //! | any, `REJECTED` | it must not | |
+//!
+//! A leadership change never excuses a message that a raft group or a synchronous pair acknowledged.
+//! Split brain excuses it only if the old master had another slave to acknowledge it with.
 //!
 //! A synchronous master may repair damage of its log or report it, so damage where it serves excuses
 //! a loss; raft repairs it from the others. What one copy deleted because it was old is owed by none.
 
 use std::collections::BTreeMap;
 
-use crate::fate::fate_since;
+use crate::fate::{committed_fate, fate_since};
 use crate::ledger::{Entry, Fault, Ledger};
 use crate::outcome::Class;
 
 pub use crate::fate::{Fate, Flush, Replica, Said, commit_horizon_ms, fate, horizon_ms};
+
+/// The minimum time that a restarted synchronous master waits for an unreachable slave, in ms. The
+/// documented wait is 5 s; the margin allows for clock drift.
+const SLAVE_WAIT_MS_MIN: u64 = 4_500;
 
 /// How the copies of a broker's log depend on each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,13 +144,18 @@ pub fn owes(said: &Said, broker: &Broker, ledger: &Ledger) -> Owed {
         // Without a slave in sync, what one copy holds is shown.
         (Class::Ok, Replication::SyncMaster { in_sync }) if said.waits && !said.shown => {
             let server = broker.served_by(u64::MAX, ledger);
-            let here = fate(said, server, ledger).excuse();
+            let here = committed_fate(said, server, ledger).excuse();
             let is_damage = |index: &usize| ledger.entries()[*index].fault.damage().is_some();
             here.filter(is_damage)
                 .or_else(|| lost_by(in_sync, said, broker, ledger))
                 .or_else(|| left_behind(said, broker, ledger))
+                .or_else(|| {
+                    // Without the promoted slave, an old master needs a spare one to acknowledge.
+                    let has_spare = broker.copies.len() > in_sync;
+                    Some(two_served(said.at_ms, broker, ledger).filter(|_| has_spare)?.index)
+                })
         }
-        (Class::Ok, Replication::Raft) => {
+        (Class::Ok, Replication::Raft) if said.waits => {
             let minority = (broker.copies.len() - 1) / 2;
             lost_by(minority + 1, said, broker, ledger)
         }
@@ -152,39 +164,52 @@ pub fn owes(said: &Said, broker: &Broker, ledger: &Ledger) -> Owed {
     excuse.map_or(Owed::Must, |index| Owed::May(Excuse::Fault(index)))
 }
 
-/// The entry with which that many copies may have lost the message, or one deleted it.
+/// Returns the fault log entry at which `count` replicas may have lost a committed message, or at
+/// which retention deleted it on any replica.
 fn lost_by(count: usize, said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize> {
-    let fates = broker.copies.iter().map(|copy| fate(said, copy, ledger));
+    let fates = broker.copies.iter().map(|copy| committed_fate(said, copy, ledger));
     let mut lost: Vec<usize> = fates.filter_map(Fate::excuse).collect();
     lost.sort_unstable();
     let is_deletion = |index: &&usize| matches!(ledger.entries()[**index].fault, Fault::Deleted(_));
     lost.iter().find(is_deletion).or(lost.get(count - 1)).copied()
 }
 
-/// The entry with which a copy began to serve without the message, while something kept it from those
-/// that held it: a master waits for them a while, and then goes on with what it has.
+/// Returns the fault log entry for the documented exception of a synchronous master: under
+/// ASYNC_FLUSH it lost the unflushed message, restarted, waited in vain for a slave, and began to
+/// lead without the message.
 fn left_behind(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize> {
-    let without = |held_to: u64| said.address.is_none_or(|address| address.0 >= held_to);
-    let mut leads = broker.leads(ledger).filter(|(lead, _, held_to)| {
-        lead.at_ms > said.at_ms && without(*held_to) && were_apart(lead, broker, ledger)
+    let lacks = |held_to: u64| said.address.is_none_or(|address| address.0 >= held_to);
+    let mut leads = broker.leads(ledger).filter(|(lead, copy, held_to)| {
+        if lead.at_ms <= said.at_ms || !lacks(*held_to) || copy.flush == Flush::Sync {
+            return false;
+        }
+        let Fate::Perhaps(loss) = committed_fate(said, copy, ledger) else { return false };
+        let is_restart = |entry: &&Entry| {
+            entry.fault == Fault::Started && (loss..lead.index).contains(&entry.index)
+        };
+        ledger.of(&copy.node).find(is_restart).is_some_and(|restart| {
+            // A promoted slave does not wait for the master that it replaces.
+            let is_promoted = broker.served_by(lead.at_ms - 1, ledger).node != copy.node;
+            (is_promoted || lead.at_ms >= restart.at_ms + SLAVE_WAIT_MS_MIN)
+                && was_peer_unreachable(restart.at_ms, lead, broker, ledger)
+        })
     });
     leads.next().map(|(lead, ..)| lead.index)
 }
 
-/// Whether anything kept the copies of a broker from each other between the start of the one that leads
-/// from then on and that.
-fn were_apart(lead: &Entry, broker: &Broker, ledger: &Ledger) -> bool {
-    let is_start = |entry: &&Entry| entry.index < lead.index && entry.fault == Fault::Started;
-    let from_ms = ledger.of(&lead.node).rfind(is_start).map_or(0, |entry| entry.at_ms);
+/// Returns true if the new leader may have been unable to reach another replica at some time between
+/// `from_ms` and `lead`, because of a network fault, a stall, or a replica that was down.
+fn was_peer_unreachable(from_ms: u64, lead: &Entry, broker: &Broker, ledger: &Ledger) -> bool {
     broker.copies.iter().any(|copy| {
         let before = || ledger.of(&copy.node).take_while(|entry| entry.index < lead.index);
-        let is_struck = |entry: &Entry| {
-            let is_start = matches!(entry.fault, Fault::Started | Fault::Leads { .. });
-            !is_start && entry.ends_ms() >= from_ms && entry.index != lead.index
-        };
-        let down = before().take_while(|entry| entry.at_ms <= from_ms).last();
-        before().any(is_struck)
-            || copy.node != lead.node && down.is_some_and(|entry| entry.fault.ends())
+        let is_disconnected = before().any(|entry| {
+            matches!(entry.fault, Fault::Network { .. } | Fault::Stall { .. })
+                && entry.ends_ms() >= from_ms
+        });
+        let last_step = before().filter(|it| it.fault.ends() || it.fault == Fault::Started).last();
+        // A replica that restarted within the interval was down or recovering until then.
+        let was_down = last_step.is_some_and(|step| step.fault.ends() || step.at_ms >= from_ms);
+        is_disconnected || copy.node != lead.node && was_down
     })
 }
 
@@ -235,7 +260,11 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
 fn had_left_behind(said: &Said, broker: &Broker, ledger: &Ledger) -> bool {
     let Some(address) = said.address else { return false };
     let last = broker.leads(ledger).take_while(|(lead, ..)| lead.at_ms <= said.at_ms).last();
-    last.is_some_and(|(lead, _, held_to)| address.0 >= held_to && were_apart(lead, broker, ledger))
+    last.is_some_and(|(lead, _, held_to)| {
+        let is_start = |entry: &&Entry| entry.index < lead.index && entry.fault == Fault::Started;
+        let started_ms = ledger.of(&lead.node).rfind(is_start).map_or(0, |entry| entry.at_ms);
+        address.0 >= held_to && was_peer_unreachable(started_ms, lead, broker, ledger)
+    })
 }
 
 /// The end of a time when two copies served at `at_ms`: nobody knows which of them has what was said.
@@ -625,7 +654,7 @@ mod tests {
         assert_eq!(after(Flush::Sync, &[(OLD, "b", rot)]), MUST, "it does not serve");
         // The master comes back without it: it must have asked the other, unless it could not.
         let back =
-            [(YOUNG, "a", cut.clone()), (OLD, "a", Fault::Started), leads(OLD + 9, "a", false)];
+            [(YOUNG, "a", cut.clone()), (OLD, "a", Fault::Started), leads(OLD + 5_000, "a", false)];
         assert_eq!(after(Flush::Async, &back), MUST);
         for apart in [Fault::Network { what: "cut".into(), for_ms: 99 }, kill.clone()] {
             let mut back = back.to_vec();
@@ -638,6 +667,56 @@ mod tests {
         };
         assert_eq!(three(&[(OLD, "c", wiped.clone())]), MUST);
         assert_eq!(three(&[(OLD, "c", wiped.clone()), (OLD, "a", wiped)]), may(1));
+    }
+
+    #[test]
+    fn step_downs_do_not_excuse_a_committed_message() {
+        let step_down = |node| (OLD, node, Fault::SteppedDown { both_since_ms: 0 });
+        let pair = Replication::SyncMaster { in_sync: 2 };
+        for (mode, nodes) in [(Replication::Raft, &["a", "b", "c"][..]), (pair, &["a", "b"])] {
+            let after = |faults: &[(u64, &str, Fault)]| {
+                of_copies(mode, (Class::Ok, Flush::Sync), nodes, faults)
+            };
+            let wiped = |node| (OLD, node, Fault::DiskLost);
+            assert_eq!(after(&[step_down("a"), step_down("b")]), MUST);
+            assert_eq!(after(&[step_down("a"), wiped("b")]), MUST);
+            assert_eq!(after(&[step_down("a"), wiped("b"), wiped("a")]), may(2));
+        }
+        let split = of_copies(pair, (Class::Ok, Flush::Sync), &["a", "b", "c"], &[step_down("a")]);
+        assert_eq!(split, may(0), "the old master may have acknowledged it with the third replica");
+    }
+
+    #[test]
+    fn only_the_documented_case_excuses_a_master_that_restarts_without_a_message() {
+        let after = |flush, loss: Fault, on_slave: Fault, waited_ms: u64| {
+            let faults = [
+                (YOUNG, "a", loss),
+                (OLD, "a", Fault::Started),
+                (OLD, "b", on_slave),
+                leads(OLD + waited_ms, "a", false),
+            ];
+            let pair = Replication::SyncMaster { in_sync: 2 };
+            of_copies(pair, (Class::Ok, flush), &["a", "b"], &faults)
+        };
+        let (outage, kill) = (|| Fault::PowerLoss, || Fault::ProcessKill);
+        assert_eq!(after(Flush::Async, outage(), kill(), 5_000), may(3));
+        assert_eq!(after(Flush::Sync, outage(), kill(), 5_000), MUST, "it was flushed");
+        assert_eq!(after(Flush::Async, kill(), kill(), 5_000), MUST, "a kill loses nothing");
+        assert_eq!(after(Flush::Async, Fault::DiskLost, kill(), 5_000), MUST, "one disk is intact");
+        assert_eq!(after(Flush::Async, outage(), kill(), 100), MUST, "the master did not wait");
+        for harmless in [Fault::Clock { off_by_ms: 9 }, Fault::NoSpace, Fault::PagesEvicted] {
+            assert_eq!(after(Flush::Async, outage(), harmless, 5_000), MUST, "it was reachable");
+        }
+    }
+
+    #[test]
+    fn an_election_may_lose_a_message_that_did_not_wait_for_a_majority() {
+        let copies = ["a", "b", "c"].map(|node| copy(node, Flush::Sync)).into();
+        let group = Broker { replication: Replication::Raft, copies, checks: Checks::default() };
+        let mut ledger = Ledger::new();
+        ledger.append(OLD, "b", Fault::Leads { held_to: 100_000 });
+        assert_eq!(owes(&said(Class::Ok), &group, &ledger), MUST);
+        assert_eq!(owes(&Said { waits: false, ..said(Class::Ok) }, &group, &ledger), may(0));
     }
 
     #[test]

@@ -17,8 +17,8 @@ const CLAIM: Claim = Claim {
     sentence: "What a synchronous master with one slave has answered with OK stands on both disks when \
                either of them ends, durably where they flush before they answer.",
     source: "RocketMQ #3015: bytes that are no confirmation were taken for one",
-    limits: "Plain messages that the pair owes. Not where two copies served at once, nor on a disk that was \
-             damaged.",
+    limits: "Covers plain messages that the pair must retain. Skips pairs with a corrupt log or a full \
+             disk, and messages sent before the replica last stepped down.",
 };
 
 impl Invariant for AcknowledgedIsHeld {
@@ -34,9 +34,7 @@ impl Invariant for AcknowledgedIsHeld {
                 && broker.copies.iter().any(|copy| copy.node == node)
         };
         let Some((name, _)) = world.cluster.iter().find(has_it) else { return };
-        let spoils = |fault: &Fault| {
-            fault.is_log_damage() || matches!(fault, Fault::SteppedDown { .. } | Fault::NoSpace)
-        };
+        let spoils = |fault: &Fault| fault.is_log_damage() || *fault == Fault::NoSpace;
         let mut of = world.ledger.of(node);
         let Some(end) = of.rfind(|entry| entry.fault.ends()) else { return };
         if world.has_struck_broker(name, spoils) {

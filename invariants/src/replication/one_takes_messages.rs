@@ -8,6 +8,7 @@ use message::message_id;
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
+use crate::outcome::Class;
 use crate::promise::Replication;
 use crate::world::{SETTLE_MS, World};
 
@@ -23,8 +24,10 @@ const CLAIM: Claim = Claim {
     id: "H6",
     sentence: "Of the copies of a broker one takes messages, until another is said to lead.",
     source: "RocketMQ's slaves refuse producers; #6508: a broker serves before its role is sure",
-    limits: "As the ids of stored messages name their broker. Not within 10 s of a change; where a leader \
-             is elected, of anything that struck.",
+    limits: "The message id identifies the broker that stored a message. In a raft group, a waiting \
+             SEND_OK is skipped only if the send overlaps a restart or role change. Other sends are \
+             skipped for 10 s after a role change or split brain, and in a raft group also for 10 s \
+             after a fault on a member.",
 };
 
 impl Invariant for OneTakesMessages {
@@ -41,26 +44,29 @@ impl Invariant for OneTakesMessages {
         if copies.len() < 2 {
             return;
         }
-        let started_ms = world.history.sent(*id).map_or(event.at_ms, |sent| sent.started_ms);
-        let mut of = copies.iter().flat_map(|copy| world.ledger.of(&copy.node));
-        let last_ms = |is_it: fn(&Fault) -> bool| {
-            let of = copies.iter().flat_map(|copy| world.ledger.of(&copy.node));
-            of.filter(|entry| is_it(&entry.fault)).map(|entry| entry.at_ms).max()
+        let Some(sent) = world.history.sent(*id) else { return };
+        let is_raft = world.cluster.get(name).is_some_and(|it| it.replication == Replication::Raft);
+        let entries = || copies.iter().flat_map(|copy| world.ledger.of(&copy.node));
+        // A new leader restarts in its role, and accepts messages before it reports that it leads.
+        // The runner logs `SteppedDown` repeatedly for as long as a pair has two masters.
+        let changes = entries().filter(|entry| match entry.fault {
+            Fault::Leads { .. } | Fault::Stopped | Fault::SteppedDown { .. } => true,
+            Fault::Started => is_raft,
+            _ => false,
+        });
+        let changed_ms = changes.map(|entry| entry.at_ms).max();
+        let unsettled_until_ms = if !is_raft {
+            changed_ms.map(|at_ms| at_ms + SETTLE_MS)
+        } else if sent.waits && sent.class() == Class::Ok {
+            // A deposed leader has no majority, so it cannot acknowledge a later send.
+            changed_ms
+        } else {
+            entries().map(|entry| entry.ends_ms().saturating_add(SETTLE_MS)).max()
         };
-        // Two may have served for a while, until one of them noticed.
-        let has_doubt = of.any(|entry| matches!(entry.fault, Fault::SteppedDown { .. }));
-        // Who is promoted stops, and takes messages before its start returns.
-        let mut changed_ms =
-            last_ms(|fault| matches!(fault, Fault::Leads { .. } | Fault::Stopped)).unwrap_or(0);
-        // Who is elected takes messages a moment before it is said to lead.
-        if world.cluster.get(name).is_some_and(|it| it.replication == Replication::Raft) {
-            changed_ms = changed_ms.max(world.undisturbed_since(event.at_ms));
-        }
-        let known = self.takes.get(name).filter(|(_, since_ms, _)| *since_ms >= changed_ms);
-        let is_near = changed_ms > 0 && started_ms < changed_ms + SETTLE_MS;
-        if has_doubt || is_near {
+        if unsettled_until_ms.is_some_and(|until_ms| sent.started_ms <= until_ms) {
             return;
         }
+        let known = self.takes.get(name).filter(|(_, since_ms, _)| Some(*since_ms) > changed_ms);
         let Some((address, _, first)) = known else {
             self.takes.insert(name.clone(), (host, event.at_ms, event.index));
             return;
@@ -96,6 +102,29 @@ mod tests {
         run.pass(SETTLE_MS);
         stored_at(&mut run, 2, "10.0.0.2:10911");
         run.assert_green();
+    }
+
+    #[test]
+    fn a_step_down_suspends_the_check_only_until_the_pair_has_settled() {
+        let mut run = Run::pair(OneTakesMessages::default());
+        run.fault(Fault::SteppedDown { both_since_ms: 0 });
+        stored_at(&mut run, 0, "10.0.0.1:10911");
+        stored_at(&mut run, 1, "10.0.0.2:10911");
+        run.pass(SETTLE_MS);
+        let first = stored_at(&mut run, 2, "10.0.0.2:10911");
+        let second = stored_at(&mut run, 3, "10.0.0.1:10911");
+        run.assert_red(&[first, second]);
+    }
+
+    #[test]
+    fn a_deposed_raft_leader_that_acknowledges_during_a_partition_is_caught() {
+        let mut run = Run::elected(OneTakesMessages::default());
+        stored_at(&mut run, 0, "10.0.0.1:10911");
+        run.fault(Fault::Network { what: "Partition".into(), for_ms: 60_000 });
+        run.fault_on("slave", Fault::Leads { held_to: 0 });
+        let first = stored_at(&mut run, 1, "10.0.0.2:10911");
+        let second = stored_at(&mut run, 2, "10.0.0.1:10911");
+        run.assert_red(&[first, second]);
     }
 
     #[test]
