@@ -24,6 +24,14 @@ pub fn of(world: &World<'_>) -> BTreeMap<&'static str, u64> {
     .into()
 }
 
+/// Returns the number of acknowledged messages that the durability guarantee no longer requires,
+/// because a fault or retention may have removed them. No invariant would report their loss through
+/// [`World::owed`], so a rising count means that the simulator checks less.
+pub fn count_excused(world: &World<'_>) -> u64 {
+    let acknowledged = world.history.all_sent().filter(|sent| sent.class() == Class::Ok);
+    acknowledged.filter(|sent| !world.owed(sent).is_must()).count() as u64
+}
+
 /// Messages that reached a group again after it had finished them.
 fn delivered_again(world: &World<'_>) -> u64 {
     let (mut done, mut again) = (BTreeSet::new(), 0);
@@ -157,6 +165,18 @@ mod tests {
         run.event(What::Processed { group: "g".into(), consumer: "c".into(), id });
         run.deliver(seen(id, 0));
         assert_eq!(harm(&run, "delivered_again"), 1);
+    }
+
+    #[test]
+    fn only_acknowledged_messages_that_a_fault_may_have_removed_are_excused() {
+        let mut run = Run::idle(Flush::Async);
+        run.send(0, 0);
+        run.pass(60_000);
+        run.send(1, 1);
+        run.begin(2);
+        assert_eq!(run.with_world(count_excused), 0);
+        run.fault(Fault::PowerLoss);
+        assert_eq!(run.with_world(count_excused), 1);
     }
 
     #[test]

@@ -23,6 +23,8 @@ pub(crate) struct Floors {
     seeds_min: u64,
     /// So many of a hundred seeds acknowledged messages while faults struck.
     productive_percent: u64,
+    /// The maximum percentage of acknowledged messages that may be excused from durability.
+    excused_percent_max: f64,
     /// By how much the budget may be passed before it is told, in percent.
     budget_growth_percent: u64,
     /// The mean CPU of a seed, as a multiple of the calibration loop in the same run.
@@ -89,6 +91,13 @@ impl Floors {
             let percent = totals.productive * 100 / seeds;
             let floor = self.productive_percent;
             missed.push(format!("{percent} % of {floor} % of the seeds were productive"));
+        }
+        let (excused, ceiling) = (totals.excused_percent(), self.excused_percent_max);
+        if excused > ceiling {
+            missed.push(format!(
+                "{excused:.2} % of acknowledged messages were excused from durability; \
+                 the ceiling is {ceiling:.2} %"
+            ));
         }
         missed
     }
@@ -175,6 +184,7 @@ mod tests {
         Floors {
             seeds_min: 1,
             productive_percent: 70,
+            excused_percent_max: 10.0,
             budget_growth_percent: 15,
             budget_cpu: 2.0,
             faults: [("kill".to_owned(), 20)].into(),
@@ -220,6 +230,16 @@ mod tests {
         assert!(with("delivered_again", 5).is_empty());
         assert_eq!(with("delivered_again", 6).len(), 1);
         assert_eq!(with("another", 0).len(), 1);
+    }
+
+    #[test]
+    fn an_excused_share_above_the_ceiling_fails() {
+        for (excused, misses) in [(10, 0), (11, 1)] {
+            let mut totals = totals(1);
+            let base = SeedOutcome { productive: true, ..SeedOutcome::default() };
+            totals.add(&SeedOutcome { acknowledged: 100, excused, ..base });
+            assert_eq!(floors().missed(&totals, &["D1"], &BTreeSet::new()).len(), misses);
+        }
     }
 
     #[test]

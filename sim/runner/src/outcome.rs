@@ -63,6 +63,9 @@ pub(crate) struct SeedOutcome {
     pub(crate) simulated_ms: u64,
     /// Sends that were acknowledged.
     pub(crate) acknowledged: u64,
+    /// Acknowledged messages that the durability guarantee no longer required at the end.
+    #[serde(default)]
+    pub(crate) excused: u64,
     /// Messages that consumers finished.
     pub(crate) processed: u64,
     /// Whether messages were acknowledged while faults struck.

@@ -14,6 +14,9 @@ pub(crate) struct ScenarioTotals {
     seeds: u64,
     failed: u64,
     acknowledged: u64,
+    /// Acknowledged messages that the durability guarantee no longer required.
+    #[serde(default)]
+    excused: u64,
     processed: u64,
     simulated_ms: u64,
     /// CPU of its seeds whose CPU is known, in ns.
@@ -64,6 +67,7 @@ impl Totals {
         let scenario = self.scenarios.entry(outcome.scenario.clone()).or_default();
         scenario.seeds += 1;
         scenario.acknowledged += outcome.acknowledged;
+        scenario.excused += outcome.excused;
         scenario.processed += outcome.processed;
         scenario.simulated_ms += outcome.simulated_ms;
         self.productive += u64::from(outcome.productive);
@@ -119,6 +123,7 @@ impl Totals {
             mine.seeds += share.seeds;
             mine.failed += share.failed;
             mine.acknowledged += share.acknowledged;
+            mine.excused += share.excused;
             mine.processed += share.processed;
             mine.simulated_ms += share.simulated_ms;
             mine.cpu_ns += share.cpu_ns;
@@ -145,6 +150,14 @@ impl Totals {
         }
         let seed_ns = self.cpu_ns as f64 / self.cpu_seeds as f64;
         Some(seed_ns * loops as f64 / loops_ns as f64)
+    }
+
+    /// Returns the percentage of acknowledged messages that the durability guarantee no longer
+    /// required at the end of their seed.
+    pub(crate) fn excused_percent(&self) -> f64 {
+        let scenarios = || self.scenarios.values();
+        let excused = scenarios().map(|share| share.excused).sum();
+        percent_of(excused, scenarios().map(|share| share.acknowledged).sum())
     }
 
     /// Why nothing that this run says can be believed, if so.
@@ -179,8 +192,16 @@ impl Totals {
     }
 
     fn rows(&self) -> Vec<Vec<String>> {
-        let titles =
-            ["scenario", "seeds", "failed", "acknowledged", "processed", "simulated", "cpu a seed"];
+        let titles = [
+            "scenario",
+            "seeds",
+            "failed",
+            "acknowledged",
+            "excused",
+            "processed",
+            "simulated",
+            "cpu a seed",
+        ];
         let mut rows = vec![titles.map(str::to_owned).to_vec()];
         for (name, share) in &self.scenarios {
             let cpu_ms = share.cpu_ns as f64 / 1e6 / share.seeds.max(1) as f64;
@@ -189,6 +210,7 @@ impl Totals {
                 share.seeds.to_string(),
                 share.failed.to_string(),
                 share.acknowledged.to_string(),
+                format!("{:.1} %", percent_of(share.excused, share.acknowledged)),
                 share.processed.to_string(),
                 format!("{:.1} h", share.simulated_ms as f64 / 3_600_000.0),
                 format!("{cpu_ms:.0} ms"),
@@ -226,6 +248,8 @@ impl Totals {
         }
         let percent = self.productive * 100 / seeds.max(1);
         lines.push(format!("{percent} % of the seeds acknowledged messages while faults struck"));
+        let excused = self.excused_percent();
+        lines.push(format!("{excused:.2} % of acknowledged messages were excused from durability"));
         if self.again > 0 {
             lines.push(format!("{} seeds again in another environment: the same", self.again));
         }
@@ -235,6 +259,11 @@ impl Totals {
         }
         lines
     }
+}
+
+/// Returns `part` as a percentage of `whole`, or 0 if both are 0.
+pub(crate) fn percent_of(part: u64, whole: u64) -> f64 {
+    part as f64 * 100.0 / whole.max(1) as f64
 }
 
 fn merge(into: &mut BTreeMap<String, u64>, from: &BTreeMap<String, u64>) {
@@ -255,6 +284,17 @@ mod tests {
         outcome.checks.insert("D3".into(), 0);
         totals.add(&outcome);
         assert_eq!(totals.vacuous(&["D1", "D3", "D4"]), ["D3", "D4"]);
+    }
+
+    #[test]
+    fn the_excused_share_merges_and_defaults_to_zero_in_older_reports() {
+        let mut totals = Totals::default();
+        totals.add(&SeedOutcome { acknowledged: 10, excused: 5, ..SeedOutcome::default() });
+        let json = serde_json::to_string(&totals).expect("totals are plain data");
+        let older = json.replace("\"excused\":5,", "");
+        let mut merged: Totals = serde_json::from_str(&older).expect("the field is optional");
+        merged.merge(&totals);
+        assert_eq!(format!("{:.1}", merged.excused_percent()), "25.0");
     }
 
     #[test]

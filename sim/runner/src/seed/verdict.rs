@@ -51,6 +51,7 @@ pub(crate) fn outcome(
         hash: format!("{:032x}", world.trace().hash()),
         simulated_ms: world.elapsed().as_millis() as u64,
         acknowledged: watch.history().all_sent().filter(|sent| class(sent)).count() as u64,
+        excused: invariants::harm::count_excused(&observed(watch)),
         processed: watch.history().events().iter().filter(processed).count() as u64,
         productive: director.observer.was_productive(),
         marks: world.trace().marks(),
@@ -65,9 +66,14 @@ pub(crate) fn outcome(
     }
 }
 
-fn harm(watch: &invariants::Watch) -> BTreeMap<String, u64> {
+/// Returns the history, fault log and cluster configuration of the run.
+fn observed(watch: &invariants::Watch) -> invariants::world::World<'_> {
     let (history, ledger, cluster) = (watch.history(), watch.ledger(), watch.cluster());
-    let harm = invariants::harm::of(&invariants::world::World { history, ledger, cluster });
+    invariants::world::World { history, ledger, cluster }
+}
+
+fn harm(watch: &invariants::Watch) -> BTreeMap<String, u64> {
+    let harm = invariants::harm::of(&observed(watch));
     harm.into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect()
 }
 
