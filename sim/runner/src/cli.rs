@@ -168,6 +168,12 @@ pub(crate) struct ReplayOptions {
     /// Show every event of the simulated world
     #[arg(long)]
     pub(crate) trace: bool,
+    /// Write the report of a failure below this directory; a capsule's goes below DIR/replayed
+    #[arg(long, value_name = "DIR", default_value = "target/sim-failures")]
+    pub(crate) reports: PathBuf,
+    /// Spend up to this many seconds shrinking a failure; 0 disables shrinking
+    #[arg(long, value_name = "S", default_value_t = 0)]
+    pub(crate) shrink_seconds: u64,
 }
 
 #[derive(Args)]

@@ -48,11 +48,8 @@ pub(crate) fn tell(failures: &[SeedOutcome], telling: &Telling<'_>) -> Result<()
     for outcome in failures {
         let print = outcome.fingerprint();
         let tells = told.len() < STORIES_MAX && !told.contains(&print);
-        let dir = keep(telling.reports, outcome)?;
-        let less = if tells { shrink(outcome, telling, &dir)? } else { None };
         let same = tells.then(|| verify(outcome, telling.program));
-        let story = story(outcome, telling.program, same, less.as_ref());
-        write(&dir.join("story.txt"), &whole(&story))?;
+        let (dir, story) = write_report(outcome, telling, same)?;
         if tells {
             told.push(print);
             story.iter().for_each(|line| println!("{line}"));
@@ -61,6 +58,23 @@ pub(crate) fn tell(failures: &[SeedOutcome], telling: &Telling<'_>) -> Result<()
     }
     groups(failures).iter().for_each(|line| println!("{line}"));
     Ok(())
+}
+
+/// Writes the report directory of a failure, and returns its path and the summary for the terminal.
+/// `same` is the result of [`verify`], if it was called. Only a verified failure is shrunk.
+///
+/// # Errors
+/// When a file cannot be written.
+pub(crate) fn write_report(
+    outcome: &SeedOutcome,
+    telling: &Telling<'_>,
+    same: Option<bool>,
+) -> Result<(PathBuf, Vec<String>), RunnerError> {
+    let dir = keep(telling.reports, outcome)?;
+    let less = if same.is_some() { shrink(outcome, telling, &dir)? } else { None };
+    let story = story(outcome, telling.program, same, less.as_ref());
+    write(&dir.join("story.txt"), &whole(&story))?;
+    Ok((dir, story))
 }
 
 /// A smaller run that fails in the same way, in files.

@@ -2,14 +2,17 @@
 
 use std::path::Path;
 
-use crate::cli::ReplayOptions;
+use crate::cli::{Effort, ReplayOptions};
 use crate::entry;
 use crate::error::RunnerError;
-use crate::failure;
+use crate::failure::{self, Telling};
 use crate::host::this_program;
+use crate::outcome::SeedOutcome;
 use crate::process;
+use crate::totals::percent_of;
 
-/// Runs the seed three times, shows the run, and says whether it passed.
+/// Runs the seed three times and prints all injected faults. On a failure, writes the same report
+/// directory as `run`. Returns true if the seed passed and all three runs were identical.
 ///
 /// # Errors
 /// When the scenario or the entry is unknown, or a file cannot be written.
@@ -27,16 +30,42 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
     if outcome.passed() {
         println!("{job} passed");
         outcome.world.iter().for_each(|line| println!("  | {line}"));
-        println!("  {} acknowledged, {} processed", outcome.acknowledged, outcome.processed);
+        let SeedOutcome { acknowledged, excused, processed, .. } = outcome;
+        let share = percent_of(excused, acknowledged);
+        println!(
+            "  {acknowledged} acknowledged, {excused} excused ({share:.1} %), {processed} processed"
+        );
         println!("  hash {}", outcome.hash);
     } else {
-        failure::story(&outcome, &program, Some(same), None)
-            .iter()
-            .for_each(|line| println!("{line}"));
+        // A shrunk capsule has the scenario and seed of the original run, so its report would
+        // overwrite the original report.
+        let reports = match options.which.file {
+            Some(_) => options.reports.join("replayed"),
+            None => options.reports.clone(),
+        };
+        let effort = Effort { seconds: options.shrink_seconds, ..Effort::default() };
+        let telling = Telling { reports: &reports, program: &program, effort };
+        let (dir, story) = failure::write_report(&outcome, &telling, Some(same))?;
+        print_faults(&outcome);
+        story.iter().for_each(|line| println!("{line}"));
+        println!("  kept in {}", dir.display());
     }
     let verdict = if same { "the same hash" } else { "ANOTHER HISTORY: a bug of first rank" };
     println!("  again in two other processes: {verdict}");
     Ok(outcome.passed() && same)
+}
+
+/// Prints the complete fault lists of a failed run, which its summary abbreviates.
+fn print_faults(outcome: &SeedOutcome) {
+    let mut sections = vec![("cluster and injected faults", &outcome.world)];
+    if let Some(culprit) = &outcome.culprit {
+        sections.extend([("fault log", &culprit.ledger), ("disk faults", &culprit.disks)]);
+    }
+    for (title, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
+        println!("{title}");
+        lines.iter().for_each(|line| println!("  | {line}"));
+        println!();
+    }
 }
 
 fn show(trace: &Path) -> Result<(), RunnerError> {
