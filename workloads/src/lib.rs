@@ -9,6 +9,7 @@ pub mod consume;
 pub mod create;
 pub mod delay;
 pub mod delete;
+pub mod generator;
 mod listener;
 pub mod lookup;
 mod nemesis;

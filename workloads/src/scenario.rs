@@ -92,6 +92,31 @@ pub struct Cluster {
     /// Whether one broker stays cut off in one direction after the heal. For groups that elect.
     #[serde(default)]
     pub cut_for_ever: bool,
+    /// Overrides of other broker settings.
+    #[serde(default)]
+    pub settings: Settings,
+}
+
+/// Overrides of the settings of every broker. An unset field keeps the simulator's default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Settings {
+    /// The size of a CommitLog file in bytes.
+    pub segment_size: Option<u64>,
+    /// The number of entries in a ConsumeQueue file.
+    pub queue_segment_entries: Option<u64>,
+    /// The maximum number of queues that are flushed concurrently.
+    pub queue_syncs_max: Option<u64>,
+    /// `flushIntervalCommitLog` in ms.
+    pub flush_interval_ms: Option<u64>,
+    /// `flushCommitLogLeastPages`.
+    pub flush_pages_least: Option<u64>,
+    /// `flushCommitLogThoroughInterval` in ms.
+    pub flush_thorough_ms: Option<u64>,
+    /// `flushIntervalConsumeQueue` in ms.
+    pub queue_flush_interval_ms: Option<u64>,
+    /// `maxHaTransferByteInSecond`. Setting it enables replication flow control.
+    pub slave_catch_up_rate: Option<u64>,
 }
 
 impl Cluster {

@@ -68,6 +68,7 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
     let checks = rng.stream("transactions");
     let transaction_timeout_ms = cluster.transaction_timeout_ms.map(|ms| ms.draw(&checks));
     let transaction_interval_ms = cluster.transaction_interval_ms.map(|ms| ms.draw(&checks));
+    let settings = cluster.settings;
     let alone = |node: String, flush: Flush| BrokerPlan {
         node,
         name: None,
@@ -78,13 +79,13 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
         pool_scarce: cluster.pool_scarce,
         kept_ms,
         disk_bytes,
-        segment_size: 64 << 10,
-        queue_segment_entries: 20,
+        segment_size: settings.segment_size.unwrap_or(64 << 10),
+        queue_segment_entries: settings.queue_segment_entries.unwrap_or(20),
         // As RocketMQ's: four slots to five entries, about.
         index_slots: index_entries / 5 * 4,
         index_entries,
         queue_files_open_max: cluster.queue_files_open.unwrap_or(QUEUE_FILES_OPEN),
-        queue_syncs_max: 4,
+        queue_syncs_max: settings.queue_syncs_max.unwrap_or(4),
         delays_in_memory_max,
         topic_queues: 4,
         // Before a client gives up: it shall hear that its message is stored and not flushed.
@@ -94,6 +95,11 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
         accounts: cluster.accounts,
         duplicate_window_ms: cluster.duplicate_window_ms,
         preferred_leader: cluster.preferred_leader,
+        flush_interval_ms: settings.flush_interval_ms,
+        flush_pages_least: settings.flush_pages_least,
+        flush_thorough_ms: settings.flush_thorough_ms,
+        queue_flush_interval_ms: settings.queue_flush_interval_ms,
+        slave_catch_up_rate: settings.slave_catch_up_rate,
     };
     let names = (0..namesrvs).map(|number| format!("namesrv-{number}"));
     let mut all: Vec<BrokerPlan> =

@@ -197,6 +197,21 @@ pub struct BrokerPlan {
     /// `preferredLeaderId`, as the number of a member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred_leader: Option<u64>,
+    /// `flushIntervalCommitLog` in ms, if it differs from the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flush_interval_ms: Option<u64>,
+    /// `flushCommitLogLeastPages`, if it differs from the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flush_pages_least: Option<u64>,
+    /// `flushCommitLogThoroughInterval` in ms, if it differs from the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flush_thorough_ms: Option<u64>,
+    /// `flushIntervalConsumeQueue` in ms, if it differs from the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue_flush_interval_ms: Option<u64>,
+    /// `maxHaTransferByteInSecond`, if replication flow control is enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slave_catch_up_rate: Option<u64>,
 }
 
 fn is_master(id: &u64) -> bool {

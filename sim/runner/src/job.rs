@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use sim_capsule::{Plan, draw};
-use workloads::scenario;
+use workloads::{generator, scenario};
 
 use crate::error::RunnerError;
 
@@ -52,10 +52,11 @@ impl std::fmt::Display for Job {
 /// # Errors
 /// When there is no such scenario.
 pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan, RunnerError> {
-    match scenario::named(name) {
-        Some(scenario) => Ok(draw::plan(&scenario, seed, &sim::root(seed).stream("plan"))),
+    let rng = sim::root(seed).stream("plan");
+    match generator::generate(name, &rng.stream("scenario")).or_else(|| scenario::named(name)) {
+        Some(scenario) => Ok(draw::plan(&scenario, seed, &rng)),
         None => {
-            let all = scenario::all();
+            let all = crate::seed::scenarios();
             let known: Vec<&str> = all.iter().map(|scenario| scenario.name.as_str()).collect();
             let known = known.join(", ");
             Err(RunnerError::UnknownScenario { name: name.to_owned(), known })

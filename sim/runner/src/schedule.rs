@@ -87,4 +87,16 @@ mod tests {
         let calm = (0..4000).filter(|seed| pick(&scenarios, *seed) == "calm").count();
         assert!((900..1100).contains(&calm), "{calm} of 4000");
     }
+
+    #[test]
+    fn half_of_the_default_mix_is_generated_and_half_is_replicated() {
+        let (mut generated, mut replicated) = (0, 0);
+        for job in mix(1, 2_000).expect("the default mix exists") {
+            let plan = entry::plan_of(&job).expect("the scenario exists");
+            generated += u32::from(plan.scenario == workloads::generator::GENERATED);
+            replicated += u32::from(plan.brokers.iter().any(|at| !at.replication.is_alone()));
+        }
+        assert!(generated >= 1_000, "{generated} of 2000 are generated");
+        assert!(replicated >= 1_000, "{replicated} of 2000 are replicated");
+    }
 }

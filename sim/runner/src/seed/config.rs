@@ -77,6 +77,12 @@ pub(crate) fn broker_config(
             Flush::Sync => FlushMode::Sync,
             Flush::Async => FlushMode::Async,
         },
+        flush_interval_ms: plan.flush_interval_ms.unwrap_or(usual.flush_interval_ms),
+        flush_pages_least: plan.flush_pages_least.unwrap_or(usual.flush_pages_least),
+        flush_thorough_ms: plan.flush_thorough_ms.unwrap_or(usual.flush_thorough_ms),
+        queue_flush_interval_ms: plan
+            .queue_flush_interval_ms
+            .unwrap_or(usual.queue_flush_interval_ms),
         pool: plan.pool.then(|| pool(plan)),
         retention: retention(plan),
         ..usual
@@ -102,6 +108,7 @@ pub(crate) fn broker_config(
         ha_optional: false,
         ha_master: (plan.id > 0).then(|| format!("{}:{SLAVES_PORT}", master.ip())),
         slave_timeout_ms: plan.sync_flush_timeout_ms,
+        slave_catch_up_rate: plan.slave_catch_up_rate,
         ha_heartbeat_ms: 1_000,
         ha_silence_ms_max: 5_000,
         listen: format!("{}:{BROKER_PORT}", node.ip()),
