@@ -283,6 +283,8 @@ impl AtWork<'_> {
         let topic = &self.topics[topic];
         let Ok(queues) = self.producer.queues(topic).await else { return };
         let mut names: Vec<String> = queues.into_iter().map(|queue| queue.broker_name).collect();
+        // A write name (`NAME#1`) is an alias of `NAME` and returns the same messages.
+        names.retain(|name| !name.contains('#'));
         names.dedup();
         let query = KeyQuery {
             topic: topic.clone(),

@@ -43,6 +43,8 @@ pub struct QueueScan {
     pub damage: Option<String>,
     /// The byte behind the last entry that is not zero, in the queue's bytes.
     pub residue: Option<u64>,
+    /// The number of entries that fit in one file, or 0 if the queue has no file.
+    pub file_entries: u64,
 }
 
 impl QueueScan {
@@ -66,7 +68,8 @@ pub(super) fn scan_all(image: &DiskImage) -> BTreeMap<QueueKey, QueueScan> {
 }
 
 fn scan(files: &BTreeMap<u64, &[u8]>) -> QueueScan {
-    let mut queue = QueueScan::default();
+    let file_len = files.values().map(|bytes| bytes.len() as u64).max().unwrap_or(0);
+    let mut queue = QueueScan { file_entries: file_len / ENTRY_LEN, ..QueueScan::default() };
     let mut next = files.keys().next().copied().unwrap_or(0);
     let mut end = next;
     for (base, bytes) in files {

@@ -24,9 +24,6 @@ const CLAIM: Claim = Claim {
 /// segments with 100 ms behind each, and the queues come then.
 const FOLLOW_MAX_MS: u64 = 2_000;
 
-/// Entries in a file of a simulated queue.
-const FILE_ENTRIES: u64 = 20;
-
 impl Invariant for QueuesFollowTheLog {
     fn claim(&self) -> &'static Claim {
         &CLAIM
@@ -48,10 +45,11 @@ impl Invariant for QueuesFollowTheLog {
             let Some(log_start) = deletions.max() else { continue };
             found.about(Some(&disk.node));
             for (key, queue) in &disk.queues {
-                let last = queue.max().saturating_sub(1) / FILE_ENTRIES;
+                let file_entries = queue.file_entries.max(1);
+                let last = queue.max().saturating_sub(1) / file_entries;
                 let stale = queue.entries.iter().take_while(|at| at.address < log_start);
-                let stale_to = stale.last().map_or(0, |entry| entry.offset + 1) / FILE_ENTRIES;
-                let first = queue.entries.first().map_or(0, |entry| entry.offset / FILE_ENTRIES);
+                let stale_to = stale.last().map_or(0, |entry| entry.offset + 1) / file_entries;
+                let first = queue.entries.first().map_or(0, |entry| entry.offset / file_entries);
                 let holds = stale_to.min(last) <= first;
                 found.check(holds, [], || {
                     format!("queue {key:?} keeps files {first} to {stale_to} of deleted messages")
@@ -75,6 +73,7 @@ mod tests {
         let mut disk = disk(&[]);
         disk.log.start = 1_000;
         let queue = disk.queues.entry(("t".to_owned(), 0)).or_default();
+        queue.file_entries = 20;
         queue.entries = (first..first + count)
             .map(|offset| QueueEntry {
                 offset,
@@ -107,5 +106,15 @@ mod tests {
     fn a_file_that_nobody_needs_is_caught_once_there_was_time() {
         run(FOLLOW_MAX_MS, left(0, 21, 45)).assert_red(&[]);
         run(FOLLOW_MAX_MS - 1, left(0, 21, 45)).assert_no_violation();
+    }
+
+    #[test]
+    fn the_file_size_comes_from_the_disk() {
+        let with_file_entries = |file_entries, mut disk: NodeDisk| {
+            disk.queues.values_mut().for_each(|queue| queue.file_entries = file_entries);
+            disk
+        };
+        run(FOLLOW_MAX_MS, with_file_entries(100, left(0, 21, 45))).assert_green();
+        run(FOLLOW_MAX_MS, with_file_entries(5, left(0, 6, 45))).assert_red(&[]);
     }
 }

@@ -3,8 +3,12 @@
 //! Every row is an open defect in the product or in an invariant. `generated_all` ignores the table,
 //! so it reproduces each row. Delete a row when its cause is fixed.
 
-use super::Feature;
-use super::tables::AnyOf;
+use super::Feature::{self, *};
+use super::tables::{AnyOf, PAIRS, RAFT, REPLICATED};
+use crate::scenario::NemesisKind as Kind;
+
+const DISK_LOSS: AnyOf = &[Fault(Kind::WipeDisk), Fault(Kind::ReplaceMachine)];
+const CORRUPTION: AnyOf = &[Fault(Kind::BitRot), Fault(Kind::MisdirectedWrite)];
 
 /// A combination of features. It matches a scenario that contains a feature from each list.
 #[derive(Debug)]
@@ -18,4 +22,22 @@ impl Exclusion {
 }
 
 /// The excluded combinations, each with the failing invariant and the observed symptom.
-pub(super) const EXCLUSIONS: &[Exclusion] = &[];
+pub(super) const EXCLUSIONS: &[Exclusion] = &[
+    // D1, O2, H1, H7: a master that restarts on an empty disk accepts sends from offset 0 again,
+    // and its slave keeps the old log.
+    Exclusion(&[PAIRS, DISK_LOSS]),
+    // H7, LV1: election links do not detect half-open connections, so a member stops following or
+    // the group has no leader for more than a minute.
+    Exclusion(&[RAFT, &[Fault(Kind::HalfOpen)]]),
+    // S2, S4: a replica without a disk fault of its own has queue entries that point at no record.
+    // It appears to have replicated the corrupt bytes.
+    Exclusion(&[REPLICATED, CORRUPTION]),
+    // N2: after two promotions, the name server lists only one of the two former masters.
+    Exclusion(&[&[SecondSlave], &[Fault(Kind::Promote)]]),
+    // T12: the broker sets a pending half message aside before its segment expires, with fewer than
+    // `transactionCheckMax` checks. T12 does not model retention.
+    Exclusion(&[&[Retention], &[Transact]]),
+    // C6: a new group starts before a message that was acknowledged from the pool but was not yet
+    // visible. C6 does not model the pool.
+    Exclusion(&[&[Pool], &[LateGroup]]),
+];

@@ -34,6 +34,7 @@ enum Feature {
     AsyncFlush,
     // Cluster options.
     SecondBroker,
+    SecondSlave,
     Retention,
     Pool,
     DuplicateWindow,
@@ -179,7 +180,7 @@ fn select_faults(selection: &mut Selection, rng: &Rng) -> Vec<Nemesis> {
 fn cluster(selection: &Selection, rng: &Rng) -> Cluster {
     let has = |feature| selection.contains(feature);
     let flush = if has(Feature::SyncFlush) { Flush::Sync } else { Flush::Async };
-    let slaves = exactly(pick(&[1, 1, 2], rng));
+    let slaves = exactly(1 + u64::from(has(Feature::SecondSlave)));
     let groups = match selection.features[0] {
         Feature::AsyncPair => vec![Group::AsyncMaster { slaves, flush }],
         Feature::SyncPair => vec![Group::SyncMaster { slaves, flush }],
@@ -196,10 +197,12 @@ fn cluster(selection: &Selection, rng: &Rng) -> Cluster {
         flush,
         groups,
         pool: has(Feature::Pool),
-        pool_scarce: has(Feature::Pool) && pool_scarce,
+        // A scarce pool commits every 3 s, so every replicated send would exceed the 1 s timeout.
+        pool_scarce: has(Feature::Pool) && has(Feature::Single) && pool_scarce,
         kept_s: has(Feature::Retention).then_some(span(20, 60)),
         disk_kib: None,
-        index_entries: Some(pick(&[20, 50, 200], rng)),
+        // The disk decoder of the invariants recognizes only these sizes.
+        index_entries: Some(pick(&[20, 200], rng)),
         queue_files_open: Some(pick(&[1, 3, 20, 64], rng)),
         topics: None,
         transaction_timeout_ms: Some(span(200, 6_000)),

@@ -3,8 +3,8 @@
 use super::Feature::{
     self, AsyncFlush, AsyncPair, Broadcast, Consume, Create, Delay, Delete, DuplicateWindow,
     EdgeCases, Fault, FlowControl, LateGroup, Lookup, OffsetResets, Ordered, Pool, Pop,
-    PreferredLeader, Produce, Raft3, Raft5, Resend, Retention, Retry, SecondBroker, Single,
-    SyncPair, Transact, Watch,
+    PreferredLeader, Produce, Raft3, Raft5, Resend, Retention, Retry, SecondBroker, SecondSlave,
+    Single, SyncPair, Transact, Watch,
 };
 use super::{exactly, span};
 use crate::scenario::{NemesisKind as Kind, Run, Span, Target};
@@ -18,11 +18,12 @@ pub(super) const REPLICATED: AnyOf = &[AsyncPair, SyncPair, Raft3, Raft5];
 
 /// Topologies and their weights.
 pub(super) const TOPOLOGIES: &[(Feature, u64)] =
-    &[(Single, 14), (AsyncPair, 16), (SyncPair, 22), (Raft3, 36), (Raft5, 12)];
+    &[(Single, 15), (AsyncPair, 18), (SyncPair, 24), (Raft3, 35), (Raft5, 8)];
 
 /// Cluster options: the feature, its probability in percent, and its prerequisites.
 pub(super) const OPTIONS: &[(Feature, u64, AnyOf)] = &[
     (SecondBroker, 12, &[]),
+    (SecondSlave, 30, PAIRS),
     (Retention, 12, &[]),
     (Pool, 15, &[AsyncFlush]),
     (DuplicateWindow, 25, &[]),
@@ -135,7 +136,7 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(Kind::Absence, Target::Broker, 1, span(1, 1)),
     // Operators and lost disks.
     fault(Kind::Promote, Target::Broker, 6, span(1, 2)).requires(PAIRS),
-    fault(Kind::RemoveMember, Target::Broker, 8, span(1, 2)).requires(&[Raft5]),
+    fault(Kind::RemoveMember, Target::Broker, 12, span(1, 2)).requires(&[Raft5]),
     fault(Kind::ReplaceMachine, Target::Broker, 3, span(1, 1)),
     fault(Kind::WipeDisk, Target::Broker, 3, span(1, 1)),
     // Network.
