@@ -79,7 +79,12 @@ fn deliverable_ms(world: &World<'_>, node: &str, due_ms: u64, delivered_ms: u64)
     let gap_ms = LATE_MS_MAX + if outages.iter().any(erases) { horizon_ms } else { 0 };
     // Replicas need time to reconnect and to elect a leader.
     let settle_ms = if is_replicated { SETTLE_MS } else { 0 };
-    let (mut free_ms, mut down) = (due_ms, BTreeSet::new());
+    // An almost full disk rejects appends until retention frees space. The fault log records only
+    // the end of that outage.
+    let deletions = replicas.iter().flat_map(|replica| world.ledger.deletions(&replica.node));
+    let forced = deletions.filter(|deletion| deletion.used_percent >= deletion.forcible_percent);
+    let freed_ms = forced.map(|deletion| deletion.at_ms).filter(|at_ms| *at_ms <= delivered_ms);
+    let (mut free_ms, mut down) = (freed_ms.fold(due_ms, u64::max), BTreeSet::new());
     for entry in outages {
         if down.is_empty() && entry.at_ms > free_ms.saturating_add(gap_ms) {
             break;
@@ -123,8 +128,9 @@ fn reliable(world: &World<'_>, disk: &NodeDisk) -> u64 {
 mod tests {
     use super::*;
     use crate::delayed_log::{DelayedLog, Put};
+    use crate::ledger::Deletion;
     use crate::promise::Flush;
-    use crate::testing::{HORIZON_MS, Run};
+    use crate::testing::{HORIZON_MS, Run, deletion};
 
     /// A run with this fault at 1,001 ms, and a message that was due at 2,000 and came at `at_ms`.
     fn delivered(at_ms: u64, fault: Option<Fault>) -> Run {
@@ -184,6 +190,13 @@ mod tests {
         delivered_after_restart("client", Fault::ProcessKill, 2_000).assert_red(&[]);
         let partition = Fault::Network { what: "Partition".into(), for_ms: 7_000 };
         delivered(9_000, Some(partition)).assert_red(&[]);
+    }
+
+    #[test]
+    fn a_deletion_excuses_a_message_only_if_the_disk_was_almost_full() {
+        let deleted = |used_percent| Deletion { at_ms: 8_500, used_percent, ..deletion() };
+        delivered(9_000, Some(Fault::Deleted(deleted(95)))).assert_green();
+        delivered(9_000, Some(Fault::Deleted(deleted(10)))).assert_red(&[]);
     }
 
     #[test]
