@@ -113,7 +113,11 @@ fn sound_entries(disk: &NodeDisk, file: &IndexFile, (limit, last): (u64, u64)) -
             let passed = record.store_timestamp.saturating_sub(file.begin_timestamp) / 1_000;
             record.keys.iter().any(|key| hash_of(key) == entry.hash) && passed == entry.seconds
         };
-        let is_gone = entry.address < disk.log.start && entry.hash != 0;
+        // A key can hash to 0, so a zero hash alone does not mark an unwritten entry. The record at
+        // address 0 can have such a key too, and its entries follow one with a nonzero hash.
+        let follows_first = number > 1 && last == 0 && file.entries[number as usize - 1].hash != 0;
+        let is_written = (entry.hash, entry.address) != (0, 0) || follows_first;
+        let is_gone = entry.address < disk.log.start && is_written;
         let head: &mut u64 = &mut heads[file.slot_of(entry.hash)];
         let is_sound = (is_gone || disk.log.at(entry.address).is_some_and(has_key))
             && entry.address >= last
@@ -253,6 +257,20 @@ mod tests {
         run.fault(Fault::BitRot { path: SECOND.into(), offset: 7, len: 1 });
         run.quiet(&[lost]);
         run.assert_no_violation();
+    }
+
+    #[test]
+    fn a_deleted_record_may_have_a_key_that_hashes_to_zero() {
+        let sound = |entries: &[(u64, u64, u64)]| {
+            let mut disk = changed(FIRST, |bytes| *bytes = file(entries));
+            disk.log.start = 1_000;
+            sound_entries(&disk, &disk.index.files[0], (4, 0))
+        };
+        assert_eq!(sound(&[(1, 100, 7_000), (0, 200, 7_000), (2, 300, 7_000)]), 4);
+        assert_eq!(sound(&[(1, 0, 7_000), (0, 0, 7_000), (2, 300, 7_000)]), 4);
+        // An unwritten entry is still caught.
+        assert_eq!(sound(&[(0, 0, 7_000), (1, 200, 7_000), (2, 300, 7_000)]), 1);
+        assert_eq!(sound(&[(1, 100, 7_000), (0, 0, 7_000), (2, 300, 7_000)]), 2);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The combinations that `generated` avoids because they are known to fail.
 //!
-//! Every row is an open defect in the product or in an invariant. `generated_all` ignores the table,
+//! Every row is an open defect in the product, an invariant or a workload. `generated_all` ignores the table,
 //! so it reproduces each row. Delete a row when its cause is fixed.
 
 use super::Feature::{self, *};
@@ -9,6 +9,20 @@ use crate::scenario::NemesisKind as Kind;
 
 const DISK_LOSS: AnyOf = &[Fault(Kind::WipeDisk), Fault(Kind::ReplaceMachine)];
 const CORRUPTION: AnyOf = &[Fault(Kind::BitRot), Fault(Kind::MisdirectedWrite)];
+const POWER_LOSS: AnyOf = &[
+    Fault(Kind::PowerFail),
+    Fault(Kind::PowerFailAmid),
+    Fault(Kind::PowerFailInDanger),
+    Fault(Kind::PowerFailInRecovery),
+    Fault(Kind::Absence),
+    Fault(Kind::Promote),
+];
+const WRONG_CLOCK: AnyOf = &[
+    Fault(Kind::ClockJump),
+    Fault(Kind::ClockSkew),
+    Fault(Kind::ClockDrift),
+    Fault(Kind::ReplaceMachine),
+];
 
 /// A combination of features. It matches a scenario that contains a feature from each list.
 #[derive(Debug)]
@@ -40,4 +54,13 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     // C6: a new group starts before a message that was acknowledged from the pool but was not yet
     // visible. C6 does not model the pool.
     Exclusion(&[&[Pool], &[LateGroup]]),
+    // T13, T6, T9: after a power loss, the stored transaction progress is past a pending half
+    // message, so the broker never checks that transaction.
+    Exclusion(&[PAIRS, &[Transact], POWER_LOSS]),
+    // Y2, Y8: a delayed message is reported as late when the clocks of the replicas differ. Both
+    // invariants use the clock of each replica, although only the leader delivers.
+    Exclusion(&[REPLICATED, &[Delay, Retry], WRONG_CLOCK]),
+    // Q5: a resent message is stored under two broker names. The duplicate window is documented to
+    // apply within one name, but the resend workload expects a single copy.
+    Exclusion(&[&[SecondBroker], &[Resend]]),
 ];

@@ -41,8 +41,8 @@ const FEW: Span = span(1, 2);
 pub(super) const PRODUCERS: &[WorkloadRow] = &[
     (Produce, 55, &[], produce(false)),
     (EdgeCases, 12, &[], produce(true)),
-    (Delay, 16, &[], Run::Delay { producers: FEW, messages: span(10, 40), far: false }),
-    (Transact, 16, &[], Run::Transact { producers: FEW, messages: span(10, 40), members: FEW }),
+    (Delay, 13, &[], Run::Delay { producers: FEW, messages: span(10, 40), far: false }),
+    (Transact, 14, &[], Run::Transact { producers: FEW, messages: span(10, 40), members: FEW }),
     (Resend, 30, &[DuplicateWindow], Run::Resend),
 ];
 
@@ -53,7 +53,7 @@ pub(super) const CONSUMERS: &[WorkloadRow] = &[
     (OffsetResets, 6, &[], consume(OffsetResets)),
     (Broadcast, 5, &[], consume(Broadcast)),
     (LateGroup, 5, &[], consume(LateGroup)),
-    (Retry, 6, &[], Run::Retry { groups: ONE, members: FEW }),
+    (Retry, 3, &[], Run::Retry { groups: ONE, members: FEW }),
     (Pop, 12, &[], Run::Pop { groups: ONE, members: span(1, 3) }),
 ];
 
