@@ -23,6 +23,21 @@ const WRONG_CLOCK: AnyOf = &[
     Fault(Kind::ClockDrift),
     Fault(Kind::ReplaceMachine),
 ];
+/// Faults that can stop a replica for longer than the retention time.
+const LONG_OUTAGE: AnyOf = &[
+    Fault(Kind::Absence),
+    Fault(Kind::Partition),
+    Fault(Kind::OneWay),
+    Fault(Kind::Pause),
+    Fault(Kind::Refuse),
+    Fault(Kind::SlowReader),
+    Fault(Kind::StalledDisk),
+    Fault(Kind::FullDisk),
+    Fault(Kind::RemoveMember),
+    Fault(Kind::ClockJump),
+];
+const DELAYED_REQUESTS: AnyOf =
+    &[Fault(Kind::Partition), Fault(Kind::OneWay), Fault(Kind::Clog), PeerFault(Kind::Pause)];
 
 /// A combination of features. It matches a scenario that contains a feature from each list.
 #[derive(Debug)]
@@ -63,4 +78,13 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     // Q5: a resent message is stored under two broker names. The duplicate window is documented to
     // apply within one name, but the resend workload expects a single copy.
     Exclusion(&[&[SecondBroker], &[Resend]]),
+    // H1, H7, LV1: a replica never catches up after an outage during which segments expired. This
+    // is documented for slaves, but it also happens in a Raft group.
+    Exclusion(&[REPLICATED, &[Retention], LONG_OUTAGE]),
+    // Y10: a group never receives a delayed message when an operator resets its offsets. Y10 does
+    // not model resets. Committed transactions (T1) are excluded as a precaution.
+    Exclusion(&[&[OffsetResets], &[Delay, Transact]]),
+    // T10: transaction checks that were queued during a partition reach the producer together after
+    // it ends. T10 measures the interval at the producer.
+    Exclusion(&[&[Transact], DELAYED_REQUESTS]),
 ];

@@ -162,7 +162,7 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(Kind::StalledDisk, Target::Broker, 2, span(1, 1)),
     fault(Kind::FullDisk, Target::Broker, 2, span(1, 2)),
     fault(Kind::SyncError, Target::Broker, 2, span(1, 2)),
-    fault(Kind::WritebackError, Target::Broker, 2, span(1, 3)),
+    fault(Kind::WritebackError, Target::Broker, 5, span(3, 6)),
     fault(Kind::ReadError, Target::Broker, 2, span(1, 2)),
     fault(Kind::WriteError, Target::Broker, 2, span(1, 2)),
     fault(Kind::RemoveError, Target::Broker, 8, span(1, 3)).requires(&[Retention]),
