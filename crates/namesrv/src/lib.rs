@@ -23,6 +23,7 @@ mod refusal;
 mod register;
 mod state;
 mod table;
+mod write_names;
 
 pub use change::WritePermission;
 pub use config::{NamesrvConfig, ORDER_TOPIC_CONFIG};

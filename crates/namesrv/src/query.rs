@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use message::permission;
-use protocol::body::{BrokerData, ClusterInfo, QueueData, TopicList, TopicRouteData};
+use protocol::body::{ClusterInfo, TopicList, TopicRouteData};
 
-use crate::table::{MASTER_ID, RouteTable};
+use crate::table::RouteTable;
 
 /// The bit of `topicSysFlag` of a topic of one unit.
 const UNIT: u32 = 1;
@@ -34,46 +33,6 @@ impl RouteTable {
             ..TopicRouteData::default()
         };
         (!route.broker_datas.is_empty()).then_some(route)
-    }
-
-    /// The same as clients use it. Where the members of a broker name elect their leader, each other
-    /// member has a name of its own besides, `NAME#1` and so on, with one queue that can be written only:
-    /// it passes on what it is sent. A client that cannot reach the leader tries another name at once, but
-    /// never another address of the same name. There are always as many, so that whoever chooses a queue
-    /// by a key finds the same one while a member is gone.
-    pub fn route_for_clients(&self, topic: &str) -> Option<TopicRouteData> {
-        let mut route = self.route(topic)?;
-        let leaders = route.queue_datas.clone();
-        for queue in leaders.iter().filter(|queue| permission::is_writable(queue.perm)) {
-            let count = self.write_names.get(&queue.broker_name).copied().unwrap_or(0);
-            let Some(broker) = self.brokers.get(&queue.broker_name) else { continue };
-            // What a leader said holds as long as there is one.
-            let leader = broker.broker_addrs.get(&MASTER_ID);
-            let silent = leader.and(self.silent.get(&queue.broker_name));
-            let passes_on =
-                |id: &i64| *id != MASTER_ID && silent.is_none_or(|ids| !ids.contains(id));
-            let others = broker.broker_addrs.iter().filter(|(id, _)| passes_on(id));
-            let mut others: Vec<&String> = others.map(|(_, address)| address).collect();
-            if others.is_empty() {
-                others.extend(leader);
-            }
-            for (number, address) in (1..=count).zip(others.iter().cycle()) {
-                let broker_name = format!("{}#{number}", queue.broker_name);
-                route.queue_datas.push(QueueData {
-                    broker_name: broker_name.clone(),
-                    read_queue_nums: 1,
-                    write_queue_nums: 1,
-                    perm: permission::WRITE,
-                    ..queue.clone()
-                });
-                route.broker_datas.push(BrokerData {
-                    broker_name,
-                    broker_addrs: [(MASTER_ID, (*address).clone())].into(),
-                    ..broker.clone()
-                });
-            }
-        }
-        Some(route)
     }
 
     /// All brokers, and the broker names of each cluster.

@@ -293,7 +293,7 @@ fn followers_of_an_elected_leader_take_sends_under_names_of_their_own() {
     let written = |table: &RouteTable| -> Vec<(String, String)> {
         let route = table.route_for_clients("TopicA").unwrap();
         let names = route.queue_datas.iter().filter(|queue| !permission::is_readable(queue.perm));
-        assert!(names.clone().all(|queue| queue.write_queue_nums == 1));
+        assert!(names.clone().all(|queue| queue.write_queue_nums == 8));
         let names: Vec<&String> = names.map(|queue| &queue.broker_name).collect();
         let brokers = route.broker_datas.iter().filter(|it| names.contains(&&it.broker_name));
         brokers.map(|it| (it.broker_name.clone(), it.broker_addrs[&MASTER_ID].clone())).collect()
@@ -310,6 +310,52 @@ fn followers_of_an_elected_leader_take_sends_under_names_of_their_own() {
     assert_eq!(written(&table), [named("g#1", "one"), named("g#2", "three")]);
     table.connection_lost(3);
     assert_eq!(written(&table), [named("g#1", "one"), named("g#2", "one")]);
+}
+
+/// Returns a table with the DLedger group `g`, which has two write names.
+fn group_with_write_names(topic_names: &[&str]) -> RouteTable {
+    let mut table = RouteTable::new();
+    for (id, address) in [(MASTER_ID, "leader"), (1, "one"), (2, "two")] {
+        let replica = broker("g", id, address, id as u64);
+        table.register(
+            Registration { write_names: 2, topics: topics(topic_names), ..replica },
+            at(0),
+        );
+    }
+    table
+}
+
+#[test]
+fn write_names_repeat_every_queue_of_the_leader() {
+    let route = group_with_write_names(&["TopicA"]).route_for_clients("TopicA").unwrap();
+    let queues = route.queue_datas.iter();
+    let queues: Vec<_> = queues
+        .map(|it| (it.broker_name.as_str(), it.perm, it.write_queue_nums, it.read_queue_nums))
+        .collect();
+    assert_eq!(queues, [("g", 6, 8, 8), ("g#1", 2, 8, 8), ("g#2", 2, 8, 8)]);
+}
+
+#[test]
+fn a_write_name_has_its_own_route_even_while_the_broker_is_drained() {
+    let mut table = group_with_write_names(&["TopicA"]);
+    table.change_write_permission("g", WritePermission::Wipe);
+    let route = table.route_for_clients("g#2").unwrap();
+    assert_eq!((route.broker_datas.len(), route.queue_datas.len()), (1, 1));
+    assert_eq!(route.broker_datas[0].broker_name, "g#2");
+    assert_eq!(route.broker_datas[0].broker_addrs[&MASTER_ID], "two");
+    for unknown in ["g#0", "g#3", "g#", "g#01", "g#1#1", "h#1"] {
+        assert_eq!(table.route_for_clients(unknown), None, "{unknown}");
+    }
+    assert_eq!(table.topics().topic_list, ["TopicA"]);
+}
+
+#[test]
+fn topics_that_are_closed_to_producers_have_no_write_names() {
+    let names = [message::topic::SCHEDULE, message::topic::SELF_TEST];
+    let table = group_with_write_names(&names);
+    for name in names {
+        assert_eq!(table.route_for_clients(name).unwrap().broker_datas.len(), 1, "{name}");
+    }
 }
 
 #[test]

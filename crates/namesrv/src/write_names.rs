@@ -1,0 +1,86 @@
+//! Write names: additional broker names in a route (`NAME#1`, `NAME#2`, ...) that point to the
+//! followers of a DLedger group. A follower forwards each send to the leader.
+//!
+//! RocketMQ's clients retry a failed send on another broker name, never on another address of the
+//! same name. Write names therefore let a client reach a new leader without refreshing its route.
+
+use message::{permission, topic};
+use protocol::body::{BrokerData, QueueData, TopicRouteData};
+
+use crate::table::{MASTER_ID, RouteTable};
+
+impl RouteTable {
+    /// Returns the route of `topic` with write names added, or `None` if no broker serves the topic.
+    ///
+    /// Each write name repeats all of the leader's queues as write-only queues, and queue `n` of a
+    /// write name is queue `n` of the leader. Round-robin and hash-based selection therefore load the
+    /// real queues evenly. The number of write names stays constant while a replica is down, so a key
+    /// keeps its queue.
+    ///
+    /// If `topic` is itself a write name, returns a route with the address of that name. RocketMQ's
+    /// proxy resolves a broker name this way, for example to commit a transaction.
+    pub fn route_for_clients(&self, topic: &str) -> Option<TopicRouteData> {
+        let Some(mut route) = self.route(topic) else { return self.write_name_route(topic) };
+        if topic::is_closed_to_producers(topic) {
+            // Admin tools enumerate brokers through the routes of these topics.
+            return Some(route);
+        }
+        let leaders = route.queue_datas.clone();
+        for queues in leaders.iter().filter(|queues| permission::is_writable(queues.perm)) {
+            for broker in self.write_name_brokers(&queues.broker_name) {
+                // The read count is kept because clients size an auto-created topic by it.
+                route.queue_datas.push(QueueData {
+                    broker_name: broker.broker_name.clone(),
+                    perm: permission::WRITE,
+                    ..queues.clone()
+                });
+                route.broker_datas.push(broker);
+            }
+        }
+        Some(route)
+    }
+
+    /// Returns the route of a write name. Permissions are ignored, because a drained broker must still
+    /// receive the commits of its pending transactions.
+    fn write_name_route(&self, write_name: &str) -> Option<TopicRouteData> {
+        let (real_name, _) = write_name.rsplit_once('#')?;
+        let mut brokers = self.write_name_brokers(real_name).into_iter();
+        let broker = brokers.find(|broker| broker.broker_name == write_name)?;
+        let queues = QueueData {
+            broker_name: write_name.to_owned(),
+            read_queue_nums: 1,
+            write_queue_nums: 1,
+            perm: permission::WRITE,
+            ..QueueData::default()
+        };
+        Some(TopicRouteData {
+            queue_datas: vec![queues],
+            broker_datas: vec![broker],
+            ..TopicRouteData::default()
+        })
+    }
+
+    /// Returns one entry for each write name of `broker_name`. The names are spread over the reachable
+    /// followers, and point to the leader if no follower is reachable.
+    fn write_name_brokers(&self, broker_name: &str) -> Vec<BrokerData> {
+        let Some(broker) = self.brokers.get(broker_name) else { return Vec::new() };
+        let count = self.write_names.get(broker_name).copied().unwrap_or(0);
+        // The leader's list of unreachable followers is valid only while a leader is registered.
+        let leader = broker.broker_addrs.get(&MASTER_ID);
+        let unreachable = leader.and(self.silent.get(broker_name));
+        let can_forward =
+            |id: &i64| *id != MASTER_ID && unreachable.is_none_or(|ids| !ids.contains(id));
+        let followers = broker.broker_addrs.iter().filter(|(id, _)| can_forward(id));
+        let mut addresses: Vec<&String> = followers.map(|(_, address)| address).collect();
+        if addresses.is_empty() {
+            addresses.extend(leader);
+        }
+        let numbered = (1..=count).zip(addresses.into_iter().cycle());
+        let brokers = numbered.map(|(number, address)| BrokerData {
+            broker_name: format!("{broker_name}#{number}"),
+            broker_addrs: [(MASTER_ID, address.clone())].into(),
+            ..broker.clone()
+        });
+        brokers.collect()
+    }
+}
