@@ -34,9 +34,9 @@ impl Client {
         // Every broker has this topic.
         let route = self.route_to_read(topic::SCHEDULE).await?;
         let mut lists = Vec::new();
-        for broker_name in route.brokers.keys() {
+        for broker_name in route.broker_names() {
             let Some(address) = route.master(broker_name) else { continue };
-            lists.push((broker_name.clone(), self.delayed_at(address, query).await?));
+            lists.push((broker_name.to_owned(), self.delayed_at(address, query).await?));
         }
         Ok(lists)
     }

@@ -54,11 +54,21 @@ impl Route {
         Self::new(topic, &data)
     }
 
-    /// The broker that a name stands for: `NAME#1` for `NAME`, where there is one of that name. Followers
-    /// of an elected leader take sends under such names, and pass them on.
+    /// Returns `NAME` for the write name `NAME#1`, and any other name unchanged. A write name points to
+    /// a follower of a DLedger group, which forwards sends to the leader.
     pub fn real_name<'a>(&self, broker_name: &'a str) -> &'a str {
         let real = broker_name.rsplit_once('#').map(|(real, _)| real);
         real.filter(|real| self.brokers.contains_key(*real)).unwrap_or(broker_name)
+    }
+
+    /// Returns true if `broker_name` is a write name of another broker in this route.
+    pub fn is_write_name(&self, broker_name: &str) -> bool {
+        self.real_name(broker_name) != broker_name
+    }
+
+    /// Returns the sorted broker names without write names. Use this to visit each broker once.
+    pub fn broker_names(&self) -> impl Iterator<Item = &str> {
+        self.brokers.keys().map(String::as_str).filter(|name| !self.is_write_name(name))
     }
 
     /// The address of a broker's master.
@@ -140,6 +150,18 @@ mod tests {
         assert_eq!(ids(&route.publish), ["a0"]);
         assert_eq!(ids(&route.subscribe), ["a0", "b0", "c0"]);
         assert_eq!((route.master("a"), route.master("b")), (Some("a:0"), None));
+    }
+
+    #[test]
+    fn write_names_can_be_sent_to_but_are_not_listed_as_brokers() {
+        let data = TopicRouteData {
+            queue_datas: vec![queues("a", 6, 1, 1), queues("a#1", 2, 1, 1), queues("b#1", 6, 1, 1)],
+            broker_datas: vec![broker("a", &[0, 1]), broker("a#1", &[0]), broker("b#1", &[0])],
+            ..TopicRouteData::default()
+        };
+        let route = Route::new("T", &data);
+        assert_eq!(ids(&route.publish), ["a0", "a#10", "b#10"]);
+        assert_eq!(route.broker_names().collect::<Vec<_>>(), ["a", "b#1"]);
     }
 
     #[test]

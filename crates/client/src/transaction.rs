@@ -154,10 +154,10 @@ impl Client {
         // Every broker has this topic.
         let route = self.route_to_read(topic::SELF_TEST).await?;
         let mut lists = Vec::new();
-        for broker_name in route.brokers.keys() {
+        for broker_name in route.broker_names() {
             let Some(address) = route.master(broker_name) else { continue };
             let list = self.undecided_at(address, group, id, count_max).await?;
-            lists.push((broker_name.clone(), list));
+            lists.push((broker_name.to_owned(), list));
         }
         Ok(lists)
     }

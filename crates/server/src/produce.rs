@@ -85,7 +85,9 @@ impl Target {
                 name(queue) == *wanted || queue.queue_id.to_string() == *wanted
             };
             let Some(queue) = queues.iter().find(is_wanted) else {
-                let names: Vec<String> = queues.iter().map(name).collect();
+                let route = tool.client.route_to_read(topic).await.unwrap_or_default();
+                let real = queues.iter().filter(|queue| !route.is_write_name(&queue.broker_name));
+                let names: Vec<String> = real.map(name).collect();
                 return Err(Failure::new(format!("{topic} has no queue {wanted}"))
                     .remedy(format!("its queues are {}", names.join(", ")))
                     .could_not());

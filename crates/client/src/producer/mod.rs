@@ -142,7 +142,10 @@ impl Producer {
         let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
         let queue = self.choose(&route, turn, None, parcel.topic())?;
         match self.0.sender.oneway(&aim(0, &queue, &route, deadline), &mut parcel).await {
-            Ok(()) => Ok(queue),
+            Ok(()) => {
+                let broker_name = route.real_name(&queue.broker_name);
+                Ok(MessageQueue::new(queue.topic.as_str(), broker_name, queue.queue_id))
+            }
             Err(attempt) => Err(conclude(vec![attempt])),
         }
     }

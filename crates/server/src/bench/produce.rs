@@ -86,15 +86,13 @@ async fn connect(
     args: &BenchProduceArgs,
     route: &Route,
 ) -> Result<Vec<Lane>, Failure> {
-    // Without the other names for an elected leader's followers, which pass on what they are sent: a few of
-    // many queues for a client, and no measure of how much the cluster takes.
-    let brokers = route.brokers.keys().filter(|name| route.real_name(name) == name.as_str());
-    let brokers: Vec<&String> = brokers.collect();
+    // Write names are skipped, so the benchmark measures the leader without a forwarding hop.
+    let brokers: Vec<&str> = route.broker_names().collect();
     let mut lanes = Vec::new();
     for number in 0..args.bench.connections as usize {
         let broker_name = brokers[number % brokers.len()];
         let Some(address) = route.master(broker_name) else { continue };
-        let mine = route.publish.iter().filter(|queue| queue.broker_name == *broker_name);
+        let mine = route.publish.iter().filter(|queue| queue.broker_name == broker_name);
         let mut queues: Vec<u32> = mine.map(|queue| queue.queue_id).collect();
         if queues.is_empty() {
             continue;
@@ -105,7 +103,7 @@ async fn connect(
         let config = SendPipelineConfig {
             group: GROUP.to_owned(),
             topic: args.bench.topic.clone(),
-            broker_name: broker_name.clone(),
+            broker_name: broker_name.to_owned(),
             default_topic_queue_nums: QUEUES_MAX,
             serialize_type: match args.headers {
                 Headers::Json => SerializeType::Json,
