@@ -25,6 +25,7 @@ use crate::commit;
 use crate::completion;
 use crate::delay;
 use crate::duplicates::Fingerprint;
+use crate::forward::Forwarder;
 use crate::owed::{Owed, OwedReplies, Subject, Ticket, answer_refused};
 use crate::processor::{decision_of, recall_handle};
 use crate::properties::Asked;
@@ -63,6 +64,8 @@ pub(crate) struct FastSend {
     /// The positions in `frames` of those that were, or were answered in another way.
     appended: Vec<usize>,
     owed: OwedReplies,
+    /// Set on a follower of a DLedger group, which forwards sends instead of appending them.
+    forwarder: Option<Forwarder>,
 }
 
 /// A topic that may be sent to, with the handles of its queues.
@@ -149,6 +152,7 @@ impl FastSend {
             items: Vec::new(),
             appended: Vec::new(),
             owed: OwedReplies::new(state.clone(), store_host),
+            forwarder: Forwarder::for_follower(&state),
             state,
         }
     }
@@ -505,6 +509,9 @@ impl FastPath for FastSend {
         }
         let read = Some(self.state.clock.monotonic());
         let denied = self.take_denied(frames);
+        if let Some(forwarder) = &mut self.forwarder {
+            forwarder.accept(frames, out);
+        }
         self.refresh();
         for (at, frame) in frames.iter().enumerate() {
             if let Some(prepared) = self.prepare(at, frame) {
@@ -537,10 +544,14 @@ impl FastPath for FastSend {
     }
 
     fn poll_owed(&mut self, context: &mut Context<'_>, out: &mut Outbox) -> Poll<()> {
+        if self.forwarder.as_mut().is_some_and(|forwarder| forwarder.poll(context, out).is_ready())
+        {
+            return Poll::Ready(());
+        }
         self.owed.poll(context, out)
     }
 
     fn unanswered(&self) -> usize {
-        self.owed.len()
+        self.owed.len() + self.forwarder.as_ref().map_or(0, Forwarder::len)
     }
 }

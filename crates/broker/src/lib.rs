@@ -28,6 +28,7 @@ mod duplicates;
 mod durable_table;
 mod error;
 mod fast_send;
+mod forward;
 mod gate;
 mod groups;
 mod halves;

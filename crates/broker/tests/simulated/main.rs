@@ -9,6 +9,7 @@ mod delay;
 mod durability;
 mod failover;
 mod flow;
+mod forward;
 mod members;
 mod metrics;
 mod overload;
