@@ -21,7 +21,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// written by the shutdown.
 pub(crate) async fn keep_offsets(state: Arc<State>) {
     let interval = Duration::from_millis(state.config.flush_consumer_offset_interval_ms);
-    let mut written = state.offsets().changes();
+    // The file corresponds to change 0, so offsets that were lowered during startup are written too.
+    let mut written = 0;
     while pause(&state, interval).await {
         state.transactions.note_progress(state.store.flushed().reached(), &mut state.offsets());
         if let Err(error) = transactions::write_checks(&state).await {

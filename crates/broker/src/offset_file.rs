@@ -9,7 +9,7 @@ use crate::config_file;
 use crate::error::StartError;
 use crate::offsets::Offsets;
 use crate::state::State;
-use crate::transactions;
+use crate::{transactions, undecided};
 
 const OFFSETS_FILE: &str = "consumerOffset.json";
 
@@ -25,10 +25,22 @@ pub(crate) fn path(config: &BrokerConfig) -> String {
     config.table_path(OFFSETS_FILE)
 }
 
-/// Replaces it with the offsets of now; durable when it returns.
+/// Replaces the file with the current offsets. The file is durable when this returns.
 pub(crate) async fn write(state: &State) -> io::Result<()> {
     state.transactions.note_progress(state.store.flushed().reached(), &mut state.offsets());
     transactions::write_checks(state).await?;
-    let json = state.offsets().to_json();
+    let json = {
+        let mut offsets = state.offsets();
+        if state.store.is_truncation_pending() {
+            // The truncation may remove commits and rollbacks that the progress has already passed.
+            undecided::rewind_progress(&mut offsets);
+        }
+        offsets.to_json()
+    };
+    if state.is_slave() {
+        // The transaction progress from the master covers records that are durable only on the master.
+        // If a power loss removed them here, a promotion would skip pending half messages forever.
+        state.store.flush().await.map_err(io::Error::other)?;
+    }
     config_file::replace(&state.disk, &path(&state.config), &json).await
 }

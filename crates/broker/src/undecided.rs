@@ -27,6 +27,8 @@ pub(crate) struct Transactions {
     pub(crate) found_to: u64,
     /// The end of the op records from before the start.
     pub(crate) ops_found_to: u64,
+    /// The end of the log at startup, including records that a master recovered from a slave.
+    pub(crate) log_end_at_startup: u64,
     pub(crate) loaded: Watermark,
     /// Rises when a check may be due earlier than all before it.
     pub(crate) changed: Watermark,
@@ -47,6 +49,7 @@ impl Transactions {
             halves: Mutex::new(Halves::new(found_to, ops_found_to)),
             found_to,
             ops_found_to,
+            log_end_at_startup: store.appended().reached(),
             loaded: Watermark::default(),
             changed: Watermark::default(),
             written: Mutex::new(asked_before.clone()),
@@ -83,6 +86,10 @@ impl Transactions {
         if self.loaded.reached() == 0 {
             return;
         }
+        // Op records from before the startup are not tracked individually, and may not be durable yet.
+        if durable_to < self.log_end_at_startup {
+            return;
+        }
         let (half, op) = self.halves().progress(durable_to);
         // A broker without transactions leaves the table as it is.
         if (half, op) == (0, 0) {
@@ -90,6 +97,15 @@ impl Transactions {
         }
         offsets.commit(topic::TRANS_HALF, group::TRANSACTION, QUEUE as i32, half as i64);
         offsets.commit(topic::TRANS_OP_HALF, group::TRANSACTION, QUEUE as i32, op as i64);
+    }
+}
+
+/// Resets the transaction progress, so that the next master scans all half messages and op records.
+pub(crate) fn rewind_progress(offsets: &mut Offsets) {
+    for topic in [topic::TRANS_HALF, topic::TRANS_OP_HALF] {
+        if offsets.get(topic, group::TRANSACTION, QUEUE as i32).is_some() {
+            offsets.commit(topic, group::TRANSACTION, QUEUE as i32, 0);
+        }
     }
 }
 

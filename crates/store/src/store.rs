@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -70,6 +71,8 @@ struct Shared {
     progress: Arc<Progress>,
     /// The end of what recovery found in the log.
     found_to: u64,
+    /// Set once [`Store::cut_at_next_open`] has been called.
+    truncation_pending: AtomicBool,
     voucher: Arc<Voucher>,
     cleaner: Arc<Cleaner>,
     running: Running,
@@ -172,6 +175,7 @@ impl Store {
         };
         let locks = Mutex::new(locks);
         Ok(Store(Arc::new(Shared {
+            truncation_pending: AtomicBool::new(false),
             disk,
             clock,
             layout,
@@ -284,6 +288,8 @@ impl Store {
         let queue = |(topic, id, first)| (self.0.queues.get(topic, id), first);
         let queues: Vec<_> = theirs.all().filter(is_new).map(queue).collect();
         if !queues.is_empty() {
+            // Otherwise a power loss could leave a queue that starts after the end of its records.
+            self.flush().await.map_err(io::Error::other)?;
             self.0.deleter.delete(queues).await?;
         }
         Ok(())
@@ -325,6 +331,17 @@ impl Store {
     /// The end of what survives power loss. Closed for ever by a failed sync.
     pub fn flushed(&self) -> &Watermark {
         self.0.log.flushed()
+    }
+
+    /// Makes all records appended so far durable, in either flush mode. Call this before persisting
+    /// state that refers to those records.
+    ///
+    /// # Errors
+    /// [`Closed`] if the store failed or was shut down before the records became durable.
+    pub async fn flush(&self) -> Result<(), Closed> {
+        let end = self.appended().reached();
+        self.0.log.flush_wanted().raise_to(end);
+        self.flushed().wait(end).await
     }
 
     /// What an acknowledgement waits for: `flushed` under `SYNC_FLUSH`, `appended` otherwise.
@@ -492,6 +509,7 @@ impl Store {
     /// What the disk says; nothing will be cut then.
     pub async fn cut_at_next_open(&self, to: u64) -> io::Result<()> {
         let Shared { disk, layout, log, .. } = &*self.0;
+        self.0.truncation_pending.store(true, Ordering::Release);
         let directory = layout.cut();
         disk.create_dir(&directory).await?;
         let mut at = to;
@@ -504,6 +522,11 @@ impl Store {
             at = part.next();
         }
         disk.replace(&layout.plan(), Plan::CutTo(to).encode().as_bytes()).await
+    }
+
+    /// Returns true if [`Store::cut_at_next_open`] was called, so the next open may truncate the log.
+    pub fn is_truncation_pending(&self) -> bool {
+        self.0.truncation_pending.load(Ordering::Acquire)
     }
 
     /// Has the next opening begin the log at `at`, where a segment of the original begins.

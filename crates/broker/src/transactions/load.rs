@@ -1,14 +1,14 @@
 //! Which half messages were undecided before the start: read from the queues of half messages and of
 //! op records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use message::record::View;
-use message::{PhysicalOffset, QueueOffset, group, property, topic};
+use message::{PhysicalOffset, QueueOffset, TransactionType, group, property, topic};
 use protocol::ResponseCode;
 use runtime::Disk;
 use runtime::sync::{Either, race};
@@ -31,6 +31,8 @@ const CHECKS_FILE: &str = "transactionChecks.json";
 /// Messages read at once.
 const BATCH: u64 = 1024;
 const BATCH_BYTES: u64 = 4 << 20;
+/// Added to the maximum body size to cover a record's header, its properties and segment padding.
+const RECORD_OVERHEAD_MAX: u64 = 256 << 10;
 /// The pause before a disk that refused to read is tried again.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
@@ -63,11 +65,12 @@ pub(crate) fn checks_text(state: &State) -> Vec<u8> {
     serde_json::to_vec(&*state.transactions.written()).unwrap_or_default()
 }
 
-/// Takes over from a master how often producers were asked; durable when it returns. It counts once this
-/// broker leads.
+/// Persists the master's transaction check counts, which take effect if this broker becomes the master.
 pub(crate) async fn take_checks(state: &State, text: &[u8]) -> io::Result<()> {
     let checks: Checks = serde_json::from_slice(text)?;
     if *state.transactions.written() != checks {
+        // The counts are keyed by queue offset, so the half messages must be durable first.
+        state.store.flush().await.map_err(io::Error::other)?;
         config_file::replace(&state.disk, &state.config.table_path(CHECKS_FILE), text).await?;
         *state.transactions.written() = checks;
     }
@@ -93,7 +96,12 @@ pub(super) async fn load(state: &State) -> bool {
         return false;
     }
     // A crash may have taken the op record behind a committed message: the message is the proof.
-    let committed = state.store.committed_halves();
+    let mut committed = state.store.committed_halves();
+    if progress(topic::TRANS_HALF) < state.transactions.found_to {
+        let scan = race(state.draining.stopped(), commits_in_log_tail(state));
+        let Either::Right(in_tail) = scan.await else { return false };
+        committed.extend(in_tail);
+    }
     let (mut found, mut cut_off) = (BTreeMap::new(), Vec::new());
     let mut copies = Copies::default();
     let (now_ms, wall_ms) = (steady_ms(&state.clock), state.clock.now_ms());
@@ -153,6 +161,32 @@ pub(super) async fn load(state: &State) -> bool {
     }
     state.transactions.loaded.raise_to(1);
     true
+}
+
+/// Returns the physical offsets of the half messages that the last records of the startup log commit.
+///
+/// Replication can stop between a committed message and its op record. Recovery does not report that
+/// message if it precedes the checkpoint of a promoted slave, or if a master fetched it from a slave
+/// after recovery. The transaction would then be committed a second time.
+async fn commits_in_log_tail(state: &State) -> BTreeSet<u64> {
+    let (store, log_end) = (&state.store, state.transactions.log_end_at_startup);
+    let mut halves = BTreeSet::new();
+    if store.readable().wait(log_end).await.is_err() {
+        return halves;
+    }
+    let appended_since = store.appended().reached() - log_end;
+    let len = appended_since + state.config.body_size_max as u64 + RECORD_OVERHEAD_MAX;
+    let any_age = Duration::from_millis(u64::MAX);
+    let scanned = store.each_newest(any_age, len, |view| {
+        let is_commit = view.sys_flag.transaction() == TransactionType::Commit;
+        if is_commit && view.physical_offset.0 < log_end {
+            halves.insert(view.prepared_transaction_offset.0);
+        }
+    });
+    if let Err(error) = scanned.await {
+        tracing::warn!(%error, "failed to read the log tail; its last commit may be repeated");
+    }
+    halves
 }
 
 /// Writes the op record of a committed half message that a crash has cut off. The next start may begin

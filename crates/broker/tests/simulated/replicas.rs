@@ -213,6 +213,39 @@ fn a_transactions_end_is_confirmed_when_a_slave_has_it() {
 }
 
 #[test]
+fn a_slave_flushes_a_commit_before_it_persists_the_transaction_progress() {
+    for seed in 0..8 {
+        run(seed, (FlushMode::Async, Role::SyncMaster), async |pair| {
+            pair.control.sleep(SECOND).await;
+            pair.end(1, false);
+            pair.control.restart(&pair.nodes[1]);
+            let mut rarely_flushing = pair.config(1);
+            rarely_flushing.store.flush_thorough_ms = 3_600_000;
+            pair.start_as(1, rarely_flushing);
+            pair.control.sleep(SECOND).await;
+            pair.until_in_sync(0, 1).await;
+            let request = send_request(&half_header("\u{2}UNIQ_KEY\u{1}U"), "committed");
+            let half = Sent::of(pair.ask(0, request).await.unwrap());
+            // This message is large enough to make the slave flush the half message.
+            pair.send(0, &"x".repeat(20_000)).await.unwrap();
+            pair.control.sleep(2 * SECOND).await;
+            let commit =
+                RemotingCommand::request(RequestCode::END_TRANSACTION, &ending(&half, COMMIT));
+            assert_eq!(pair.ask(0, commit).await.unwrap().response_code(), ResponseCode::SUCCESS);
+            // The master flushes the commit and replicates its progress, which the slave persists.
+            pair.control.sleep(30 * SECOND).await;
+            pair.end(0, true);
+            pair.end(1, true);
+            pair.revive(1);
+            pair.control.sleep(SECOND).await;
+            pair.promote(1).await;
+            let bodies = pair.everything(1).await;
+            assert!(bodies.values().any(|body| body == "committed"), "seed {seed}");
+        });
+    }
+}
+
+#[test]
 fn a_slave_that_is_there_and_does_not_answer_is_waited_for() {
     run(2, (FlushMode::Async, Role::SyncMaster), async |pair| {
         pair.control.sleep(SECOND).await;
