@@ -338,6 +338,8 @@ impl ha::Tables for SlaveTables {
                     taken.map_err(|error| error.to_string())
                 }
                 Table::Delays => {
+                    // The progress covers deliveries in the log, so those must be durable first.
+                    state.store.flush().await.map_err(|error| error.to_string())?;
                     let taken = state.carried.take_over(&state.disk, &state.config, &text).await;
                     taken.map_err(|error| error.to_string())
                 }
