@@ -4,19 +4,11 @@
 //! so it reproduces each row. Delete a row when its cause is fixed.
 
 use super::Feature::{self, *};
-use super::tables::{AnyOf, PAIRS, RAFT, REPLICATED};
+use super::tables::{AnyOf, PAIRS, REPLICATED};
 use crate::scenario::NemesisKind as Kind;
 
 const DISK_LOSS: AnyOf = &[Fault(Kind::WipeDisk), Fault(Kind::ReplaceMachine)];
 const CORRUPTION: AnyOf = &[Fault(Kind::BitRot), Fault(Kind::MisdirectedWrite)];
-const POWER_LOSS: AnyOf = &[
-    Fault(Kind::PowerFail),
-    Fault(Kind::PowerFailAmid),
-    Fault(Kind::PowerFailInDanger),
-    Fault(Kind::PowerFailInRecovery),
-    Fault(Kind::Absence),
-    Fault(Kind::Promote),
-];
 const WRONG_CLOCK: AnyOf = &[
     Fault(Kind::ClockJump),
     Fault(Kind::ClockSkew),
@@ -55,9 +47,6 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     // D1, O2, H1, H7: a master that restarts on an empty disk accepts sends from offset 0 again,
     // and its slave keeps the old log.
     Exclusion(&[PAIRS, DISK_LOSS]),
-    // H7, LV1: election links do not detect half-open connections, so a member stops following or
-    // the group has no leader for more than a minute.
-    Exclusion(&[RAFT, &[Fault(Kind::HalfOpen)]]),
     // S2, S4: a replica without a disk fault of its own has queue entries that point at no record.
     // It appears to have replicated the corrupt bytes.
     Exclusion(&[REPLICATED, CORRUPTION]),
@@ -69,9 +58,6 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     // C6: a new group starts before a message that was acknowledged from the pool but was not yet
     // visible. C6 does not model the pool.
     Exclusion(&[&[Pool], &[LateGroup]]),
-    // T13, T6, T9: after a power loss, the stored transaction progress is past a pending half
-    // message, so the broker never checks that transaction.
-    Exclusion(&[PAIRS, &[Transact], POWER_LOSS]),
     // Y2, Y8: a delayed message is reported as late when the clocks of the replicas differ. Both
     // invariants use the clock of each replica, although only the leader delivers.
     Exclusion(&[REPLICATED, &[Delay, Retry], WRONG_CLOCK]),

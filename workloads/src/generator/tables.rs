@@ -133,6 +133,7 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(Kind::PowerFailInRecovery, Target::Broker, 2, span(1, 3)),
     fault(Kind::PowerFailAmid, Target::Broker, 3, span(1, 3)),
     fault(Kind::PowerFailInDanger, Target::Broker, 3, span(1, 3)),
+    fault(Kind::AtProbe, Target::Broker, 5, span(1, 3)).requires(REPLICATED),
     fault(Kind::Absence, Target::Broker, 1, span(1, 1)),
     // Operators and lost disks.
     fault(Kind::Promote, Target::Broker, 6, span(1, 2)).requires(PAIRS),
@@ -143,6 +144,7 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(Kind::Partition, Target::Any, 3, span(1, 3)),
     fault(Kind::Partition, Target::Broker, 3, span(1, 3)).requires(REPLICATED),
     fault(Kind::Partition, Target::Leader, 3, span(1, 2)).requires(REPLICATED),
+    fault(Kind::PartialPartition, Target::Leader, 3, span(1, 1)).requires(RAFT),
     fault(Kind::OneWay, Target::Any, 2, span(1, 3)),
     fault(Kind::OneWay, Target::Broker, 2, span(1, 2)).requires(REPLICATED),
     fault(Kind::Reset, Target::Any, 3, span(1, 4)),
