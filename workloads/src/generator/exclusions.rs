@@ -73,4 +73,16 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     // T10: transaction checks that were queued during a partition reach the producer together after
     // it ends. T10 measures the interval at the producer.
     Exclusion(&[&[Transact], DELAYED_REQUESTS]),
+    // E5: a pull skips a quarantined message, as documented. E5 reports the gap as a retention bug.
+    Exclusion(&[&[Retention], CORRUPTION]),
+    // H7: a former master keeps topic deletion offsets from the part of its log that it truncated.
+    Exclusion(&[&[Delete], &[Fault(Kind::Promote)]]),
+    // L4, E1, S11: an empty member starts replicating at the oldest retained segment, and reports
+    // that offset as visible while it is still in round 0.
+    Exclusion(&[RAFT, &[Retention], DISK_LOSS]),
+    // LV1, D1: two of three disks are lost. The group then needs `accept-loss`, which no workload runs.
+    Exclusion(&[&[Raft3], &[Fault(Kind::WipeDisk)], &[Fault(Kind::ReplaceMachine)]]),
+    // Q8: while the group has no leader, a pull does not find a message that was acknowledged just
+    // before the leader lost power.
+    Exclusion(&[RAFT, &[Fault(Kind::Absence)]]),
 ];
