@@ -85,4 +85,7 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     // Q8: while the group has no leader, a pull does not find a message that was acknowledged just
     // before the leader lost power.
     Exclusion(&[RAFT, &[Fault(Kind::Absence)]]),
+    // Q5: a new leader stores a resent message twice. The old leader's clock had jumped, which
+    // probably moved the first copy out of the duplicate window.
+    Exclusion(&[&[Resend], WRONG_CLOCK]),
 ];
