@@ -237,6 +237,14 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
                 {
                     return Some(index);
                 }
+                // The log reaches past the message, but retention may already have deleted it there.
+                let deletes = |entry: &&Entry| match &entry.fault {
+                    Fault::Deleted(deletion) => said.address.is_some_and(|at| at.0 < deletion.end),
+                    _ => false,
+                };
+                if let Some(deletion) = ledger.of(&copy.node).find(deletes) {
+                    return Some(deletion.index);
+                }
                 (said.from_ms, said.at_ms, since_ms) = (lead.at_ms, lead.at_ms, lead.at_ms);
                 (server, held) = (copy, lead.index);
             } else if copy.node != server.node {
@@ -717,6 +725,15 @@ mod tests {
         ledger.append(OLD, "b", Fault::Leads { held_to: 100_000 });
         assert_eq!(owes(&said(Class::Ok), &group, &ledger), MUST);
         assert_eq!(owes(&Said { waits: false, ..said(Class::Ok) }, &group, &ledger), may(0));
+    }
+
+    #[test]
+    fn retention_before_a_restart_excuses_only_the_deleted_messages() {
+        for (end, owed) in [(100_001, may(0)), (100_000, MUST)] {
+            let faults = [(OLD, "a", Fault::Deleted(deletion(end))), leads(OLD + 1, "a", true)];
+            let sent = (Class::Ok, Flush::Sync);
+            assert_eq!(of_copies(Replication::AsyncMaster, sent, &["a", "b"], &faults), owed);
+        }
     }
 
     #[test]

@@ -31,11 +31,7 @@ pub(crate) async fn elect(
     config: &BrokerConfig,
 ) -> Result<Option<Election>, StartError> {
     let Some(peers) = &config.peers else { return Ok(None) };
-    let root = &config.store.root;
-    if !root.is_empty() {
-        let made = runtime.disk.create_dir(root).await;
-        made.map_err(|source| StartError::Disk { path: root.clone(), source })?;
-    }
+    create_root(runtime, config).await?;
     let listen = config.ha_listen.clone().unwrap_or_default();
     let election = ElectionConfig {
         cluster: config.cluster.clone(),
@@ -98,6 +94,7 @@ pub(crate) async fn take_seat(
         if let Some(seat) = seat_at_start(&handles(runtime), own, &known).await {
             tracing::warn!("another broker leads by now; this one follows it");
             (memory.seat, memory.promoting) = (Some(seat), false);
+            create_root(runtime, config).await?;
             memory.save(&runtime.disk, &path).await?;
         }
     }
@@ -120,6 +117,16 @@ pub(crate) async fn take_seat(
         Role::Slave => Copies::Followed,
     };
     Ok(Some(memory))
+}
+
+/// Creates the store's directory, for files that are written before the store opens.
+async fn create_root(runtime: &Runtime, config: &BrokerConfig) -> Result<(), StartError> {
+    let root = &config.store.root;
+    if root.is_empty() {
+        return Ok(());
+    }
+    let created = runtime.disk.create_dir(root).await;
+    created.map_err(|source| StartError::Disk { path: root.clone(), source })
 }
 
 /// Returns the replication address of another master that is registered under this broker's name.

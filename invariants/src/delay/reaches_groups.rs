@@ -27,7 +27,7 @@ const CLAIM: Claim = Claim {
     sentence: "When all is quiet, every group that was there when a delayed message was sent had it, \
                if it stands delivered in its topic.",
     source: "at-least-once delivery; RocketMQ #7927: delivery is given up after four tries",
-    limits: "On nodes whose log lost nothing: a place that a loss frees is taken by another message \
+    limits: "On brokers whose replicas lost nothing: a place that a loss frees is taken by another message \
              then, and the group is past it. That it is delivered at all is Y8's.",
 };
 
@@ -50,7 +50,11 @@ impl Invariant for ReachesGroups {
         let Some(drained_ms) = self.drained_ms else { return };
         for disk in disks {
             let Some(clock_ms) = world.clock_at(disk, drained_ms) else { continue };
-            let has_lost = world.ledger.of(&disk.node).any(|entry| may_take(world, entry));
+            // A slave replicates the offsets that its master reused after a loss.
+            let has_lost = world
+                .copies_with(&disk.node)
+                .iter()
+                .any(|replica| world.ledger.of(&replica.node).any(|entry| may_take(world, entry)));
             if world.ledger.down(&disk.node).is_some() || has_lost {
                 continue;
             }

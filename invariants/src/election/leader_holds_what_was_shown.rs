@@ -75,7 +75,7 @@ mod tests {
         let mut run = Run::elected(LeaderHoldsWhatWasShown::default());
         let converted = run.event(stands("n", Standing { shown: 100, ..Standing::default() }));
         run.event(stands("n", Standing { round: 1, ..Standing::default() }));
-        run.assert_green();
+        run.assert_no_violation();
         let short = Standing { round: 2, start: 30, ..Standing::default() };
         let short = run.event(stands("slave", short));
         run.assert_red(&[converted, short]);

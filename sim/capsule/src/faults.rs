@@ -116,8 +116,8 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
         NemesisKind::SlowStart => lasts + SLOW_START_MIN,
         NemesisKind::StalledDisk => lasts + STALL_MIN,
         NemesisKind::Absence => ABSENCE_MIN + lasts * 3,
-        NemesisKind::PartialPartition => PARTIAL_PARTITION_MIN + lasts / 4,
-        NemesisKind::Restore => BACKUP_AGE_MIN + lasts / 4,
+        NemesisKind::PartialPartition => PARTIAL_PARTITION_MIN + halved(halved(lasts)),
+        NemesisKind::Restore => BACKUP_AGE_MIN + halved(halved(lasts)),
         _ => lasts,
     };
     let mut strike = Strike::new(at, kind, node, lasts).with_amount(amount);
@@ -129,11 +129,11 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
             strike.count = 1 + rng.below(6);
         }
         NemesisKind::PartialPartition => {
-            strike.at /= 2;
+            strike.at = halved(at);
             strike.place = rng.below(1 << 20);
         }
         NemesisKind::Restore => {
-            strike.at /= 2;
+            strike.at = halved(at);
             strike.whole_group = rng.chance(0.5);
         }
         NemesisKind::Convert => {
@@ -141,7 +141,7 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
             strike.bytes = [2_000, 5_000, 20_000][rng.below(3) as usize];
         }
         NemesisKind::AtProbe => {
-            strike.at /= 2;
+            strike.at = halved(at);
             strike.probe = PROBES[rng.below(PROBES.len() as u64) as usize].to_owned();
             strike.count = 1 + rng.below(2);
             strike.place = rng.below(3);
@@ -153,6 +153,11 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
         _ => {}
     }
     strike
+}
+
+/// Returns half of `duration` in whole milliseconds, which is what a capsule can store.
+fn halved(duration: Duration) -> Duration {
+    Duration::from_millis(duration.as_millis() as u64 / 2)
 }
 
 /// The `sometimes!` probes that mark a narrow window in which a crash or a stall is dangerous.

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use sim_capsule::{Plan, draw};
-use workloads::{generator, scenario};
+use workloads::generator::{self, GENERATED, GENERATED_ALL};
+use workloads::scenario;
 
 use crate::error::RunnerError;
 
@@ -47,6 +48,36 @@ impl std::fmt::Display for Job {
     }
 }
 
+/// A scenario name that the runner accepts.
+pub(crate) struct ScenarioEntry {
+    /// The value for `--scenario`.
+    pub(crate) name: String,
+    /// A one-line description.
+    pub(crate) title: String,
+    /// The scenario's share of the default mix.
+    pub(crate) weight: u32,
+}
+
+/// Returns the named scenarios and the generated ones. `generated` slightly outweighs all named
+/// scenarios together, so it is more than half of the default mix however many are added.
+pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
+    let mut entries: Vec<ScenarioEntry> = scenario::all()
+        .into_iter()
+        .map(|named| ScenarioEntry { name: named.name, title: named.title, weight: named.weight })
+        .collect();
+    let named_weight: u32 = entries.iter().map(|entry| entry.weight).sum();
+    let generated = [
+        (GENERATED, "a random topology, workloads, faults and settings", named_weight * 21 / 20),
+        (GENERATED_ALL, "like `generated`, including combinations that are known to fail", 0),
+    ];
+    entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {
+        name: name.to_owned(),
+        title: title.to_owned(),
+        weight,
+    }));
+    entries
+}
+
 /// The plan that a seed makes of a scenario.
 ///
 /// # Errors
@@ -56,7 +87,7 @@ pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan, RunnerError> {
     match generator::generate(name, &rng.stream("scenario")).or_else(|| scenario::named(name)) {
         Some(scenario) => Ok(draw::plan(&scenario, seed, &rng)),
         None => {
-            let all = crate::seed::scenarios();
+            let all = scenarios();
             let known: Vec<&str> = all.iter().map(|scenario| scenario.name.as_str()).collect();
             let known = known.join(", ");
             Err(RunnerError::UnknownScenario { name: name.to_owned(), known })

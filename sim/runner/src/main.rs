@@ -77,7 +77,7 @@ fn execute(cli: Cli) -> Result<bool, RunnerError> {
         Command::Mutants(options) => mutants::run(&options),
         Command::Planted(options) => planted::run(&options),
         Command::Scenarios => {
-            let rows: Vec<Vec<String>> = seed::scenarios()
+            let rows: Vec<Vec<String>> = job::scenarios()
                 .iter()
                 .map(|scenario| vec![scenario.name.clone(), scenario.title.clone()])
                 .collect();

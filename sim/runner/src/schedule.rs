@@ -45,7 +45,7 @@ pub(crate) fn mix(from: u64, count: u64) -> Result<Vec<Job>, RunnerError> {
 /// # Errors
 /// When one is unknown.
 pub(crate) fn scenarios(names: &[String]) -> Result<Vec<(String, u64)>, RunnerError> {
-    let all: Vec<(String, u64)> = crate::seed::scenarios()
+    let all: Vec<(String, u64)> = crate::job::scenarios()
         .iter()
         .map(|scenario| (scenario.name.clone(), u64::from(scenario.weight)))
         .collect();

@@ -3,12 +3,21 @@
 //! Every row is an open defect in the product, an invariant or a workload. `generated_all` ignores the table,
 //! so it reproduces each row. Delete a row when its cause is fixed.
 
-use super::Feature::{self, *};
-use super::tables::{AnyOf, PAIRS, REPLICATED};
+use super::feature::Feature::{self, *};
+use super::tables::{AnyOf, PAIRS, RAFT, REPLICATED};
 use crate::scenario::NemesisKind as Kind;
 
 const DISK_LOSS: AnyOf = &[Fault(Kind::WipeDisk), Fault(Kind::ReplaceMachine)];
 const CORRUPTION: AnyOf = &[Fault(Kind::BitRot), Fault(Kind::MisdirectedWrite)];
+const POWER_LOSS: AnyOf = &[
+    Fault(Kind::PowerFail),
+    Fault(Kind::PowerFailAmid),
+    Fault(Kind::PowerFailInDanger),
+    Fault(Kind::PowerFailInRecovery),
+    Fault(Kind::Absence),
+    Fault(Kind::AtProbe),
+    Fault(Kind::Promote),
+];
 const WRONG_CLOCK: AnyOf = &[
     Fault(Kind::ClockJump),
     Fault(Kind::ClockSkew),
@@ -19,6 +28,8 @@ const WRONG_CLOCK: AnyOf = &[
 const LONG_OUTAGE: AnyOf = &[
     Fault(Kind::Absence),
     Fault(Kind::Partition),
+    Fault(Kind::PartialPartition),
+    Fault(Kind::AtProbe),
     Fault(Kind::OneWay),
     Fault(Kind::Pause),
     Fault(Kind::Refuse),
@@ -88,4 +99,11 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     // Q5: a new leader stores a resent message twice. The old leader's clock had jumped, which
     // probably moved the first copy out of the duplicate window.
     Exclusion(&[&[Resend], WRONG_CLOCK]),
+    // Q5: a fault that the guarantee allows loses a message, and the resend stores it at another
+    // offset. Q5 does not model that loss.
+    Exclusion(&[&[Resend], &[AsyncFlush], POWER_LOSS]),
+    Exclusion(&[&[Resend], DISK_LOSS]),
+    // S1: a startup after a graceful shutdown does not check the queues, so only the second
+    // recovery repairs a corrupt entry.
+    Exclusion(&[&[Fault(Kind::Stop)], CORRUPTION]),
 ];

@@ -5,63 +5,20 @@
 //! the combinations that are known to fail.
 
 mod exclusions;
+mod feature;
 mod tables;
 
 use runtime::Rng;
 
 use self::exclusions::{EXCLUSIONS, Exclusion};
-use self::tables::{CONSUMERS, FAULTS, FaultRow, OPTIONS, PRODUCERS, TOPOLOGIES};
-use crate::scenario::{
-    Cluster, Flush, Group, Nemesis, NemesisKind, Phases, Run, Scenario, Settings, Span, Target,
-};
+use self::feature::Feature;
+use self::tables::{CONSUMERS, FAULTS, FaultRow, OPTIONS, PRODUCERS, TOPOLOGIES, exactly, span};
+use crate::scenario::{Cluster, Flush, Group, Nemesis, Phases, Run, Scenario, Settings, Target};
 
 /// The name of the generated scenario in the default mix. It avoids the excluded combinations.
 pub const GENERATED: &str = "generated";
 /// The name of the generated scenario that also draws the excluded combinations.
 pub const GENERATED_ALL: &str = "generated_all";
-
-/// One choice that a seed can make.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Feature {
-    // Topologies. A scenario has exactly one.
-    Single,
-    AsyncPair,
-    SyncPair,
-    Raft3,
-    Raft5,
-    // Flush modes. A scenario has exactly one.
-    SyncFlush,
-    AsyncFlush,
-    // Cluster options.
-    SecondBroker,
-    SecondSlave,
-    Retention,
-    Pool,
-    DuplicateWindow,
-    PreferredLeader,
-    FlowControl,
-    // Workloads.
-    Produce,
-    EdgeCases,
-    Delay,
-    Transact,
-    Resend,
-    Lookup,
-    Create,
-    Delete,
-    Watch,
-    Consume,
-    Ordered,
-    OffsetResets,
-    Broadcast,
-    LateGroup,
-    Retry,
-    Pop,
-    /// A fault that can hit a broker.
-    Fault(NemesisKind),
-    /// A fault that hits only clients or name servers.
-    PeerFault(NemesisKind),
-}
 
 /// The features that a seed has selected so far.
 struct Selection {
@@ -237,14 +194,6 @@ fn phases(selection: &Selection, rng: &Rng) -> Phases {
     let needed = tables::FAULT_PHASE_MIN_S.iter().filter(|row| selection.contains(row.0));
     let fault = needed.map(|row| row.1).fold(span(15, 35).draw(rng), u64::max);
     Phases { fault, ..Phases::default() }
-}
-
-const fn span(low: u64, high: u64) -> Span {
-    Span { low, high }
-}
-
-const fn exactly(value: u64) -> Span {
-    span(value, value)
 }
 
 fn pick<T: Copy>(values: &[T], rng: &Rng) -> T {

@@ -1,12 +1,11 @@
 //! The choices of the generator. A new topology weight, option, workload or fault is one row.
 
-use super::Feature::{
+use super::feature::Feature::{
     self, AsyncFlush, AsyncPair, Broadcast, Consume, Create, Delay, Delete, DuplicateWindow,
     EdgeCases, Fault, FlowControl, LateGroup, Lookup, OffsetResets, Ordered, Pool, Pop,
     PreferredLeader, Produce, Raft3, Raft5, Resend, Retention, Retry, SecondBroker, SecondSlave,
     Single, SyncPair, Transact, Watch,
 };
-use super::{exactly, span};
 use crate::scenario::{NemesisKind as Kind, Run, Span, Target};
 
 /// A list of features, of which a scenario must contain at least one.
@@ -179,3 +178,11 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(Kind::ClockDrift, Target::Broker, 2, span(1, 2)),
     fault(Kind::ClockDrift, Target::Client, 1, span(1, 2)),
 ];
+
+pub(super) const fn span(low: u64, high: u64) -> Span {
+    Span { low, high }
+}
+
+pub(super) const fn exactly(value: u64) -> Span {
+    span(value, value)
+}

@@ -17,45 +17,12 @@ mod strike;
 mod tell;
 mod verdict;
 
-use workloads::generator::{GENERATED, GENERATED_ALL};
-use workloads::scenario;
-
 use crate::cli::OneOptions;
 use crate::entry;
 use crate::error::RunnerError;
 use crate::meter;
 use crate::outcome::SeedOutcome;
 use crate::sink::Sink;
-
-/// A scenario name that the runner accepts.
-pub(crate) struct ScenarioEntry {
-    /// The value for `--scenario`.
-    pub(crate) name: String,
-    /// A one-line description.
-    pub(crate) title: String,
-    /// The scenario's share of the default mix.
-    pub(crate) weight: u32,
-}
-
-/// Returns the named scenarios and the generated ones. `generated` slightly outweighs all named
-/// scenarios together, so it is more than half of the default mix however many are added.
-pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
-    let mut entries: Vec<ScenarioEntry> = scenario::all()
-        .into_iter()
-        .map(|named| ScenarioEntry { name: named.name, title: named.title, weight: named.weight })
-        .collect();
-    let named_weight: u32 = entries.iter().map(|entry| entry.weight).sum();
-    let generated = [
-        (GENERATED, "a random topology, workloads, faults and settings", named_weight * 21 / 20),
-        (GENERATED_ALL, "like `generated`, including combinations that are known to fail", 0),
-    ];
-    entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {
-        name: name.to_owned(),
-        title: title.to_owned(),
-        weight,
-    }));
-    entries
-}
 
 /// The ids of all invariants.
 pub(crate) fn invariant_ids() -> Vec<&'static str> {

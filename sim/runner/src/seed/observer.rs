@@ -129,6 +129,8 @@ impl Observer {
 
     /// Notes a fault before what was said meanwhile is judged.
     pub(crate) fn doubt(&mut self, node: &str, fault: Fault) {
+        // Earlier disk incidents must enter the fault log first.
+        self.catch_up();
         self.watch.fault(self.control.now_true_ms(), node, fault);
     }
 

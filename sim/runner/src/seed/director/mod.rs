@@ -12,13 +12,12 @@ use invariants::ledger::Fault;
 use invariants::promise::Replication;
 use runtime::Rng;
 use runtime::sync::{Either, Stop, race};
-use sim::{Control, Life, Node};
+use sim::{Control, DiskImages, Life, Node};
 use sim_capsule::{CutOff, Strike};
 use tokio::sync::mpsc;
 use workloads::scenario::NemesisKind;
 use workloads::{Recorder, Stage, Workload};
 
-use self::operations::Operations;
 use super::availability::{self, Served};
 use super::observer::Observer;
 use super::servers::{self, DOWN, News, Server};
@@ -40,6 +39,16 @@ pub(crate) struct Client {
     pub(crate) workload: Arc<dyn Workload>,
     /// Its index there.
     pub(crate) index: usize,
+}
+
+/// The state of the operations in progress.
+#[derive(Default)]
+struct Operations {
+    backups: BTreeMap<Node, DiskImages>,
+    /// The members of a group whose first member still runs as a single broker.
+    unconverted: Vec<Server>,
+    /// Whether the shutdown of that broker has been requested.
+    is_converting: bool,
 }
 
 /// What comes next.

@@ -1,32 +1,21 @@
 //! Faults that take several steps: backup and restore, converting a single broker to a group, and
 //! faults that wait at a probe.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use invariants::ledger::Fault;
 use runtime::sync::{Either, race};
+use sim::Node;
 use sim::fault::wiped_disk;
-use sim::{DiskImages, Node};
 use sim_capsule::Strike;
 use workloads::scenario::NemesisKind;
 
 use super::super::servers::{News, Role, Server};
-use super::{Director, Step};
+use super::{Director, Operations, Step};
 
 /// The downtime of a group that restarts as a whole. All members return together, because a restored
 /// member is safe only while the others are reachable.
 const RESTART_DOWNTIME: Duration = Duration::from_millis(500);
-
-/// The state of the operations in progress.
-#[derive(Default)]
-pub(super) struct Operations {
-    backups: BTreeMap<Node, DiskImages>,
-    /// The members of a group whose first member still runs as a single broker.
-    unconverted: Vec<Server>,
-    /// Whether the shutdown of that broker has been requested.
-    is_converting: bool,
-}
 
 impl Director {
     /// Adds and starts the brokers. A group that is converted later starts as a single broker.
