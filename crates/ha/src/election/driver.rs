@@ -535,6 +535,7 @@ impl Driver {
             }
             self.save().await;
             self.write_all(ready.take_persisted_messages());
+            runtime::always!(self.raft.store().is_saved(), "a vote was sent before it was durable");
             runtime::sometimes!("ha: a vote or a Raft entry was persisted");
             let mut light = self.raft.advance(ready);
             if let Some(commit) = light.commit_index() {

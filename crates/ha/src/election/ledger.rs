@@ -102,6 +102,11 @@ impl Ledger {
         Ok(())
     }
 
+    /// Returns true if the file contains the current state.
+    pub(crate) fn is_saved(&self) -> bool {
+        self.page == self.saved
+    }
+
     fn last(&self) -> u64 {
         self.page.from + self.page.entries.len() as u64
     }
