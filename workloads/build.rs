@@ -1,4 +1,4 @@
-//! Finds the scenario files, so that a new one needs no line anywhere else.
+//! Generates the list of scenario files, so that a new scenario does not need to be registered.
 
 #![expect(clippy::disallowed_methods, reason = "it runs when the package is built")]
 
@@ -16,7 +16,7 @@ fn main() -> std::io::Result<()> {
             rows.push(format!("({name:?}, include_str!({path:?})),\n"));
         }
     }
-    // The order of a directory is the file system's.
+    // Sort the rows, because the order of directory entries depends on the file system.
     rows.sort();
     let text = format!("&[\n{}]\n", rows.concat());
     std::fs::write(Path::new(&variable("OUT_DIR")).join("scenarios.rs"), text)

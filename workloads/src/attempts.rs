@@ -1,4 +1,4 @@
-//! Notes every attempt of a producer: gives it its identity, and says how it ended.
+//! Stamps each send attempt with an identity, and records its start and its outcome.
 
 use hotfire_client::{Attempt, AttemptHook, AttemptOutcome, Stored};
 use invariants::history::{Delay, Kind, Outcome, Placed, What};
@@ -9,10 +9,10 @@ use runtime::sometimes;
 
 use crate::recorder::Recorder;
 
-/// SEND_MESSAGE_V2; for the table of outcomes all codes that send are one.
+/// The request code `SEND_MESSAGE_V2`. The outcome table treats all send request codes alike.
 const SEND: i32 = 310;
 
-/// The hook of a producer whose messages carry identities.
+/// A producer hook that records the send attempts of messages that carry an identity.
 pub(crate) struct Attempts {
     recorder: Recorder,
 }
@@ -63,7 +63,7 @@ impl AttemptHook for Attempts {
     }
 }
 
-/// What a producer was told instead of a success.
+/// Describes the error of an unsuccessful send attempt.
 fn refusal(attempt: &Attempt) -> String {
     let queue = &attempt.queue;
     match &attempt.outcome {
@@ -75,8 +75,11 @@ fn refusal(attempt: &Attempt) -> String {
     }
 }
 
-/// Where the message number `at` of a batch is: offsets follow each other, ids stand in a list. The
-/// answer to a delayed message names its offset in the queue where it waits, and not that queue.
+/// Returns the location of message number `at` of a batch. The messages of a batch have consecutive
+/// offsets, and the response lists their ids separated by commas.
+///
+/// For a delayed or half message, the response gives the offset in the internal queue that stores
+/// the message, but does not name that queue, so this function derives it.
 fn placed(message: &Message, stored: &Stored, at: usize) -> Placed {
     let waits = match Kind::of(message) {
         Kind::Delayed(Delay::Level(level)) => {

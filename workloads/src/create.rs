@@ -1,7 +1,7 @@
-//! Operators and services who create topics and groups, several at a time, while brokers die.
+//! Clients that create topics and consumer groups concurrently while brokers crash.
 //!
-//! Order of draws, for each creator from a stream of its own: for each operation its pause and what
-//! it creates.
+//! Each creator draws from its own random stream. Each operation draws its delay and then whether
+//! it creates a topic or a group.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,55 +17,55 @@ use crate::scenario::Span;
 use crate::smaller::{Number, Operation, Planned, thin};
 use crate::stage::{Stage, Workload};
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 1] = ["a creation was answered"];
 
-/// What the plan is drawn from.
+/// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
 pub struct Knobs {
     /// The number of the first creator.
     pub first: u32,
-    /// How many.
+    /// The number of creators.
     pub creators: Span,
-    /// What each creates.
+    /// The number of topics and groups that each creator creates.
     pub creations: Span,
-    /// How long the traffic lasts, about.
+    /// The approximate duration of the traffic.
     pub lasts_ms: u64,
 }
 
-/// One creation.
+/// The creation of one topic or consumer group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Op {
-    /// The pause before it.
+    /// The delay before the operation.
     pub pause_ms: u64,
-    /// Whether it is a group, and not a topic.
+    /// True to create a consumer group, false to create a topic.
     pub is_group: bool,
 }
 
-/// One who creates.
+/// The plan of one client that creates topics and groups.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Creator {
-    /// Its number.
+    /// The creator's number, unique within the run.
     pub number: u32,
-    /// What it does, one after the other.
+    /// The operations, in execution order.
     pub ops: Vec<Op>,
 }
 
 impl Creator {
-    /// The name of its node.
+    /// Returns the name of the creator's node.
     pub fn name(&self) -> String {
         format!("creator-{}", self.number)
     }
 }
 
-/// All creators of a run.
+/// The planned creators of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// One after the other.
+    /// The plan of each creator.
     pub creators: Vec<Creator>,
 }
 
-/// Draws a plan.
+/// Draws a plan from `rng` within the limits of `knobs`.
 pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     let count = knobs.creators.draw(rng) as u32;
     let creator = |number: u32| {
@@ -73,7 +73,7 @@ pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
         let count = knobs.creations.draw(&rng);
         let mean_ms = knobs.lasts_ms / count.max(1);
         let op = |_| {
-            // Half of them come in a rush, so that one write takes several.
+            // Half of the operations arrive in bursts, so that one write persists several.
             let pause_ms = if rng.chance(0.5) { rng.below(5) } else { rng.below(4 * mean_ms + 1) };
             Op { pause_ms, is_group: rng.chance(0.5) }
         };
@@ -82,15 +82,16 @@ pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     Plan { creators: (knobs.first..knobs.first + count).map(creator).collect() }
 }
 
-/// Creators that follow a plan.
+/// A workload that runs the creators of a [`Plan`].
 pub struct Create {
     plan: Arc<Plan>,
-    /// Each creator's next operation; a restart goes on behind what the killed process began.
+    /// The index of each creator's next operation. A restarted creator continues after the last
+    /// operation that it began.
     next: Arc<Vec<AtomicUsize>>,
 }
 
 impl Create {
-    /// Creators at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let next = plan.creators.iter().map(|_| AtomicUsize::new(0)).collect();
         Self { plan: Arc::new(plan), next: Arc::new(next) }
@@ -164,8 +165,8 @@ impl Workload for Create {
     }
 }
 
-/// Creates something of that name at every broker there is; notes what was answered. Whoever gives
-/// no answer may have done it or not: nothing is noted then.
+/// Creates the topic or group `name` on every broker and records each success. A request without a
+/// response has an unknown outcome, so it is not recorded.
 async fn create(stage: &Stage, client: &Client, op: &Op, name: &str) {
     let Ok(route) = client.route_to_read(message::topic::AUTO_CREATE).await else { return };
     for broker_name in route.brokers.keys() {
@@ -186,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         let (creators, creations) = (Span { low: 1, high: 3 }, Span { low: 10, high: 20 });
         let knobs = Knobs { first: 7, creators, creations, lasts_ms: 60_000 };
         let drawn = plan(&Rng::from_seed([1; 32]), &knobs);

@@ -1,8 +1,8 @@
-//! Operators who delete topics that are in use, and groups with their offsets, while brokers die, and look
-//! what is there afterwards.
+//! Operators that delete active topics, and consumer groups with their offsets, while brokers
+//! crash. After each deletion they read back the remaining messages and offsets.
 //!
-//! Order of draws, for each operator from a stream of its own: for each deletion its pause, and how
-//! many messages are sent before it.
+//! Each operator draws from its own random stream. Each deletion draws its delay and then the
+//! number of messages to send before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
@@ -22,62 +22,62 @@ use crate::scenario::Span;
 use crate::smaller::{Number, Operation, Planned, thin};
 use crate::stage::{Stage, Workload};
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 3] = [
     "a topic was deleted",
     "a topic was read that was deleted before",
     "a group was deleted that had committed something",
 ];
 
-/// The most messages between two deletions.
+/// The upper bound on the number of messages sent before a deletion.
 const MESSAGES_MAX: u64 = 12;
 
-/// What the plan is drawn from.
+/// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
 pub struct Knobs {
     /// The number of the first operator.
     pub first: u32,
-    /// How many.
+    /// The number of operators.
     pub operators: Span,
-    /// How often each deletes.
+    /// The number of deletions that each operator performs.
     pub deletions: Span,
-    /// How long the traffic lasts, about.
+    /// The approximate duration of the traffic.
     pub lasts_ms: u64,
 }
 
-/// One deletion.
+/// One planned topic deletion.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Op {
-    /// The pause before it.
+    /// The delay before the operation.
     pub pause_ms: u64,
-    /// How many messages are sent before it.
+    /// The number of messages to send before the deletion.
     pub messages: u64,
 }
 
-/// One who deletes, and the topic that is its own.
+/// The plan of one operator, which repeatedly deletes a topic that no other client uses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Operator {
-    /// Its number.
+    /// The operator's number, unique within the run.
     pub number: u32,
-    /// What it does, one after the other.
+    /// The deletions, in execution order.
     pub ops: Vec<Op>,
 }
 
 impl Operator {
-    /// The name of its node.
+    /// Returns the name of the operator's node.
     pub fn name(&self) -> String {
         format!("operator-{}", self.number)
     }
 }
 
-/// All operators of a run.
+/// The planned operators of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// One after the other.
+    /// The plan of each operator.
     pub operators: Vec<Operator>,
 }
 
-/// Draws a plan.
+/// Draws a plan from `rng` within the limits of `knobs`.
 pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     let count = knobs.operators.draw(rng) as u32;
     let operator = |number: u32| {
@@ -90,32 +90,33 @@ pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     Plan { operators: (knobs.first..knobs.first + count).map(operator).collect() }
 }
 
-/// Operators that follow a plan.
+/// A workload that runs the deleting operators of a [`Plan`].
 pub struct Delete {
     plan: Arc<Plan>,
-    /// What each has done; a restart goes on behind what the killed process began.
+    /// The progress of each operator. A restarted operator continues after the last operation that
+    /// it began.
     done: Arc<Vec<Done>>,
 }
 
 type Known = (BTreeMap<u32, String>, BTreeSet<u32>);
 
-/// What one operator has done.
+/// The progress of one operator. It survives restarts of the operator's process.
 #[derive(Default)]
 struct Done {
-    /// The next deletion.
+    /// The index of the next deletion.
     next: AtomicUsize,
     /// The number of the next message.
     message: AtomicU32,
-    /// The messages in the topic whose sends were answered, each with its broker, and those that were
-    /// deleted.
+    /// The acknowledged messages that are still in the topic, each with its broker name, and the
+    /// messages that were deleted with the topic.
     known: Mutex<Known>,
-    /// The queues in which its group has committed something, with whether the group was deleted since;
-    /// `None` where no answer came.
+    /// The queues in which the operator's group has committed an offset. The value is whether the
+    /// group was deleted afterwards, or `None` if the commit got no response.
     committed: Mutex<BTreeMap<MessageQueue, Option<bool>>>,
 }
 
 impl Delete {
-    /// Operators at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let done = plan.operators.iter().map(|_| Done::default()).collect();
         Self { plan: Arc::new(plan), done: Arc::new(done) }
@@ -169,7 +170,7 @@ impl Workload for Delete {
             let (operator, done) = (&plan.operators[client], &done[client]);
             let name = format!("{}.{}", operator.name(), stage.incarnation);
             let client = stage.client(name.clone());
-            // One attempt a message: a second one may come after the deletion.
+            // Disable retries, because an extra attempt could arrive after the deletion.
             let config = ProducerConfig { retries_max: 0, ..ProducerConfig::default() };
             let producer = Producer::start(&client, "operators", config).expect("a valid name");
             let topic = format!("Gone-{}", operator.number);
@@ -181,7 +182,8 @@ impl Workload for Delete {
                 for _ in 0..op.messages {
                     send(&producer, &topic, done).await;
                 }
-                // Whether a deletion that was not answered took place is unknown: nothing is noted.
+                // A deletion without a response has an unknown outcome, so its messages are not
+                // marked as deleted.
                 if let Err(error) = delete(&client, &topic, done).await {
                     stage.recorder.refused(format!("{topic}: {error}"));
                 }
@@ -221,7 +223,8 @@ impl Done {
     }
 }
 
-/// Sends the next message; one that was not answered may come whenever it likes.
+/// Sends the next message. An unacknowledged message is not tracked, because it may be stored at
+/// any later time.
 async fn send(producer: &Producer, topic: &str, done: &Done) {
     let number = done.message.fetch_add(1, Ordering::Relaxed);
     let sent = producer.send(Message::new(topic.to_owned(), number.to_string())).await;
@@ -230,7 +233,7 @@ async fn send(producer: &Producer, topic: &str, done: &Done) {
     }
 }
 
-/// Deletes the topic at the brokers that are registered: one that is down keeps its messages.
+/// Deletes the topic on all registered brokers. A broker that is down keeps its messages.
 async fn delete(client: &Client, topic: &str, done: &Done) -> Result<(), ClientError> {
     let admin = client.admin();
     let mut there = done.known().0.clone();
@@ -244,7 +247,8 @@ async fn delete(client: &Client, topic: &str, done: &Done) -> Result<(), ClientE
     Ok(())
 }
 
-/// Commits something in a group's name, deletes the group, and looks before and after what it has committed.
+/// Commits an offset for the operator's group and deletes the group. Before and after, it records
+/// the committed offsets of the queues for which the group was deleted.
 async fn group(
     stage: &Stage,
     client: &Client,
@@ -267,11 +271,11 @@ async fn group(
         Ok::<_, ClientError>(())
     };
     look().await?;
-    // Its topic stays: the offsets in one that is deleted would go with it.
+    // Use a topic that is never deleted, because deleting a topic also deletes its offsets.
     let topic = format!("Stays-{number}");
     let Ok(sent) = producer.send(Message::new(topic, "x")).await else { return Ok(()) };
     let queue = sent.queue;
-    // A commit that was not answered may still come.
+    // An earlier commit that got no response may still be applied.
     if done.committed().insert(queue.clone(), None) == Some(None) {
         return Ok(());
     }
@@ -289,7 +293,7 @@ async fn group(
     look().await
 }
 
-/// The numbers of all messages that the topic has now.
+/// Returns the numbers of all messages that are currently in the topic.
 async fn read(client: &Client, topic: &str) -> Result<Vec<u32>, ClientError> {
     let puller = PullConsumer::new(client, "operators")?;
     let mut seen = Vec::new();
@@ -313,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         let (operators, deletions) = (Span { low: 1, high: 3 }, Span { low: 3, high: 9 });
         let knobs = Knobs { first: 7, operators, deletions, lasts_ms: 60_000 };
         let drawn = plan(&Rng::from_seed([1; 32]), &knobs);

@@ -1,7 +1,8 @@
-//! Traffic, one pattern per file, through the client only; and the scenarios it runs in.
+//! Client workloads, one traffic pattern per module, and the scenarios that combine them with
+//! faults.
 //!
-//! *Invariant:* a workload knows the cluster by `hotfire_client` alone and gives no verdicts: it
-//! records. The same file can drive a real cluster.
+//! *Invariant:* a workload accesses the cluster only through `hotfire_client`, so the same code can
+//! drive a real cluster. Workloads record what they observe and leave all checking to `invariants`.
 
 mod attempts;
 mod body;

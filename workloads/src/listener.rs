@@ -1,4 +1,4 @@
-//! A listener that notes what it is handed, takes its time and fails now and then.
+//! A message listener that records each delivery, simulates processing time and sometimes fails.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -13,44 +13,46 @@ use serde::{Deserialize, Serialize};
 use crate::recorder::Recorder;
 use crate::stage::Stage;
 
-/// Failures of one message in a row; then it succeeds, so that groups drain.
+/// The maximum number of consecutive random failures for one message. The next delivery succeeds,
+/// so that groups can drain.
 const FAILURES_MAX: u32 = 3;
-/// So often at most on those it always fails on, by its own count: their broker makes them dead
-/// letters long before, unless it has lost them, or has not counted.
+/// The maximum number of times that one listener deliberately fails the same message, by its own
+/// count. The broker dead-letters the message much earlier, unless it lost the message or its retry
+/// count.
 const HARD_FAILURES_MAX: u32 = 40;
 
-/// What a listener does.
+/// The failure rate and processing time of a listener.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Behaviour {
-    /// What it draws from.
+    /// The seed of the listener's random stream.
     pub seed: u64,
-    /// How many calls of a thousand fail.
+    /// The number of calls per thousand that fail at random.
     pub fails_per_thousand: u64,
-    /// The most that a call takes.
+    /// The maximum processing time of one call.
     pub takes_ms_max: u64,
-    /// Whether the group fails on some messages again and again, and on a few always.
+    /// Whether the group fails repeatedly on some messages and permanently on a few.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stubborn: bool,
 }
 
-/// How often a group fails on a message, whoever of its members has it: mostly never, sometimes a
-/// few times, and now and then until it is a dead letter.
+/// Returns how many times `group` fails on message `id`, regardless of which consumer receives it.
+/// Most messages never fail, some fail a few times, and a few fail until they become dead letters.
 fn failures_of(group: &str, id: Identity) -> u32 {
-    // FNV-1a, with a last step that brings every bit down.
+    // FNV-1a, followed by a fold that mixes the high bits into the low bits.
     let name = format!("{group}/{id}");
     let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
     });
     match (hash ^ hash >> 32) % 100 {
         0..3 => u32::MAX,
-        // It ends well in the very last attempt.
+        // The message succeeds on its final retry.
         3 => 16,
         4..14 => 1 + (hash >> 40) as u32 % 5,
         _ => 0,
     }
 }
 
-/// A listener of one member.
+/// The message listener of one consumer.
 pub(crate) struct Listener {
     recorder: Recorder,
     clock: Clock,
@@ -59,7 +61,7 @@ pub(crate) struct Listener {
     group: String,
     consumer: String,
     in_order: bool,
-    /// How often it has failed on each message for good.
+    /// The number of deliberate (not random) failures of each message.
     hard_failures: Mutex<BTreeMap<Identity, u32>>,
 }
 
@@ -79,12 +81,12 @@ impl Listener {
         }
     }
 
-    /// The same of a group that consumes each queue in its order, or not.
+    /// Sets whether deliveries are recorded as orderly consumption.
     pub(crate) fn in_order(self, in_order: bool) -> Self {
         Self { in_order, ..self }
     }
 
-    /// Whether it fails on this message again, whatever happens; counts that it does.
+    /// Returns true if this delivery must fail deliberately, and counts the failure.
     fn fails_again(&self, seen: &Seen) -> bool {
         let Some(id) = seen.id.filter(|id| seen.failures < failures_of(&self.group, *id)) else {
             return false;
@@ -99,7 +101,7 @@ impl Listener {
 impl MessageListener for Listener {
     fn consume<'a>(&'a self, delivery: &'a Delivery) -> Boxed<'a, ConsumeStatus> {
         Box::pin(async move {
-            // The queue it came from: a retried message names the topic that it was sent to.
+            // Use the queue of the delivery, because a retried message carries its original topic.
             let queue = &delivery.queue;
             let seen = |at| Seen { queue: queue.clone(), ..Seen::new(&queue.broker_name, at) };
             let all: Vec<Seen> = delivery.messages.iter().map(seen).collect();
@@ -144,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_fails_on_a_few_messages_for_good_and_each_group_on_others() {
+    fn each_group_fails_permanently_on_a_few_different_messages() {
         let failures = |group: &str| -> Vec<u32> {
             (0..1_000).map(|op| failures_of(group, Identity::new(1, op, 0))).collect()
         };

@@ -1,11 +1,11 @@
-//! Users who look messages up: they send messages with keys and ask for them by key, now and
-//! again, and at last, when everything is drained, for all of them.
+//! Clients that send messages with keys and query them by key, both during the run and after all
+//! groups have drained.
 //!
-//! Some of their keys have one hash: pairs that Java's hash takes for equal, and several whose hash
-//! is the one number without an absolute value.
+//! Some keys have colliding hashes: strings with equal Java hash codes, and several whose hash is
+//! `i32::MIN`, which has no absolute value.
 //!
-//! Order of draws, for each user from a stream of its own: for each operation its pause, its topic,
-//! what it is, and its key.
+//! Each user draws from its own random stream. Each operation draws its delay, topic, type and key,
+//! in that order.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,68 +24,68 @@ use crate::scenario::Span;
 use crate::smaller::{AboutTopic, Number, Operation, Planned, retain, thin, without_topics};
 use crate::stage::{Stage, Workload};
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 2] = ["a key found several messages", "keys of one hash were asked for"];
 
-/// The most keys that a user asks for at last: the newest.
+/// The maximum number of keys that a user queries at the end of the run, newest first.
 const LAST_KEYS_MAX: usize = 60;
-/// The most messages that an answer to a user holds.
+/// The maximum number of messages that one query returns.
 const COUNT_MAX: u32 = 32;
 
-/// What the plan is drawn from.
+/// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
 pub struct Knobs {
-    /// The number of the first user: identities of a run must not repeat.
+    /// The number of the first user. Message identities must be unique within a run.
     pub first: u32,
-    /// How many.
+    /// The number of users.
     pub users: Span,
-    /// Messages and questions of each.
+    /// The number of sends and queries that each user performs.
     pub operations: Span,
-    /// Where messages go.
+    /// The topics to send to.
     pub topics: Vec<String>,
-    /// How long the traffic lasts, about.
+    /// The approximate duration of the traffic.
     pub lasts_ms: u64,
 }
 
-/// One thing that a user does.
+/// One planned send or query by key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Op {
-    /// The pause before it.
+    /// The delay before the operation.
     pub pause_ms: u64,
-    /// Which of the topics.
+    /// An index into the plan's topics.
     pub topic: usize,
-    /// Whether it sends a message with the key, or asks for it.
+    /// True to send a message with the key, false to query the key.
     pub sends: bool,
-    /// The key.
+    /// The message key.
     pub key: String,
 }
 
-/// One user.
+/// The plan of one client that sends and queries messages by key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct User {
-    /// Its number in identities.
+    /// The producer number that appears in the user's message identities.
     pub number: u32,
-    /// What it does, one after the other.
+    /// The operations, in execution order.
     pub ops: Vec<Op>,
 }
 
 impl User {
-    /// The name of its node.
+    /// Returns the name of the user's node.
     pub fn name(&self) -> String {
         format!("user-{}", self.number)
     }
 }
 
-/// All users of a run.
+/// The planned users of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The topics they send to.
+    /// The topics to send to.
     pub topics: Vec<String>,
-    /// One after the other.
+    /// The plan of each user.
     pub users: Vec<User>,
 }
 
-/// Draws a plan.
+/// Draws a plan from `rng` within the limits of `knobs`.
 pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     let count = knobs.users.draw(rng) as u32;
     let user = |number: u32| {
@@ -111,8 +111,9 @@ fn plan_op(rng: &Rng, mean_ms: u64, topics: &[String]) -> Op {
     Op { pause_ms, topic, sends, key }
 }
 
-/// The `nth` word, 0 to 5, that makes Java's hash of `prefix` and it `hash`: seven digits to the
-/// base 31, for that is what the hash of characters is.
+/// Returns the `nth` suffix (0 to 5) for which `prefix` plus the suffix has the Java hash code
+/// `hash`. The suffix is a seven-digit number in base 31, because Java hashes a string as a base-31
+/// number.
 fn word(prefix: &str, hash: i32, nth: u64) -> String {
     const DIGITS: u32 = 7;
     let zeros = java_hash(&format!("{prefix}{}", "0".repeat(DIGITS as usize)));
@@ -126,20 +127,21 @@ fn word(prefix: &str, hash: i32, nth: u64) -> String {
     String::from_utf8(digits).expect("they are letters and signs")
 }
 
-/// What a user may ask for: topic, key, and whether it is a unique one.
+/// The keys that a user can query: topic index, key, and whether it is a unique key.
 type Keys = Mutex<Vec<(usize, String, bool)>>;
 
-/// Users that follow a plan.
+/// A workload that runs the users of a [`Plan`].
 pub struct Lookup {
     plan: Arc<Plan>,
-    /// Each user's next operation; a restart goes on behind what the killed process began.
+    /// The index of each user's next operation. A restarted user continues after the last operation
+    /// that it began.
     next: Arc<Vec<AtomicUsize>>,
-    /// Each user's keys.
+    /// The keys that each user has sent.
     keys: Arc<Vec<Keys>>,
 }
 
 impl Lookup {
-    /// Users at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let next = plan.users.iter().map(|_| AtomicUsize::new(0)).collect();
         let keys = plan.users.iter().map(|_| Mutex::default()).collect();
@@ -256,7 +258,8 @@ impl AtWork<'_> {
     async fn send(&self, op: &Op, id: Identity) {
         let all = [&op.key, "all"].join(" ");
         let message = id.stamp(Message::new(&self.topics[op.topic], "kept").with_keys(&all));
-        // Whatever comes of it: an answer that is lost says nothing.
+        // Remember the key before sending, because the message may be stored even if the response
+        // is lost.
         self.remember(op.topic, op.key.clone(), false);
         if let Ok(sent) = self.producer.send(message).await {
             self.remember(op.topic, sent.message_id, true);
@@ -278,7 +281,7 @@ impl AtWork<'_> {
         }
     }
 
-    /// Asks every broker that has the topic; notes what each answers.
+    /// Queries `key` on every broker that hosts the topic and records each response.
     async fn ask(&self, topic: usize, key: &str, is_unique: bool) {
         let topic = &self.topics[topic];
         let Ok(queues) = self.producer.queues(topic).await else { return };
@@ -296,7 +299,7 @@ impl AtWork<'_> {
         };
         for broker_name in names {
             let started_ms = self.stage.recorder.now_ms();
-            // Who does not answer is asked again another time.
+            // Ignore a failed query. Later queries go to this broker again.
             let asked = self.client.query_message_at(&broker_name, &query).await;
             let Ok(answer) = asked else { continue };
             sometimes!("a key found several messages", answer.messages.len() > 1);
@@ -326,7 +329,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_of_one_hash_can_be_made() {
+    fn generated_suffixes_have_the_same_hash() {
         let words: BTreeSet<String> = (0..6).map(|nth| word("Topic#", i32::MIN, nth)).collect();
         assert_eq!(words.len(), 6);
         for word in words {
@@ -337,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         let (users, operations) = (Span { low: 1, high: 3 }, Span { low: 10, high: 20 });
         let topics = vec!["A".to_owned(), "B".to_owned()];
         let knobs = Knobs { first: 7, users, operations, topics, lasts_ms: 60_000 };

@@ -4,21 +4,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::span::Span;
 
-/// One class of faults.
+/// A fault that a scenario injects: its kind, its target and its frequency.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Nemesis {
-    /// What happens.
+    /// The kind of fault.
     pub kind: NemesisKind,
-    /// To whom.
+    /// The nodes into which the fault can be injected.
     pub target: Target,
-    /// How often in the fault phase.
+    /// The number of injections during the fault phase.
     #[serde(default = "one_to_three")]
     pub times: Span,
-    /// Whether it strikes all of them in the same moment.
+    /// Whether the fault hits all target nodes at the same time.
     #[serde(default)]
     pub together: bool,
-    /// Whether it strikes all of them one after the other, as an upgrade does; the last one first.
+    /// Whether the fault hits all target nodes in sequence, last node first, like a rolling
+    /// upgrade.
     #[serde(default)]
     pub in_turn: bool,
 }
@@ -27,97 +28,99 @@ fn one_to_three() -> Span {
     Span { low: 1, high: 3 }
 }
 
-/// What a nemesis does.
+/// The kinds of fault that a scenario can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NemesisKind {
-    /// The process dies and is started again a while later.
+    /// The process is killed and restarted after a delay.
     Kill,
-    /// The machine loses power and is started again a while later.
+    /// The machine loses power and is restarted after a delay.
     PowerFail,
-    /// The machine is without power for minutes: whoever waits for it gives it up.
+    /// The machine is without power for minutes, long enough for other nodes to time it out.
     Absence,
-    /// The node is cut off, both ways, for a while.
+    /// The node is temporarily partitioned in both directions.
     Partition,
-    /// One way to or from the node is cut for a while.
+    /// The node's inbound or outbound traffic is temporarily blocked.
     OneWay,
     /// All connections of the node are reset.
     Reset,
-    /// The node's wall clock jumps, forward or back, up to hours.
+    /// The node's wall clock jumps forward or backward by up to several hours.
     ClockJump,
-    /// The node's clock runs fast or slow from now on.
+    /// The node's clock starts to run fast or slow.
     ClockDrift,
-    /// The node's wall clock is off by up to half a minute from now on.
+    /// The node's wall clock gets a lasting error of up to 30 s.
     ClockSkew,
-    /// What the node says and hears takes long, now and then very long, for a while.
+    /// The node's traffic temporarily has high latency, with occasional spikes.
     Latency,
-    /// A part of what the node says and hears is lost for a while, and comes late.
+    /// Some of the node's packets are temporarily lost, so their data arrives late.
     Loss,
-    /// Everything the node says and hears comes late by the same time, for a while.
+    /// All of the node's traffic is temporarily delayed by a fixed time.
     Clog,
-    /// The node's connections are dead, and neither end is told.
+    /// The node's connections stop carrying data, and neither end is notified.
     HalfOpen,
-    /// Connections to and from the node are refused for a while, or some of them.
+    /// Some or all connections to and from the node are temporarily refused.
     Refuse,
-    /// The node reads slowly for a while, so that the windows of others fill up.
+    /// The node temporarily reads slowly, so its peers' send windows fill up.
     SlowReader,
-    /// What the node says and hears is split and merged anywhere for a while.
+    /// The node's byte streams are temporarily split and coalesced at arbitrary positions.
     SplitBytes,
-    /// The node's ways carry little for a while.
+    /// The node's links temporarily have low bandwidth.
     Bandwidth,
-    /// The node's accepts fail for a while, for want of file descriptors.
+    /// The node's `accept` calls temporarily fail for lack of file descriptors.
     AcceptError,
     /// The next syncs of the node's disk fail.
     SyncError,
-    /// The next removals of a file on the node's disk fail.
+    /// The next file deletions on the node's disk fail.
     RemoveError,
-    /// The node's disk is slow for a while.
+    /// The node's disk is temporarily slow.
     SlowDisk,
-    /// The node's disk answers nothing for longer than an election takes.
+    /// The node's disk completes no I/O for longer than an election takes.
     StalledDisk,
-    /// The node's disk is full for a while.
+    /// The node's disk is temporarily full.
     FullDisk,
-    /// The process stands still for a while.
+    /// The process is temporarily suspended.
     Pause,
-    /// The server is asked to stop, does, and is started again a while later.
+    /// The server shuts down gracefully and is restarted after a delay.
     Stop,
-    /// As [`NemesisKind::Kill`], and again while it recovers from that.
+    /// Like [`NemesisKind::Kill`], followed by another kill during recovery.
     KillInRecovery,
-    /// As [`NemesisKind::PowerFail`], and again while it recovers from that.
+    /// Like [`NemesisKind::PowerFail`], followed by another power failure during recovery.
     PowerFailInRecovery,
-    /// The machine loses power between two operations of its disk, so many operations from then on.
+    /// The machine loses power between two disk operations, after a drawn number of operations.
     PowerFailAmid,
-    /// The machine loses power in a state of its disk that lasts for microseconds: a synced file
-    /// without a durable name, a table just replaced, a checkpoint being written, a new log file.
+    /// The machine loses power in a disk state that lasts only microseconds: a file is fsynced but
+    /// its directory entry is not, a metadata table was just replaced, a checkpoint is being
+    /// written, or a log segment is new.
     PowerFailInDanger,
-    /// Some of the node's files are slow for a while: tables, queues, indexes, checkpoints or logs.
+    /// One class of the node's files is temporarily slow: metadata tables, queues, indexes,
+    /// checkpoints or logs.
     SlowFiles,
-    /// Memory is tight: the kernel drops the pages of the node's files that it takes for clean.
+    /// Under memory pressure, the kernel evicts the node's file pages that it considers clean.
     Evict,
-    /// The kernel's own writeback fails for a while, now and then.
+    /// The kernel's background writeback fails intermittently for a while.
     WritebackError,
-    /// Reads of the node's disk fail for a while, now and then.
+    /// Reads from the node's disk fail intermittently for a while.
     ReadError,
-    /// Writes to the node's disk fail for a while, now and then.
+    /// Writes to the node's disk fail intermittently for a while.
     WriteError,
-    /// A page of a file of the store cannot be read for a while.
+    /// One page of a store file is temporarily unreadable.
     BadSector,
-    /// The process dies and starts again on a disk that is slow for a while.
+    /// The process is killed and restarts while its disk is temporarily slow.
     SlowStart,
-    /// The machine of a master loses its power, and an operator makes a slave the master.
+    /// A master loses power, and an operator promotes a slave.
     Promote,
-    /// An operator takes a broker out of those that elect their leader, and in again after a while.
+    /// An operator removes a broker from its replica group and later adds it again.
     RemoveMember,
-    /// The machine is replaced: an empty disk and another clock.
+    /// The machine is replaced by a machine with an empty disk and a different clock.
     ReplaceMachine,
-    /// As [`NemesisKind::WipeDisk`], and the ledger hears of a loss of power only: what is missing
-    /// then has no excuse. Only for the canary.
+    /// Like [`NemesisKind::WipeDisk`], but the fault log records only a power failure, so the data
+    /// loss is not excused. Only the canary scenario uses this fault.
     UntoldWipe,
-    /// A bit of a file turns over on the device.
+    /// One bit of a file flips on the device.
     BitRot,
-    /// The device puts a page of the next syncs over another one of the same file.
+    /// During the next fsyncs, the device writes a page over a different page of the same file.
     MisdirectedWrite,
-    /// The machine loses power and comes back with an empty disk.
+    /// The machine loses power and restarts with an empty disk.
     WipeDisk,
     /// For more than a minute, the broker reaches only one of the other brokers. Clients still reach it.
     PartialPartition,
@@ -133,25 +136,26 @@ pub enum NemesisKind {
 }
 
 impl NemesisKind {
-    /// What scenario files call it.
+    /// Returns the name of this fault kind in scenario files.
     pub fn name(self) -> String {
         let text = toml::Value::try_from(self).expect("a kind is a word");
         text.as_str().unwrap_or_default().to_owned()
     }
 }
 
-/// Whom a nemesis strikes.
+/// The nodes into which a fault can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
     /// Any broker.
     Broker,
-    /// The broker that leads at that moment; any if none does.
+    /// The broker that is the leader at the time of the injection, or any broker if there is no
+    /// leader.
     Leader,
     /// Any name server.
     Namesrv,
     /// Any client.
     Client,
-    /// Any node at all.
+    /// Any node, whether server or client.
     Any,
 }

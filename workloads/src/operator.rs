@@ -1,5 +1,5 @@
-//! An operator who replaces a lost master, as `hotfire promote` does, and one who takes members in and
-//! out, as `hotfire group` does.
+//! Operator actions for replicated brokers: promoting a slave after its master is lost, like
+//! `hotfire promote`, and removing and adding the members of a replica group.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use serde::Deserialize;
 
 use crate::stage::Stage;
 
-/// How long the operator tries: slaves may be down, too.
+/// How long the operator keeps retrying, because the slaves may also be down.
 const TRY_FOR: Duration = Duration::from_secs(10);
-/// Between two tries.
+/// The interval between retries.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// What GET_BROKER_HA_STATUS says of a member, as far as it matters here.
+/// The fields of a `GET_BROKER_HA_STATUS` response that the operator uses.
 #[derive(Debug, Deserialize)]
 struct Answer {
     hotfire: Status,
@@ -41,7 +41,7 @@ fn start(stage: &Stage) -> Client {
     Client::start(&stage.runtime, config)
 }
 
-/// What the members that answer say of themselves.
+/// Returns the replication status of each member that responds.
 async fn ask<'a>(client: &Client, members: &'a [String]) -> Vec<(Status, &'a String)> {
     let mut found = Vec::new();
     for member in members {
@@ -52,8 +52,9 @@ async fn ask<'a>(client: &Client, members: &'a [String]) -> Vec<(Status, &'a Str
     found
 }
 
-/// Takes member `number` out of those at `brokers`, and in again with its `address` once `back` returns.
-/// Whether it was out meanwhile. Returns when faults have ended and it counts again.
+/// Removes member `number` from the replica group at `brokers`, and adds it again at `address` when
+/// `back` completes. Returns after faults have ended and the member is a voter again. The result is
+/// true if the removal was confirmed.
 pub async fn leave_until(
     stage: &Stage,
     brokers: &[String],
@@ -63,7 +64,8 @@ pub async fn leave_until(
     let (clock, client) = (&stage.runtime.clock, start(stage));
     let learn = MemberChange::Add { number, address: address.clone(), learner: true };
     let add = MemberChange::Add { number, address, learner: false };
-    // The leader knows who counts. Others may lead, too, who have not heard that they do not.
+    // Only the leader knows the current voters. A deposed leader may still claim to lead, so use
+    // the highest epoch.
     let counts = async || {
         let found = ask(&client, brokers).await;
         let leader = found.iter().filter(|(it, _)| it.leads).max_by_key(|(it, _)| it.epoch)?;
@@ -74,14 +76,16 @@ pub async fn leave_until(
     let leaving = async {
         while counts().await != Some(false) {
             for broker in brokers {
-                // Refused by those that do not know who leads, and where too few would be left.
+                // A broker rejects the request if it knows no leader or if too few voters would
+                // remain.
                 let _ = client.change_members(broker, &MemberChange::Remove { number }).await;
             }
             clock.sleep(PAUSE).await;
         }
     };
     let was_out = clock.timeout(TRY_FOR, leaving).await.is_ok();
-    // Every second one is a learner meanwhile: it copies on, and must not count.
+    // Even-numbered members rejoin as learners for now. A learner replicates but must not be part
+    // of a quorum.
     if was_out && number.is_multiple_of(2) {
         for broker in brokers {
             let _ = client.change_members(broker, &learn).await;
@@ -90,7 +94,7 @@ pub async fn leave_until(
     back.await;
     for is_last in [false, true] {
         if is_last {
-            // A broker that was paused or cut off carries a removal out long after it was asked for.
+            // A paused or partitioned broker can execute a removal long after it was requested.
             healed.stopped().await;
             clock.sleep(TRY_FOR).await;
         }
@@ -105,8 +109,8 @@ pub async fn leave_until(
     was_out
 }
 
-/// Makes the member with the longest log of the newest epoch the master, unless one that leads
-/// answers. The address of the new one.
+/// Promotes the member with the longest log in the newest epoch, and returns its address. Returns
+/// `None` if a master responds or no promotion succeeds in time.
 pub async fn promote(stage: &Stage, members: &[String]) -> Option<String> {
     let clock = &stage.runtime.clock;
     let client = start(stage);

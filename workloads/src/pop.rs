@@ -1,8 +1,8 @@
-//! Groups whose members get messages one by one, each for a time: they finish most, forget some, give some
-//! back, and ask for more time.
+//! Consumer groups that pop messages with an invisible time. Consumers acknowledge most messages;
+//! they abandon or release the others, or extend their invisible time.
 //!
-//! Order of draws, for each group from a stream of its own: how many members, and for each what it draws
-//! from, how many messages it takes at once, for how long, and how long it needs for each.
+//! Each group draws the number of consumers from its own random stream. Each consumer then draws
+//! its seed, batch size, invisible time and processing time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,74 +18,75 @@ use crate::scenario::Span;
 use crate::smaller::{Number, Planned, retain};
 use crate::stage::{Stage, Workload};
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 3] = [
     "a popped message was forgotten",
     "a popped message was given back",
     "a member asked for more time",
 ];
 
-/// Between two tries where brokers fail.
+/// The backoff after a pop that fails or returns no messages.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What the plan is drawn from.
+/// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
 pub struct Knobs {
     /// The number of the first group.
     pub first: u32,
-    /// How many groups.
+    /// The number of groups.
     pub groups: Span,
-    /// Members of each.
+    /// The number of consumers in each group.
     pub members: Span,
-    /// What they read.
+    /// The topics to consume.
     pub topics: Vec<String>,
 }
 
-/// All groups of one run.
+/// The planned pop consumer groups of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What they read.
+    /// The topics to consume.
     pub topics: Vec<String>,
-    /// The groups.
+    /// The consumer groups.
     pub groups: Vec<GroupPlan>,
 }
 
-/// One group.
+/// The plan of one pop consumer group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupPlan {
-    /// Its name.
+    /// The group name.
     pub group: String,
-    /// Its members.
+    /// The consumers of the group.
     pub members: Vec<MemberPlan>,
 }
 
-/// One member.
+/// The plan of one pop consumer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberPlan {
-    /// Its number in the group.
+    /// The consumer's number within its group.
     pub number: u32,
-    /// What it draws from.
+    /// The seed of the consumer's random stream.
     pub seed: u64,
-    /// The most messages that it takes at once.
+    /// The maximum number of messages per pop.
     pub count_max: u64,
-    /// For how long it wants them.
+    /// The invisible time that the consumer requests.
     pub lasts_ms: u64,
-    /// The most that a question may be held.
+    /// The maximum long-poll time of a pop request.
     pub hold_ms_max: u64,
-    /// The most that it needs for one.
+    /// The maximum processing time of one message.
     pub takes_ms_max: u64,
-    /// How many of a thousand it does not finish the first time.
+    /// The number of messages per thousand that the consumer abandons, releases or extends instead
+    /// of acknowledging immediately.
     pub fails_per_thousand: u64,
 }
 
 impl MemberPlan {
-    /// The name of its node, in a group.
+    /// Returns the name of the node that runs this consumer of `group`.
     pub fn name(&self, group: &str) -> String {
         format!("{group}-member-{}", self.number)
     }
 }
 
-/// Draws a plan.
+/// Draws a plan from `rng` within the limits of `knobs`.
 pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     let count = knobs.groups.draw(rng) as u32;
     let group = |number: u32| {
@@ -106,21 +107,21 @@ pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     Plan { topics: knobs.topics.clone(), groups }
 }
 
-/// Groups that follow a plan.
+/// A workload that runs the pop consumers of a [`Plan`].
 pub struct Pop {
     plan: Arc<Plan>,
-    /// Whether each group's subscription is noted already.
+    /// Whether each group's subscription has been recorded.
     subscribed: Arc<Vec<AtomicBool>>,
 }
 
 impl Pop {
-    /// Groups at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let subscribed = plan.groups.iter().map(|_| AtomicBool::new(false)).collect();
         Self { plan: Arc::new(plan), subscribed: Arc::new(subscribed) }
     }
 
-    /// Group and member of each client.
+    /// Returns the group index and consumer index of each client.
     fn members(&self) -> impl Iterator<Item = (usize, usize)> {
         let groups = self.plan.groups.iter().enumerate();
         groups.flat_map(|(at, group)| (0..group.members.len()).map(move |of| (at, of)))
@@ -151,7 +152,7 @@ impl Planned for Plan {
             let name = group.group.clone();
             group.members.retain(|member| keep(&member.name(&name)));
         }
-        // A group without members is owed nothing.
+        // Drop empty groups, because no message can be delivered to them.
         self.groups.retain(|group| !group.members.is_empty());
     }
 
@@ -181,7 +182,7 @@ impl Workload for Pop {
         let (plan, subscribed) = (self.plan.clone(), self.subscribed.clone());
         Box::pin(async move {
             let group = &plan.groups[at];
-            // It begins with the first message, so it is owed everything from here on.
+            // The group starts at the first message, so it must receive every message from now on.
             if !subscribed[at].swap(true, Ordering::Relaxed) {
                 for topic in plan.topics.iter().cloned() {
                     let group = group.group.clone();
@@ -216,7 +217,7 @@ impl Workload for Pop {
     }
 }
 
-/// One life of a member.
+/// The state of a pop consumer from process start to exit.
 struct AtWork<'a> {
     popper: PopConsumer,
     rng: Rng,
@@ -227,7 +228,7 @@ struct AtWork<'a> {
 }
 
 impl AtWork<'_> {
-    /// Pops until everything is drained.
+    /// Pops and processes messages until all groups have drained.
     async fn pop(&self, topics: &[String]) {
         let clock = &self.stage.runtime.clock;
         while !self.stage.leave.is_stopped() {
@@ -255,7 +256,7 @@ impl AtWork<'_> {
                         self.finish(one).await;
                     }
                 }
-                // What cannot be had now is had later.
+                // Record the error and retry after a backoff.
                 Err(error) => {
                     self.stage.recorder.refused(format!("{topic}: {error}"));
                     clock.sleep(PAUSE).await;
@@ -264,7 +265,8 @@ impl AtWork<'_> {
         }
     }
 
-    /// A message is ours from when it was asked for, at the earliest.
+    /// Records the lease on a popped message. The lease starts no earlier than the request, at
+    /// `asked_ms`.
     fn leased(&self, popped: &Popped, asked_ms: u64) {
         self.stage.recorder.record(What::Leased {
             group: self.group.to_owned(),
@@ -278,7 +280,7 @@ impl AtWork<'_> {
 
     fn note(&self, popped: &Popped, asked_ms: u64) {
         self.leased(popped, asked_ms);
-        // How often it was popped is no count of failures.
+        // The pop count of a message is not a failure count, so record zero failures.
         let seen = Seen::new(&popped.queue.broker_name, &popped.message);
         self.stage.recorder.record(What::Delivered {
             group: self.group.to_owned(),
@@ -288,7 +290,7 @@ impl AtWork<'_> {
         });
     }
 
-    /// Does what is to be done for a message, or not.
+    /// Processes a popped message and acknowledges it, or simulates a failure.
     async fn finish(&self, mut popped: Popped) {
         let (clock, recorder) = (&self.stage.runtime.clock, &self.stage.recorder);
         let takes_ms = self.rng.below(self.plan.takes_ms_max + 1);
@@ -296,14 +298,14 @@ impl AtWork<'_> {
         let (group, queue) = (self.group.to_owned(), popped.queue.clone());
         let offset = popped.message.queue_offset;
         let fails = self.rng.below(1_000) < self.plan.fails_per_thousand;
-        // In the end nobody fails, so that groups drain.
+        // Stop failing after sending stops, so that groups can drain.
         if fails && !self.stage.quiet.is_stopped() {
             let way = self.rng.below(3);
             sometimes!("a popped message was forgotten", way == 0);
             if way == 0 {
                 return;
             }
-            // From now on somebody else may have it.
+            // From this point the broker may deliver the message to another consumer.
             recorder.record(What::Released { group: group.clone(), queue: queue.clone(), offset });
             let lasts_ms = if way == 1 { 0 } else { self.plan.lasts_ms };
             let asked_ms = recorder.now_ms();
@@ -325,7 +327,7 @@ impl AtWork<'_> {
         let consumer = self.consumer.clone();
         match self.popper.acknowledge(&popped).await {
             Ok(()) => recorder.record(What::Acknowledged { group, consumer, queue, offset }),
-            // It may come again.
+            // The acknowledgement failed, so the message may be redelivered.
             Err(error) => recorder.refused(format!("{queue} {offset}: {error}")),
         }
     }
@@ -336,7 +338,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         let (groups, members) = (Span { low: 1, high: 2 }, Span { low: 1, high: 4 });
         let knobs = Knobs { first: 7, groups, members, topics: vec!["A".to_owned()] };
         let drawn = plan(&Rng::from_seed([1; 32]), &knobs);

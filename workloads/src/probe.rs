@@ -1,5 +1,5 @@
-//! After the heal: does the cluster take messages again? A send to each topic at once, and one to
-//! each queue when routes have had time to be known.
+//! Tests whether the cluster accepts messages again after all faults are healed. The prober sends
+//! to each topic immediately, and to each queue after the routes have had time to propagate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,15 +15,15 @@ use crate::attempts::Attempts;
 use crate::settle::ROUTES_SETTLE;
 use crate::stage::Stage;
 
-/// The number in the identities of what the probe sends; no producer has it.
+/// The producer number in the prober's message identities. No other producer uses it.
 const PROBER: u32 = 900_000;
-/// When it gives a place up.
+/// How long the prober retries one topic or queue.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
-/// Between two tries.
+/// The interval between retries.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Sends to each topic, and later to each of its queues, until each send was `OK` or was given up;
-/// notes how each ended.
+/// Sends a message to each topic, and later to each of its queues. Retries each send until it
+/// returns `OK` or times out, and records the result.
 pub async fn probe(stage: &Stage, topics: &[String]) {
     let instance_name = format!("prober.{}", stage.incarnation);
     let client = stage.client(instance_name);

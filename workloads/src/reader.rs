@@ -1,4 +1,5 @@
-//! A reader that belongs to no group: pulls queues by hand and notes every answer.
+//! A reader that pulls from queues directly, outside any consumer group, and records every
+//! response.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,25 +15,27 @@ use crate::recorder::Recorder;
 use crate::scenario::Span;
 use crate::stage::Stage;
 
-/// A reader.
+/// The plan of a reader that pulls outside any consumer group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReaderPlan {
-    /// Its node.
+    /// The name of the reader's node.
     pub name: String,
-    /// What it draws from.
+    /// The seed of the reader's random stream.
     pub seed: u64,
-    /// The most it pauses between two pulls.
+    /// The maximum interval between two pulls.
     pub pause_ms_max: u64,
-    /// The most that a pull may be held.
+    /// The maximum long-poll time of a pull.
     pub hold_ms_max: u64,
-    /// How many pulls of a thousand begin anywhere instead of where the last ended.
+    /// The number of pulls per thousand that start at a random offset instead of continuing from
+    /// the previous pull.
     pub jumps_per_thousand: u64,
-    /// Whether it also asks for bounds and times, and pulls where nothing can be.
+    /// Whether the reader also queries offsets (minimum, maximum, by timestamp) and pulls from
+    /// out-of-range offsets.
     #[serde(default)]
     pub odd: bool,
 }
 
-/// Draws a plan.
+/// Draws the plan of reader `number`.
 pub(crate) fn plan(rng: &Rng, number: u32, odd: bool) -> ReaderPlan {
     ReaderPlan {
         name: format!("reader-{number}"),
@@ -44,7 +47,7 @@ pub(crate) fn plan(rng: &Rng, number: u32, odd: bool) -> ReaderPlan {
     }
 }
 
-/// Reads until nothing new is sent.
+/// Pulls from random queues until sending stops.
 pub(crate) async fn read(stage: &Stage, plan: &ReaderPlan, topics: &[String]) {
     let mut seed = [0; 32];
     seed[..8].copy_from_slice(&plan.seed.to_le_bytes());
@@ -59,7 +62,7 @@ pub(crate) async fn read(stage: &Stage, plan: &ReaderPlan, topics: &[String]) {
         let one = async {
             stage.runtime.clock.sleep(pause).await;
             let topic = &topics[rng.below(topics.len() as u64) as usize];
-            // What cannot be read now is read later.
+            // Record the error and continue. A later pull retries the queue.
             if let Err(error) = one_pull(stage, plan, (&puller, topic), (&rng, &mut read)).await {
                 stage.recorder.refused(format!("{topic}: {error}"));
             }
@@ -71,32 +74,32 @@ pub(crate) async fn read(stage: &Stage, plan: &ReaderPlan, topics: &[String]) {
     client.shutdown().await;
 }
 
-/// What a reader remembers.
+/// The reader's progress in all queues.
 #[derive(Default)]
 struct Read {
-    /// Where it goes on in each queue.
+    /// The next offset to pull from each queue.
     places: BTreeMap<MessageQueue, QueueOffset>,
-    /// When messages were stored that it saw last, in ms.
+    /// The store timestamps of the most recently read messages, in ms.
     times_ms: Vec<u64>,
-    /// How far it ever came in each queue.
+    /// The highest offset reached in each queue.
     furthest: BTreeMap<MessageQueue, QueueOffset>,
-    /// When it came further last.
+    /// When the reader last reached a new highest offset.
     found_at: Monotonic,
 }
 
-/// How much longer a reader pauses that has found nothing new for so long: a run whose traffic
-/// ended hours ago would do little but read nothing again and again.
+/// Returns the extra delay for a reader that has found no new messages for the duration `quiet`.
+/// Without it, a run whose traffic ended hours ago would spend most of its time on empty pulls.
 fn tired(quiet: Duration) -> Duration {
     if quiet < QUIET_MIN { Duration::ZERO } else { (quiet / 16).min(PAUSE_MAX) }
 }
 
-/// Longer than the faults of any scenario last.
+/// The idle time after which the reader backs off. It exceeds the fault phase of every scenario.
 const QUIET_MIN: Duration = Duration::from_secs(300);
 
-/// The most that a pause grows by.
+/// The maximum extra delay of an idle reader.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// Times that a reader remembers.
+/// The number of store timestamps that a reader keeps.
 const TIMES_MAX: usize = 64;
 
 async fn one_pull(
@@ -126,7 +129,7 @@ async fn one_pull(
     let skip = read.times_ms.len().saturating_sub(TIMES_MAX);
     read.times_ms.drain(..skip);
     read.places.insert(queue.clone(), pull.next);
-    // What it jumped back to is no news.
+    // Rereading messages after a backward jump is not progress.
     if read.furthest.get(queue).is_none_or(|furthest| *furthest < pull.next) {
         read.furthest.insert(queue.clone(), pull.next);
         read.found_at = stage.runtime.clock.monotonic();
@@ -134,7 +137,7 @@ async fn one_pull(
     Ok(())
 }
 
-/// An offset at the edges: the queue's ends, next to them, far behind, and next to `from`.
+/// Draws an edge-case offset: near the start of the queue, far beyond its end, or next to `from`.
 fn draw_odd(rng: &Rng, from: QueueOffset) -> QueueOffset {
     let far = [0, 1, 19, 20, 21, 1 << 20, 1 << 40, i64::MAX as u64 - 1, i64::MAX as u64];
     match rng.below(3) {
@@ -155,7 +158,7 @@ fn draw_question(rng: &Rng, read: &Read) -> Question {
     }
 }
 
-/// Asks once and notes the answer.
+/// Sends one offset query and records the response.
 pub(crate) async fn ask(
     recorder: &Recorder,
     puller: &PullConsumer,
@@ -178,7 +181,7 @@ pub(crate) async fn ask(
     Ok(())
 }
 
-/// Pulls once and notes the answer.
+/// Sends one pull request and records the response.
 pub(crate) async fn noted_pull(
     recorder: &Recorder,
     puller: &PullConsumer,

@@ -1,6 +1,6 @@
-//! A producer that sends each message again until it is acknowledged, and some after that: for a broker name
-//! with `duplicateSendWindow`. All sends of a message are recorded as one attempt, so the properties demand
-//! that it is stored once.
+//! A producer that resends each message until it is acknowledged, and resends some messages after
+//! that. It tests brokers that set `duplicateSendWindow`. All sends of a message are recorded as
+//! one attempt, so the invariants require the message to be stored only once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -17,23 +17,23 @@ use serde::{Deserialize, Serialize};
 use crate::smaller::{Number, Planned};
 use crate::stage::{Stage, Workload};
 
-/// How often a message is sent at most.
+/// The maximum number of times that one message is sent.
 const SENDS_MAX: u32 = 8;
 
-/// What the producer is going to do.
+/// The plan of the resending producer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The producer's number in the run.
+    /// The producer's number, unique within the run.
     pub number: u32,
-    /// Where it sends.
+    /// The topic to send to.
     pub topic: String,
-    /// The pause before each send, in ms.
+    /// The delay before each send, in ms.
     pub pause_ms: u64,
-    /// How many messages.
+    /// The number of distinct messages to send.
     pub messages: u64,
 }
 
-/// Draws a plan. `lasts_ms` is how long traffic goes on.
+/// Draws a plan for traffic that lasts `lasts_ms`.
 pub fn plan(rng: &Rng, number: u32, topic: &str, lasts_ms: u64) -> Plan {
     let pause_ms = 200 + rng.below(800);
     Plan { number, topic: topic.to_owned(), pause_ms, messages: lasts_ms / pause_ms }
@@ -71,7 +71,8 @@ impl Planned for Plan {
 
 struct Resend {
     plan: Plan,
-    /// The next message; a restart goes on after what the killed process began.
+    /// The number of the next message. A restarted producer continues after the last message that
+    /// it began.
     next: Arc<AtomicU32>,
 }
 
@@ -105,7 +106,7 @@ impl Workload for Resend {
     }
 }
 
-/// Sends message `op`. Of every second one the first acknowledgement is taken for lost.
+/// Sends message `op`. For odd-numbered messages, the first acknowledgement is treated as lost.
 async fn send(stage: &Stage, producer: &Producer, plan: &Plan, op: u32) {
     let id = Identity::new(plan.number, op, 0);
     let mut message = id.stamp(Message::new(plan.topic.clone(), "once"));

@@ -1,31 +1,31 @@
-//! A scenario: which cluster, which traffic, which faults, as a small TOML file.
+//! The scenario format: a small TOML file that specifies a cluster, its workloads and its faults.
 
 use serde::{Deserialize, Serialize};
 
 pub use crate::nemesis::{Nemesis, NemesisKind, Target};
 pub use crate::span::Span;
 
-/// One scenario.
+/// A cluster, its workloads and its faults, as read from a scenario file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// Its file's name without the ending; filled in by [`all`].
+    /// The file name without its extension. [`all`] fills it in.
     #[serde(default)]
     pub name: String,
-    /// One line.
+    /// A one-line description of the scenario.
     pub title: String,
-    /// Its share among all scenarios.
+    /// The scenario's relative share of the seeds in the default mix.
     #[serde(default = "one")]
     pub weight: u32,
-    /// The servers.
+    /// The servers to start.
     pub cluster: Cluster,
-    /// The traffic.
+    /// The workloads to run.
     #[serde(rename = "run")]
     pub runs: Vec<Run>,
-    /// The faults.
+    /// The faults to inject.
     #[serde(default, rename = "nemesis")]
     pub nemeses: Vec<Nemesis>,
-    /// How long each phase lasts.
+    /// The duration of each phase.
     #[serde(default)]
     pub phases: Phases,
 }
@@ -38,58 +38,62 @@ fn one() -> u32 {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// Name servers.
+    /// The number of name servers.
     #[serde(default = "two")]
     pub namesrv: Span,
-    /// Brokers without copies; without, one or two, or none where there are groups.
+    /// The number of standalone brokers. The default is one or two, or zero if `groups` is set.
     #[serde(default)]
     pub brokers: Option<Span>,
-    /// What an acknowledgement of theirs waits for.
+    /// The flush mode of the standalone brokers.
     #[serde(default)]
     pub flush: Flush,
-    /// Brokers with copies: `[{ mode = "sync_master", slaves = 1, flush = "sync" }]`.
+    /// The replicated brokers, for example `[{ mode = "sync_master", slaves = 1, flush = "sync"
+    /// }]`.
     #[serde(default)]
     pub groups: Vec<Group>,
-    /// `transientStorePoolEnable`: whether appends go to private buffers first, under ASYNC_FLUSH.
+    /// `transientStorePoolEnable`: whether appends go to in-process buffers first under
+    /// `ASYNC_FLUSH`.
     #[serde(default)]
     pub pool: bool,
-    /// Whether that pool has two buffers only, and is committed every three seconds whatever they
-    /// hold, so that appends meet none that is free.
+    /// Whether the buffer pool has only two buffers and commits every three seconds regardless of
+    /// their contents, so that appends can find the pool exhausted.
     #[serde(default)]
     pub pool_scarce: bool,
-    /// For how many seconds brokers keep messages, at any hour; without, for RocketMQ's 72 h.
+    /// The retention time in seconds, enforced at any hour of the day. The default is RocketMQ's 72
+    /// h.
     #[serde(default)]
     pub kept_s: Option<Span>,
-    /// The size of each broker's disk in KiB, where it is a small one.
+    /// The size of each broker's disk in KiB, for scenarios that need a small disk.
     #[serde(default)]
     pub disk_kib: Option<Span>,
-    /// Entries of an IndexFile: without, so few that files follow each other all the time; with
-    /// 200, so many that a power failure can tear one.
+    /// The number of entries per IndexFile. The default is so small that index files roll
+    /// constantly. With 200, a file is large enough for a power failure to tear it.
     #[serde(default)]
     pub index_entries: Option<u32>,
-    /// How many queue files a broker keeps open. Without, three: nearly every checkpoint syncs
-    /// everything then, and hides what would not be synced otherwise.
+    /// The number of queue files that a broker keeps open. With the default of three, nearly every
+    /// checkpoint fsyncs all files, which hides missing fsyncs.
     #[serde(default)]
     pub queue_files_open: Option<u64>,
-    /// How many topics the traffic goes to; without, one or two.
+    /// The number of topics that the workloads use. The default is one or two.
     #[serde(default)]
     pub topics: Option<Span>,
-    /// `transactionTimeOut` of each broker in ms; without, RocketMQ's 6 s.
+    /// `transactionTimeOut` of each broker in ms. The default is RocketMQ's 6 s.
     #[serde(default)]
     pub transaction_timeout_ms: Option<Span>,
-    /// `transactionCheckInterval` of each broker in ms; without, RocketMQ's 60 s.
+    /// `transactionCheckInterval` of each broker in ms. The default is RocketMQ's 60 s.
     #[serde(default)]
     pub transaction_interval_ms: Option<Span>,
-    /// Whether brokers serve only whom they know. The first producer has a wrong key.
+    /// Whether brokers require authentication. The first producer then uses a wrong key.
     #[serde(default)]
     pub accounts: bool,
     /// `duplicateSendWindow` of each broker in ms.
     #[serde(default)]
     pub duplicate_window_ms: Option<u64>,
-    /// `preferredLeaderId` of each group that elects, as the number of a member, from 1.
+    /// `preferredLeaderId` of each replica group, as a member number starting at 1.
     #[serde(default)]
     pub preferred_leader: Option<u64>,
-    /// Whether one broker stays cut off in one direction after the heal. For groups that elect.
+    /// Whether one member of a replica group stays partitioned in one direction after the other
+    /// faults are healed.
     #[serde(default)]
     pub cut_for_ever: bool,
     /// Overrides of other broker settings.
@@ -120,7 +124,7 @@ pub struct Settings {
 }
 
 impl Cluster {
-    /// How many brokers without copies there may be.
+    /// Returns the range for the number of standalone brokers.
     pub fn alone(&self) -> Span {
         self.brokers.unwrap_or_else(|| if self.groups.is_empty() { two() } else { none() })
     }
@@ -134,34 +138,34 @@ fn none() -> Span {
     Span { low: 0, high: 0 }
 }
 
-/// Brokers of one name that hold copies of the same log.
+/// Brokers that share a broker name and replicate the same log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "mode", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Group {
-    /// ASYNC_MASTER.
+    /// A master with asynchronous replication (`ASYNC_MASTER`).
     AsyncMaster {
-        /// Its slaves.
+        /// The number of slaves.
         #[serde(default = "one_slave")]
         slaves: Span,
-        /// What an acknowledgement waits for on each.
+        /// The flush mode of each broker.
         #[serde(default)]
         flush: Flush,
     },
-    /// SYNC_MASTER.
+    /// A master with synchronous replication (`SYNC_MASTER`).
     SyncMaster {
-        /// Its slaves.
+        /// The number of slaves.
         #[serde(default = "one_slave")]
         slaves: Span,
-        /// What an acknowledgement waits for on each.
+        /// The flush mode of each broker.
         #[serde(default)]
         flush: Flush,
     },
-    /// A group that elects its leader.
+    /// A replica group with an elected leader.
     Raft {
-        /// Its members.
+        /// The number of replicas.
         #[serde(default = "three_members")]
         members: Span,
-        /// What an acknowledgement waits for on each.
+        /// The flush mode of each broker.
         #[serde(default)]
         flush: Flush,
     },
@@ -175,117 +179,119 @@ fn three_members() -> Span {
     Span { low: 3, high: 3 }
 }
 
-/// `flushDiskType`.
+/// The flush mode of a broker (`flushDiskType`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Flush {
-    /// SYNC_FLUSH.
+    /// `SYNC_FLUSH`: an acknowledgement waits for the fsync.
     Sync,
-    /// ASYNC_FLUSH.
+    /// `ASYNC_FLUSH`: an acknowledgement does not wait for the fsync.
     Async,
-    /// One of both, drawn by the seed.
+    /// Either mode, chosen by the seed.
     #[default]
     Any,
 }
 
-/// One kind of traffic.
+/// A workload and its parameters in a scenario file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "workload", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Run {
-    /// Producers.
+    /// Producers of ordinary messages.
     Produce {
-        /// How many.
+        /// The number of producers.
         producers: Span,
-        /// Messages each sends.
+        /// The number of messages that each producer sends.
         messages: Span,
-        /// Bytes of a body.
+        /// The body length in bytes.
         #[serde(default = "body")]
         body: Span,
-        /// Whether messages hit edges: the ends of log files, a checksum of 0, `WAIT=false`.
+        /// Whether messages exercise edge cases: segment boundaries, a checksum of 0, `WAIT=false`.
         #[serde(default)]
         odd: bool,
     },
     /// Push consumers.
     Consume {
-        /// How many groups.
+        /// The number of groups.
         groups: Span,
-        /// Members of each.
+        /// The number of consumers in each group.
         members: Span,
-        /// Whether the reader asks for bounds and times and pulls where nothing can be.
+        /// Whether the reader queries offsets and pulls from out-of-range offsets.
         #[serde(default)]
         odd: bool,
-        /// Whether they consume each queue in its order.
+        /// Whether the groups use orderly consumption.
         #[serde(default)]
         orderly: bool,
-        /// How often an operator moves a group elsewhere.
+        /// The number of offset resets that an operator performs.
         #[serde(default = "none")]
         resets: Span,
-        /// Whether each member gets every message.
+        /// Whether the groups use broadcast mode.
         #[serde(default)]
         broadcast: bool,
-        /// Whether they begin at the end, and want different tags within one group.
+        /// Whether the groups start at the end of their queues, with a different tag filter for
+        /// each consumer.
         #[serde(default)]
         late: bool,
     },
-    /// Consumers that get messages one by one, each for a time.
+    /// Consumers that pop messages with an invisible time.
     Pop {
-        /// How many groups.
+        /// The number of groups.
         groups: Span,
-        /// Members of each.
+        /// The number of consumers in each group.
         members: Span,
     },
-    /// Push consumers that fail on some messages again and again, and on a few always.
+    /// Push consumers that fail repeatedly on some messages and permanently on a few.
     Retry {
-        /// How many groups.
+        /// The number of groups.
         groups: Span,
-        /// Members of each.
+        /// The number of consumers in each group.
         members: Span,
     },
-    /// Producers whose messages are to come later.
+    /// Producers of delayed messages.
     Delay {
-        /// How many.
+        /// The number of producers.
         producers: Span,
-        /// Messages each sends.
+        /// The number of messages that each producer sends.
         messages: Span,
-        /// Whether some are to come in days or years.
+        /// Whether some messages are delayed by days or years.
         #[serde(default)]
         far: bool,
     },
-    /// Producers whose messages depend on local transactions.
+    /// Producers of transactional messages.
     Transact {
-        /// How many.
+        /// The number of producers.
         producers: Span,
-        /// Messages each sends.
+        /// The number of messages that each producer sends.
         messages: Span,
-        /// Members of their group that send nothing, and can be asked about others' transactions.
+        /// The number of additional producers in the group that send nothing and only respond to
+        /// transaction checks.
         members: Span,
     },
-    /// Users who send messages with keys and look them up.
+    /// Clients that send messages with keys and query them by key.
     Lookup {
-        /// How many.
+        /// The number of clients.
         users: Span,
-        /// Messages and questions of each.
+        /// The number of sends and queries that each client performs.
         operations: Span,
     },
-    /// A producer that sends messages again, which are to be stored once.
+    /// A producer that resends messages, which the broker must store only once.
     Resend,
-    /// Those who create topics and groups.
+    /// Clients that create topics and consumer groups.
     Create {
-        /// How many.
+        /// The number of clients.
         creators: Span,
-        /// What each creates.
+        /// The number of topics and groups that each client creates.
         creations: Span,
     },
-    /// Operators who look at the cluster again and again.
+    /// Operators that poll the name servers for the broker list.
     Watch {
-        /// How many.
+        /// The number of operators.
         watchers: Span,
     },
-    /// Those who delete topics that are in use, and make them again.
+    /// Operators that delete active topics and recreate them.
     Delete {
-        /// How many.
+        /// The number of operators.
         operators: Span,
-        /// How often each deletes its topic.
+        /// The number of times that each operator deletes its topic.
         deletions: Span,
     },
 }
@@ -294,15 +300,15 @@ fn body() -> Span {
     Span { low: 1, high: 3000 }
 }
 
-/// The phases of a run after its preparation, in seconds of true time.
+/// The duration of each phase that follows the setup of a run, in seconds of true time.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Phases {
-    /// Traffic without faults.
+    /// The duration of the traffic before faults start.
     pub calm: u64,
-    /// Traffic with faults.
+    /// The duration of the traffic while faults are injected.
     pub fault: u64,
-    /// The most that draining may take.
+    /// The time limit for consumer groups to drain.
     pub settle: u64,
 }
 
@@ -312,24 +318,25 @@ impl Default for Phases {
     }
 }
 
-/// The files of `scenarios/`, found when this package is built: name and text, by name.
+/// The name and contents of each file in `scenarios/`, sorted by name. `build.rs` generates the
+/// list.
 const TEXTS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
 
-/// All scenarios of this repository, by name.
+/// Returns all built-in scenarios, sorted by name.
 pub fn all() -> Vec<Scenario> {
     TEXTS.iter().map(|(name, text)| parse(name, text).expect("a test parses each")).collect()
 }
 
-/// The scenario of that name, without a look at the others.
+/// Returns the built-in scenario `name` without parsing the others.
 pub fn named(name: &str) -> Option<Scenario> {
     let (name, text) = TEXTS.iter().find(|(known, _)| *known == name)?;
     Some(parse(name, text).expect("a test parses each"))
 }
 
-/// Reads a scenario.
+/// Parses the contents of a scenario file.
 ///
 /// # Errors
-/// When the text is no scenario; the message names line and key.
+/// Returns an error that names the line and key if `text` is not a valid scenario.
 pub fn parse(name: &str, text: &str) -> Result<Scenario, toml::de::Error> {
     let mut scenario: Scenario = toml::from_str(text)?;
     scenario.name = name.to_owned();
@@ -356,12 +363,12 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_called_as_in_scenario_files() {
+    fn fault_name_matches_the_scenario_files() {
         assert_eq!(NemesisKind::HalfOpen.name(), "half_open");
     }
 
     #[test]
-    fn an_unknown_fault_is_refused() {
+    fn unknown_fault_is_rejected() {
         let (_, text) = TEXTS.iter().find(|(name, _)| *name == "kill").expect("it is there");
         let text = text.replace("\"kill\"", "\"kil\"");
         assert!(parse("kill", &text).is_err_and(|error| error.to_string().contains("kil")));

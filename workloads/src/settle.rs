@@ -1,4 +1,5 @@
-//! The end of a run: waits until every group has read everything, then reads every queue back.
+//! The final phase of a run: waits until every consumer group has drained, then reads every queue
+//! back.
 
 use std::time::Duration;
 
@@ -9,43 +10,43 @@ use message::MessageQueue;
 use crate::reader::{ask, noted_pull};
 use crate::stage::Stage;
 
-/// Brokers register within 30 s and clients ask for routes every 30 s: before that a route may
-/// lack a broker that is back, and what it holds would be passed over.
+/// The time that routes need to converge. Brokers register within 30 s and clients refresh routes
+/// every 30 s. Until then a route may lack a restarted broker, whose messages would be skipped.
 pub(crate) const ROUTES_SETTLE: Duration = Duration::from_secs(65);
 
-/// Between two looks.
+/// The interval between progress checks.
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
 
-/// Something that did not come to its end in time.
+/// The reason why draining or the final read did not finish in time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stuck {
-    /// A group has not committed all of a queue.
+    /// A consumer group has not committed the end offset of a queue.
     #[error("group {group} stands at {committed:?} of {max} in {queue}")]
     Group {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The queue.
+        /// The queue that is not drained.
         queue: MessageQueue,
-        /// What it has committed.
+        /// The group's committed offset, if it has one.
         committed: Option<u64>,
-        /// The offset behind the queue's last message.
+        /// The offset after the queue's last message.
         max: u64,
     },
-    /// A question about a topic or one of its queues has no answer.
+    /// A request for a topic or one of its queues failed.
     #[error("{about}: {error}")]
     Question {
-        /// What was asked, of whom.
+        /// The topic or queue that the request was for.
         about: String,
         /// The client's error.
         error: String,
     },
 }
 
-/// Waits until every group has committed every queue of its topics to its end. A topic that nobody
-/// knows has no queues.
+/// Waits until every group has committed the end offset of every queue of its topics. An unknown
+/// topic is treated as having no queues.
 ///
 /// # Errors
-/// What was still stuck after `limit`.
+/// Returns the undrained queues and failed requests that remain after `limit`.
 pub async fn drain(
     stage: &Stage,
     groups: &[(String, Vec<String>)],
@@ -92,7 +93,7 @@ async fn look_at(puller: &PullConsumer, group: &str, queue: MessageQueue) -> Opt
         Ok::<_, ClientError>((puller.committed(&queue).await?, max))
     };
     match asked.await {
-        // Also an empty queue is committed, once a member has begun it.
+        // A consumer also commits an offset for an empty queue once it starts consuming that queue.
         Ok((Some(committed), max)) if committed >= max => None,
         Ok((committed, max)) => {
             let committed = committed.map(|offset| offset.0);
@@ -102,7 +103,7 @@ async fn look_at(puller: &PullConsumer, group: &str, queue: MessageQueue) -> Opt
     }
 }
 
-/// Asks each name server which brokers there are, and notes what those say that answer.
+/// Queries each name server for its broker list and records each response.
 pub async fn ask_name_servers(stage: &Stage) {
     for namesrv in &stage.namesrv {
         let one = Stage { namesrv: vec![namesrv.clone()], ..stage.clone() };
@@ -116,11 +117,11 @@ pub async fn ask_name_servers(stage: &Stage) {
     }
 }
 
-/// Reads every queue of the topics from its lowest offset to its highest, and notes each pull and
-/// everything that was in it.
+/// Reads every queue of `topics` from its minimum to its maximum offset, and records each pull with
+/// its messages.
 ///
 /// # Errors
-/// What could not be read within `limit`; the others have been noted.
+/// Returns the topics and queues that could not be read within `limit`. All others are recorded.
 pub async fn read_back(
     stage: &Stage,
     topics: &[String],
@@ -150,7 +151,7 @@ pub async fn read_back(
     if stuck.is_empty() { Ok(()) } else { Err(stuck) }
 }
 
-/// Reads one queue; nothing is noted as read back unless all of it was.
+/// Reads one queue. The `ReadBack` event is recorded only if the whole queue was read.
 async fn read_queue(
     stage: &Stage,
     puller: &PullConsumer,
@@ -178,7 +179,8 @@ async fn read_queue(
     Ok(())
 }
 
-/// Times to ask for when all of a queue is known: its middle, and past its last message.
+/// Returns the timestamp searches to run on a fully read queue: at its middle message, and after
+/// its last message.
 fn questions(all: &[Seen]) -> Vec<Question> {
     let (Some(middle), Some(last)) = (all.get(all.len() / 2), all.last()) else {
         return Vec::new();
@@ -192,7 +194,7 @@ fn questions(all: &[Seen]) -> Vec<Question> {
 
 async fn queues(puller: &PullConsumer, topic: &str) -> Result<Vec<MessageQueue>, ClientError> {
     match puller.queues(topic).await {
-        // Nobody ever managed to send to it.
+        // No send to this topic ever succeeded, so it was never created.
         Err(ClientError::TopicUnknown { .. }) => Ok(Vec::new()),
         settled => settled,
     }

@@ -1,66 +1,67 @@
-//! How traffic becomes smaller, for whoever looks for the least that still shows something.
+//! Shrinking support: operations that simplify a plan, used to find a minimal reproducer.
 
 use std::sync::Arc;
 
 use crate::stage::Workload;
 
-/// A number that may become smaller.
+/// A numeric plan parameter that the shrinker may reduce.
 #[derive(Debug)]
 pub struct Number<'a> {
-    /// Itself.
+    /// The parameter's current value.
     pub value: &'a mut u64,
-    /// The least it may become.
+    /// The minimum to which the value may be reduced.
     pub low: u64,
 }
 
 impl<'a> Number<'a> {
-    /// A number that may become `low`.
+    /// Wraps a parameter that may be reduced to `low`.
     pub fn new(value: &'a mut u64, low: u64) -> Self {
         Self { value, low }
     }
 }
 
-/// A kind of traffic with its plan drawn: what it is in a run, and how it becomes smaller for whoever
-/// looks for the least that still shows something.
+/// The plan of a workload. It creates the workload for a run and lets the shrinker simplify it.
 pub trait Planned {
-    /// The workload, at the beginning of its plan.
+    /// Creates the workload, positioned at the start of this plan.
     fn workload(&self) -> Arc<dyn Workload>;
 
-    /// The topics that it knows.
+    /// Returns the topics that the plan uses.
     fn topics(&self) -> &[String];
 
-    /// What its clients are told to do one after the other: sends of producers, stays of members
-    /// besides the last.
+    /// Returns the number of removable operations, such as a producer's sends or a consumer's join
+    /// and leave cycles. A consumer's final stay is not counted.
     fn operations(&self) -> usize;
 
-    /// Takes away the operations for which `goes` says so; it is asked once for each, in the order of
-    /// [`Planned::operations`]. The others keep their times, as far as pauses tell.
+    /// Removes the operations for which `goes` returns true. `goes` is called once per operation,
+    /// in the order that [`Planned::operations`] counts them. Delays are adjusted so that the
+    /// remaining operations keep their scheduled times.
     fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool);
 
-    /// Takes topics away, with what is sent there and asked of them: `kept` has a word for each, and
-    /// keeps one at least.
+    /// Removes topics together with their sends and queries. `kept` has one flag per topic, and at
+    /// least one flag is true.
     fn retain_topics(&mut self, kept: &[bool]);
 
-    /// Takes all clients away but those that `keep`, by node name.
+    /// Keeps only the clients for whose node name `keep` returns true.
     fn retain_clients(&mut self, keep: &dyn Fn(&str) -> bool);
 
-    /// Its numbers that may become smaller, in an order that stays.
+    /// Returns the parameters that the shrinker may reduce, in a stable order.
     fn numbers(&mut self) -> Vec<Number<'_>>;
 }
 
-/// Operations of one client, one after the other, as far as pauses go.
+/// A client operation that is preceded by a delay.
 pub(crate) trait Operation {
-    /// The pause before it.
+    /// Returns the delay before the operation.
     fn pause_ms(&mut self) -> &mut u64;
 }
 
-/// Operations that are about one of the plan's topics.
+/// An operation that refers to one of the plan's topics.
 pub(crate) trait AboutTopic: Operation {
-    /// Which.
+    /// Returns the operation's index into the plan's topics.
     fn topic(&mut self) -> &mut usize;
 }
 
-/// Takes those away that go; the next one waits for them, too.
+/// Removes the operations for which `goes` returns true, and adds their delays to the next
+/// remaining operation.
 pub(crate) fn thin<O: Operation>(ops: &mut Vec<O>, mut goes: impl FnMut(&mut O) -> bool) {
     let mut waited_ms = 0;
     ops.retain_mut(|op| {
@@ -73,8 +74,8 @@ pub(crate) fn thin<O: Operation>(ops: &mut Vec<O>, mut goes: impl FnMut(&mut O) 
     });
 }
 
-/// Takes away what is about topics that go, and gives the others the places of theirs among those
-/// that stay.
+/// Removes the operations on topics that are not `kept`, and renumbers the topic indexes of the
+/// remaining operations.
 pub(crate) fn without_topics<O: AboutTopic>(ops: &mut Vec<O>, kept: &[bool]) {
     thin(ops, |op| !kept[*op.topic()]);
     for op in ops {
@@ -83,7 +84,7 @@ pub(crate) fn without_topics<O: AboutTopic>(ops: &mut Vec<O>, kept: &[bool]) {
     }
 }
 
-/// Keeps what `kept` says.
+/// Keeps the elements of `all` whose flag in `kept` is true.
 pub(crate) fn retain<T>(all: &mut Vec<T>, kept: &[bool]) {
     let mut kept = kept.iter();
     all.retain(|_| kept.next() == Some(&true));

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Written")]
 pub struct Span {
-    /// The least.
+    /// The inclusive lower bound.
     pub low: u64,
-    /// The most.
+    /// The inclusive upper bound.
     pub high: u64,
 }
 
@@ -29,7 +29,7 @@ impl From<Written> for Span {
 }
 
 impl Span {
-    /// A number of the range.
+    /// Draws a number from the range.
     pub fn draw(self, rng: &runtime::Rng) -> u64 {
         self.low + rng.below(self.high - self.low + 1)
     }

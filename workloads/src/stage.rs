@@ -1,4 +1,4 @@
-//! What a client of a workload is given, and what a workload is.
+//! The [`Workload`] trait and the environment in which each workload client runs.
 
 use hotfire_client::{Client, ClientConfig, Credentials};
 use runtime::sync::Stop;
@@ -6,28 +6,28 @@ use runtime::{Boxed, Runtime};
 
 use crate::recorder::Recorder;
 
-/// Everything one client of a workload can reach, on its node. A client that is killed and started
-/// again is given a new one with the doors of its new incarnation.
+/// The environment of one workload client on its node. A client that is killed and restarted gets a
+/// new `Stage` with the runtime handles of its new process.
 #[derive(Clone)]
 pub struct Stage {
-    /// The node's doors. Randomness for decisions comes from the plan, not from here.
+    /// The node's runtime handles. Random decisions must come from the plan, not from this runtime.
     pub runtime: Runtime,
-    /// Every name server, `HOST:PORT`.
+    /// The addresses of all name servers, as `HOST:PORT`.
     pub namesrv: Vec<String>,
-    /// Who this client is, for brokers that want to know.
+    /// The client's credentials, for brokers that require authentication.
     pub credentials: Option<Credentials>,
-    /// Where to note what happens.
+    /// The recorder for the client's events.
     pub recorder: Recorder,
-    /// How often this client was started before, from 0.
+    /// The number of times that this client has been restarted.
     pub incarnation: u32,
-    /// Raised when nothing new shall be sent: finish what is under way, then return.
+    /// Signals that sending must stop. The client finishes its in-flight requests and returns.
     pub quiet: Stop,
-    /// Raised when everything is drained: leave properly (commit, unregister), then return.
+    /// Signals that all groups have drained. The client commits, unregisters and returns.
     pub leave: Stop,
 }
 
 impl Stage {
-    /// A client of this node.
+    /// Starts a client on this node.
     pub(crate) fn client(&self, instance_name: String) -> Client {
         let credentials = self.credentials.clone();
         let config = ClientConfig::new(self.namesrv.clone());
@@ -35,15 +35,18 @@ impl Stage {
     }
 }
 
-/// A kind of traffic with its plan drawn: a value that can be stored and run again.
+/// A traffic pattern with a drawn plan, which can be stored and run again.
 pub trait Workload: Send + Sync {
-    /// The clients it consists of, by node name, such as `producer-0`. Each gets a node of its own.
+    /// Returns the node name of each client, such as `producer-0`. Each client runs on its own
+    /// node.
     fn clients(&self) -> Vec<String>;
-    /// Runs one client (an index into [`Workload::clients`]) until it has done its part. Only
-    /// records, never asserts. It may be dropped at any await: its node can be killed.
+    /// Runs one client (an index into [`Workload::clients`]) to completion. It must only record
+    /// events and never assert. The future may be dropped at any await point, because its node can
+    /// be killed.
     fn drive(&self, client: usize, stage: Stage) -> Boxed<'static, ()>;
-    /// The groups that must have drained at the end, with the topics each is subscribed to.
+    /// Returns the consumer groups that must drain by the end of the run, each with its subscribed
+    /// topics.
     fn groups(&self) -> Vec<(String, Vec<String>)>;
-    /// The topics it sends to.
+    /// Returns the topics that the workload sends to.
     fn topics(&self) -> Vec<String>;
 }

@@ -1,4 +1,4 @@
-//! All traffic of a scenario, drawn from one stream of randomness.
+//! Draws the plans of all workloads of a scenario from one random stream.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,16 +11,16 @@ use crate::smaller::{Number, Planned};
 use crate::stage::Workload;
 use crate::{consume, create, delay, delete, lookup, pop, produce, resend, transact, watch};
 
-/// Topics of a run that does not say.
+/// The number of topics if the scenario does not specify it.
 const TOPICS: Span = Span { low: 1, high: 2 };
 
-/// Numbers for producers and groups of one run of traffic; those of the next follow.
+/// The size of the range of producer and group numbers that each workload gets.
 const NUMBERS: u32 = 1_000;
 
-/// The kinds of traffic: one row each.
+/// Defines [`Traffic`] from a list with one row per workload type.
 macro_rules! traffic {
     ($($(#[$doc:meta])* $kind:ident($plan:ty),)*) => {
-        /// One kind of traffic with its plan drawn, as data.
+        /// The serializable plan of a workload of any type.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
         #[serde(tag = "workload", rename_all = "snake_case")]
         pub enum Traffic {
@@ -28,14 +28,14 @@ macro_rules! traffic {
         }
 
         impl Traffic {
-            /// Its plan, whatever its kind.
+            /// Returns the plan as a trait object.
             pub fn planned(&self) -> &dyn Planned {
                 match self {
                     $(Traffic::$kind(plan) => plan,)*
                 }
             }
 
-            /// The same, to make it smaller.
+            /// Returns the plan as a mutable trait object, for shrinking.
             pub fn planned_mut(&mut self) -> &mut dyn Planned {
                 match self {
                     $(Traffic::$kind(plan) => plan,)*
@@ -46,36 +46,36 @@ macro_rules! traffic {
 }
 
 traffic! {
-    /// Producers.
+    /// Producers of ordinary messages.
     Produce(produce::Plan),
     /// Push consumers and a reader.
     Consume(consume::Plan),
-    /// Consumers that get messages one by one.
+    /// Consumers that pop messages with an invisible time.
     Pop(pop::Plan),
-    /// Users who look messages up.
+    /// Clients that query messages by key.
     Lookup(lookup::Plan),
-    /// A producer that sends messages again.
+    /// A producer that resends messages.
     Resend(resend::Plan),
-    /// Those who create topics and groups.
+    /// Clients that create topics and consumer groups.
     Create(create::Plan),
-    /// Those who delete topics.
+    /// Operators that delete topics.
     Delete(delete::Plan),
     /// Producers of delayed messages.
     Delay(delay::Plan),
     /// Producers of transactional messages.
     Transact(transact::Plan),
-    /// Operators who look at the cluster.
+    /// Operators that poll the name servers.
     Watch(watch::Plan),
 }
 
 impl Traffic {
-    /// The workload, at the beginning of its plan.
+    /// Creates the workload, positioned at the start of its plan.
     pub fn workload(&self) -> Arc<dyn Workload> {
         self.planned().workload()
     }
 
-    /// Whether brokers store messages of their own when it has ended: delayed ones, half messages that
-    /// they set aside, failed ones that come again.
+    /// Returns true if brokers may append messages on their own after this workload ends: delayed
+    /// messages, discarded half messages, or retries.
     pub fn stores_later(&self) -> bool {
         match self {
             Self::Delay(_) | Self::Transact(_) => true,
@@ -84,29 +84,30 @@ impl Traffic {
         }
     }
 
-    /// Whether nobody gets in place of a client what it misses.
+    /// Returns true if the workload has broadcast consumers. No other client receives the messages
+    /// that such a consumer misses.
     pub fn is_broadcast(&self) -> bool {
         matches!(self, Self::Consume(plan) if plan.groups.iter().any(|group| group.broadcast))
     }
 
-    /// Its clients, by node name.
+    /// Returns the node name of each client.
     pub fn clients(&self) -> Vec<String> {
         self.workload().clients()
     }
 }
 
 impl Traffic {
-    /// How many operations it has: see [`Planned::operations`].
+    /// Returns the number of removable operations; see [`Planned::operations`].
     pub fn operations(&self) -> usize {
         self.planned().operations()
     }
 
-    /// Whether it sends to topics that are read back at the end.
+    /// Returns true if the workload sends to topics that are read back at the end of the run.
     pub fn has_topics(&self) -> bool {
         !self.workload().topics().is_empty()
     }
 
-    /// Takes operations away, counted as [`Planned::operations`] does.
+    /// Removes the operations in `range`, numbered as [`Planned::operations`] counts them.
     pub fn remove_operations(&mut self, range: Range<usize>) {
         let mut at = 0;
         self.planned_mut().remove_operations(&mut || {
@@ -115,13 +116,13 @@ impl Traffic {
         });
     }
 
-    /// The topics that it knows.
+    /// Returns the topics that the plan uses.
     pub fn topics(&self) -> &[String] {
         self.planned().topics()
     }
 
-    /// Takes all topics away but those that `keep`, by name, with what is sent there and asked of
-    /// them. Who would know none any more keeps all: nobody is planned without one.
+    /// Removes the topics for which `keep` returns false, together with their sends and queries.
+    /// Does nothing if no topic would remain, because a plan needs at least one.
     pub fn retain_topics(&mut self, keep: impl Fn(&str) -> bool) {
         let kept: Vec<bool> = self.topics().iter().map(|topic| keep(topic)).collect();
         if kept.contains(&true) {
@@ -129,19 +130,19 @@ impl Traffic {
         }
     }
 
-    /// Takes all clients away but those that `keep`, by node name.
+    /// Keeps only the clients for whose node name `keep` returns true.
     pub fn retain_clients(&mut self, keep: impl Fn(&str) -> bool) {
         self.planned_mut().retain_clients(&keep);
     }
 
-    /// Its numbers that may become smaller, in an order that stays.
+    /// Returns the parameters that the shrinker may reduce, in a stable order.
     pub fn numbers(&mut self) -> Vec<Number<'_>> {
         self.planned_mut().numbers()
     }
 }
 
-/// Draws the plans of every kind of traffic in a scenario. The same scenario and the same stream
-/// give the same plans.
+/// Draws the plan of every workload in `scenario`. The result depends only on the scenario and the
+/// random stream.
 pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
     let topics: Vec<String> = (0..scenario.cluster.topics.unwrap_or(TOPICS).draw(rng))
         .map(|number| format!("Traffic-{number}"))
@@ -217,7 +218,7 @@ pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
     scenario.runs.iter().enumerate().map(one).collect()
 }
 
-/// What must happen in some run, over all kinds of traffic.
+/// Returns the probes of all workloads that at least one run must reach.
 pub fn goals() -> Vec<&'static str> {
     let (lookups, creations) = (&lookup::GOALS, &create::GOALS);
     [
@@ -245,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_go_and_the_time_of_the_others_stays() {
+    fn removing_operations_preserves_the_times_of_the_rest() {
         for mut traffic in drawn() {
             let before = traffic.operations();
             let sum_ms = |traffic: &Traffic| match traffic {
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_go_by_name_and_those_left_keep_theirs() {
+    fn removing_clients_preserves_the_names_of_the_rest() {
         for mut traffic in drawn() {
             let names = traffic.clients();
             let last = names.last().unwrap().clone();
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_go_with_what_is_sent_to_them_and_the_last_stays() {
+    fn removing_topics_drops_their_sends_and_keeps_the_last_topic() {
         for mut traffic in drawn() {
             let (topics, before) = (traffic.topics().to_vec(), traffic.operations());
             let last = topics.last().unwrap().clone();
@@ -292,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn every_number_can_become_its_least() {
+    fn every_number_can_shrink_to_its_minimum() {
         for mut traffic in drawn() {
             traffic.numbers().into_iter().for_each(|number| *number.value = number.low);
             let more = traffic.numbers().into_iter().filter(|number| *number.value > number.low);

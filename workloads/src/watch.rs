@@ -1,6 +1,6 @@
-//! Operators who look at the cluster again and again, as `hotfire top` does.
+//! Operators that poll the name servers for the broker list, like `hotfire top`.
 //!
-//! Order of draws: how many, and for each the pause between two looks.
+//! The plan draws the number of operators and then the polling interval of each.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,23 +14,23 @@ use crate::settle::ask_name_servers;
 use crate::smaller::{Number, Planned};
 use crate::stage::{Stage, Workload};
 
-/// All operators of a run.
+/// The planned polling operators of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// One after the other.
+    /// The plan of each operator.
     pub watchers: Vec<Watcher>,
 }
 
-/// One who looks.
+/// The plan of one operator that polls the name servers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Watcher {
-    /// The name of the node.
+    /// The name of the operator's node.
     pub name: String,
-    /// The pause between two looks.
+    /// The polling interval.
     pub pause_ms: u64,
 }
 
-/// Draws a plan; `first` is the number of the first.
+/// Draws a plan whose operators are numbered from `first`.
 pub fn plan(rng: &Rng, first: u32, watchers: Span) -> Plan {
     let count = watchers.draw(rng) as u32;
     let watcher = |number: u32| Watcher {
@@ -40,7 +40,7 @@ pub fn plan(rng: &Rng, first: u32, watchers: Span) -> Plan {
     Plan { watchers: (first..first + count).map(watcher).collect() }
 }
 
-/// Operators that follow a plan.
+/// A workload that runs the polling operators of a [`Plan`].
 struct Watch(Arc<Plan>);
 
 impl Planned for Plan {
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         let drawn = plan(&Rng::from_seed([1; 32]), 7, Span { low: 1, high: 3 });
         assert_eq!(drawn, plan(&Rng::from_seed([1; 32]), 7, Span { low: 1, high: 3 }));
         let text = toml::to_string(&drawn).expect("a plan is plain data");

@@ -1,5 +1,5 @@
-//! Consumer groups whose members come and go, a reader that belongs to no group, and an operator who moves
-//! groups.
+//! The push consumer workload: groups whose consumers join and leave, a reader that pulls outside
+//! any group, and an operator that resets group offsets.
 
 mod plan;
 mod reset;
@@ -24,12 +24,12 @@ use crate::stage::{Stage, Workload};
 pub use plan::{GroupPlan, Knobs, MemberPlan, Plan, plan};
 pub use reset::{MovePlan, OperatorPlan, Where};
 
-/// How long members of a broadcast may take to get everything before they leave for good.
+/// The maximum time that a broadcast consumer gets to catch up before its final shutdown.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
-/// Between two looks at how far they are.
+/// The interval between progress checks while a broadcast consumer catches up.
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 8] = [
     "a client was a member of two groups",
     "an operator moved a group that consumed",
@@ -41,17 +41,18 @@ pub const GOALS: [&str; 8] = [
     "a reader's offset was not in the queue",
 ];
 
-/// Consumers that follow a plan.
+/// A workload that runs the consumers of a [`Plan`].
 pub struct Consume {
     plan: Arc<Plan>,
-    /// By the first client of each group, whether its subscription is noted already; in a broadcast by each.
+    /// Whether a subscription has been recorded, indexed by client. A clustering group uses the
+    /// flag of its first client; each broadcast consumer uses its own.
     subscribed: Arc<Vec<AtomicBool>>,
-    /// The operator's next move.
+    /// The index of the operator's next offset reset.
     next_move: Arc<AtomicUsize>,
 }
 
 impl Consume {
-    /// Consumers at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let members = plan.groups.iter().flat_map(|group| &group.members);
         let subscribed = members.map(|_| AtomicBool::new(false)).collect();
@@ -59,12 +60,13 @@ impl Consume {
         Self { plan, subscribed, next_move: Arc::default() }
     }
 
-    /// What they follow.
+    /// Returns the plan that the workload runs.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
 
-    /// Group and member of each client; the reader and the operator come last, if they are there.
+    /// Returns the group index and consumer index of each consumer client. The reader and the
+    /// operator, if planned, are numbered after these clients.
     fn members(&self) -> Vec<(usize, usize)> {
         let groups = self.plan.groups.iter().enumerate();
         groups.flat_map(|(at, group)| (0..group.members.len()).map(move |of| (at, of))).collect()
@@ -100,7 +102,7 @@ impl Planned for Plan {
             let name = group.group.clone();
             group.members.retain(|member| keep(&member.name(&name)));
         }
-        // A group without members is owed nothing.
+        // Drop empty groups, because no message can be delivered to them.
         self.groups.retain(|group| !group.members.is_empty());
         self.reader = self.reader.take().filter(|reader| keep(&reader.name));
         self.operator = self.operator.take().filter(|operator| keep(&operator.name));
@@ -148,7 +150,8 @@ impl Workload for Consume {
         match self.members().get(client).copied() {
             Some((at, of)) => Box::pin(async move {
                 let group = &plan.groups[at];
-                // Its first offsets are the queues' first, so it is owed everything from here on.
+                // The group starts at the first offset of each queue, so it must receive every
+                // message from now on.
                 let noted = if group.broadcast { client } else { client - of };
                 if !group.late && !subscribed[noted].swap(true, Ordering::Relaxed) {
                     for (name, topic) in
@@ -180,7 +183,8 @@ impl Workload for Consume {
 
     fn groups(&self) -> Vec<(String, Vec<String>)> {
         let mut all = Vec::new();
-        // Of a broadcast no broker knows how far it is: see `catch_up`.
+        // Brokers do not track the offsets of broadcast consumers, so `catch_up` waits for those
+        // instead.
         for group in self.plan.groups.iter().filter(|group| !group.broadcast) {
             for name in group.names() {
                 let retries = group.hands_back().then(|| topic::retry(name));
@@ -196,11 +200,11 @@ impl Workload for Consume {
     }
 }
 
-/// One member's life: it leaves properly and comes back, until nothing new is sent; then it stays
-/// until everything is drained.
+/// Runs one consumer. It repeatedly leaves the group gracefully and rejoins until sending stops,
+/// and then stays until all groups have drained.
 async fn come_and_go(stage: &Stage, topics: &[String], group: &GroupPlan, of: usize) {
     let (plan, clock) = (&group.members[of], &stage.runtime.clock);
-    // Who comes back after a kill does not wait for its turn again.
+    // A consumer that restarts after a kill skips the initial join delay.
     if stage.incarnation == 0 {
         pause(clock, plan.joins_after_ms, &stage.quiet).await;
     }
@@ -221,7 +225,7 @@ async fn pause(clock: &Clock, ms: u64, quiet: &Stop) {
     race(quiet.stopped(), clock.sleep(Duration::from_millis(ms))).await;
 }
 
-/// Consumes until `staying` ends, then leaves properly.
+/// Consumes until `staying` completes, then shuts down gracefully.
 async fn member(
     stage: &Stage,
     topics: &[String],
@@ -232,7 +236,8 @@ async fn member(
     let plan = &group.members[of];
     let number = plan.number;
     let name = format!("{}-member-{number}.{}.{life}", group.group, stage.incarnation);
-    // Where a member of a broadcast goes on stands below the name of its client.
+    // A broadcast consumer stores its offsets under its client name, so that name must be stable
+    // across restarts.
     let client = stage.client(match group.broadcast {
         true => plan.name(&group.group),
         false => name.clone(),
@@ -275,7 +280,7 @@ async fn member(
     staying.await;
     if group.broadcast && stage.leave.is_stopped() {
         let catching_up = catch_up(&stage.runtime.clock, &client, topics, &watchers);
-        // What a member still lacks then is missed by the properties.
+        // On timeout, the invariants report the messages that the consumer has not received.
         let _ = stage.runtime.clock.timeout(CATCH_UP_MAX, catching_up).await;
     }
     for consumer in consumers {
@@ -284,7 +289,7 @@ async fn member(
     client.shutdown().await;
 }
 
-/// Waits until members of a broadcast have everything.
+/// Waits until the broadcast consumers have persisted the end offset of every queue.
 async fn catch_up(clock: &Clock, client: &Client, topics: &[String], watchers: &[Arc<Watcher>]) {
     let puller = PullConsumer::new(client, "catching-up").expect("the name is valid");
     for topic in topics {
@@ -298,12 +303,12 @@ async fn catch_up(clock: &Clock, client: &Client, topics: &[String], watchers: &
     }
 }
 
-/// Notes what a member owns, where it begins and what it commits.
+/// Records the queue assignments, start offsets and offset commits of one consumer.
 struct Watcher {
     recorder: Recorder,
     group: String,
     consumer: String,
-    /// In a broadcast, how far the member has written down that it is.
+    /// The offsets that a broadcast consumer has persisted locally. `None` in clustering mode.
     written: Option<Mutex<BTreeMap<MessageQueue, QueueOffset>>>,
 }
 

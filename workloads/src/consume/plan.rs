@@ -1,8 +1,8 @@
-//! The plan of consumers.
+//! The plan of the push consumer workload.
 //!
-//! Order of draws: how many groups; for each group, from a stream of its own, its tags, how many
-//! members, and for each member when it joins, when it leaves and how it consumes. The reader and the
-//! operator have streams of their own.
+//! The number of groups is drawn first. Each group then draws from its own random stream: its tags,
+//! the number of consumers, and each consumer's join time, leave times and listener behaviour. The
+//! reader and the operator use separate streams.
 
 use hotfire_client::Subscription;
 use runtime::Rng;
@@ -14,85 +14,89 @@ use crate::produce::TAGS;
 use crate::reader::{self, ReaderPlan};
 use crate::scenario::Span;
 
-/// What the plan is drawn from.
+/// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
 pub struct Knobs {
-    /// The number of the first group: names must not repeat within a run.
+    /// The number of the first group. Group names must be unique within a run.
     pub first: u32,
-    /// How many groups.
+    /// The number of groups.
     pub groups: Span,
-    /// Members of each.
+    /// The number of consumers in each group.
     pub members: Span,
-    /// What they read.
+    /// The topics to consume.
     pub topics: Vec<String>,
-    /// How long the traffic lasts, about.
+    /// The approximate duration of the traffic.
     pub lasts_ms: u64,
-    /// Whether the reader also asks for bounds and times, and pulls where nothing can be.
+    /// Whether the reader also queries offsets (minimum, maximum, by timestamp) and pulls from
+    /// out-of-range offsets.
     pub odd: bool,
-    /// Whether groups fail on some messages again and again, and on a few always.
+    /// Whether groups fail repeatedly on some messages and permanently on a few.
     pub stubborn: bool,
-    /// Whether groups consume each queue in its order.
+    /// Whether groups use orderly consumption.
     pub orderly: bool,
-    /// How often an operator moves a group.
+    /// The number of offset resets that the operator performs.
     pub resets: Span,
-    /// Whether each member gets every message.
+    /// Whether groups use broadcast mode, in which every consumer receives every message.
     pub broadcast: bool,
-    /// Whether groups begin at the end, and their members want different tags.
+    /// Whether groups start at the end of their queues, with a different tag filter for each
+    /// consumer.
     pub late: bool,
 }
 
-/// All consumers of one run.
+/// The planned consumer groups, reader and operator of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What they read.
+    /// The topics to consume.
     pub topics: Vec<String>,
-    /// The groups.
+    /// The consumer groups.
     pub groups: Vec<GroupPlan>,
-    /// The reader, if there is one.
+    /// The reader that pulls outside any group, if there is one.
     pub reader: Option<ReaderPlan>,
-    /// The operator, if there is one.
+    /// The operator that resets offsets, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<OperatorPlan>,
 }
 
-/// One group.
+/// The plan of one consumer group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupPlan {
-    /// Its name.
+    /// The group name.
     pub group: String,
-    /// The tags it wants; `None` for all.
+    /// The tags that the group subscribes to, or `None` for all tags.
     pub tags: Option<Vec<String>>,
-    /// Whether it says so in SQL, and in which of the ways that mean the same.
+    /// Which of several equivalent SQL filters expresses the subscription. `None` uses a tag
+    /// expression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sql: Option<u64>,
-    /// Whether it consumes each queue in its order.
+    /// Whether the group uses orderly consumption.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub orderly: bool,
-    /// Whether each member gets every message.
+    /// Whether the group uses broadcast mode, in which every consumer receives every message.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub broadcast: bool,
-    /// Whether it begins at the end of its queues, and each member wants what [`GroupPlan::wants`] says.
+    /// Whether the group starts at the end of its queues. Each consumer then has its own tag
+    /// filter; see [`GroupPlan::wants`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
-    /// Another group whose members live in the same clients, and want the same.
+    /// The name of a second group that runs in the same clients with the same subscriptions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub twin: Option<String>,
-    /// Its members.
+    /// The consumers of the group.
     pub members: Vec<MemberPlan>,
 }
 
-/// In how many ways a group can say in SQL which tags it wants.
+/// The number of equivalent SQL filters with which a group can select its tags.
 const CONDITIONS: u64 = 4;
 
 impl GroupPlan {
-    /// The tags that a member wants; `None` for all.
+    /// Returns the tags that `member` subscribes to, or `None` for all tags.
     pub(crate) fn wants(&self, member: &MemberPlan) -> Option<Vec<String>> {
         let tag = |at: usize| TAGS.get(at).map(|tag| vec![(*tag).to_owned()]);
         if self.late { tag(member.number as usize) } else { self.tags.clone() }
     }
 
-    /// What a member wants of a topic. Of its conditions only some need what SQL says of properties that are
-    /// not there; all of them mean the tags.
+    /// Returns the subscription of `member` to `topic`. All SQL variants select the same tags, but
+    /// only some depend on SQL's three-valued logic for missing properties.
     pub(crate) fn subscription(&self, topic: &str, member: &MemberPlan) -> Subscription {
         let Some(tags) = &self.wants(member) else { return Subscription::all(topic) };
         let any_of = |wanted: bool| {
@@ -104,55 +108,58 @@ impl GroupPlan {
             None => return Subscription::new(topic, tags.join("||")),
             Some(0) => format!("TAGS IN ({list})"),
             Some(1) => any_of(true),
-            // Neither true nor false of a message without a tag.
+            // This condition evaluates to unknown for a message without a tag.
             Some(2) => format!("NOT ({})", any_of(false)),
             Some(_) => format!("nobody IS NULL AND (nobody > 1 OR TAGS IN ({list}))"),
         };
         Subscription::sql(topic, condition)
     }
 
-    /// The group that a member is noted as, which is in the group `name`. In a broadcast each is one of its
-    /// own: it is owed everything, and goes on where it was itself.
+    /// Returns the group name that the history uses for `member` of group `name`. A broadcast
+    /// consumer is recorded as a group of its own, because it must receive every message and
+    /// resumes from its own offsets.
     pub(crate) fn noted_as(&self, name: &str, member: &MemberPlan) -> String {
         if self.broadcast { member.name(name) } else { name.to_owned() }
     }
 
-    /// Its name, and that of the group in the same clients.
+    /// Returns the group name, followed by the name of the second group in the same clients, if
+    /// any.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         std::iter::once(&self.group).chain(&self.twin)
     }
 }
 
-/// One member.
+/// The plan of one consumer in a group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberPlan {
-    /// Its number in the group.
+    /// The consumer's number within its group.
     pub number: u32,
-    /// The pause before it first joins.
+    /// The delay before the consumer first joins its group.
     pub joins_after_ms: u64,
-    /// How long it stays and is away then, again and again; after the last it stays.
+    /// The join and leave cycles, as pairs of time in the group and time away, in ms. The consumer
+    /// stays after the last cycle.
     pub stays: Vec<(u64, u64)>,
-    /// Calls of its listener at the same time.
+    /// The maximum number of concurrent listener calls.
     pub concurrency_max: u64,
-    /// What its listener does.
+    /// The failure rate and processing time of the consumer's listener.
     pub behaviour: Behaviour,
 }
 
 impl GroupPlan {
-    /// Whether its members hand messages back to their broker that they fail on.
+    /// Returns true if the group's consumers send failed messages back to the broker for retry.
     pub(crate) fn hands_back(&self) -> bool {
         self.members.iter().any(|member| member.behaviour.stubborn)
     }
 }
 
 impl MemberPlan {
-    /// The name of its node, in a group.
+    /// Returns the name of the node that runs this consumer of `group`.
     pub fn name(&self, group: &str) -> String {
         format!("{group}-member-{}", self.number)
     }
 }
 
-/// Draws a plan.
+/// Draws a plan from `rng` within the limits of `knobs`.
 pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     let count = knobs.groups.draw(rng) as u32;
     let groups: Vec<GroupPlan> = (knobs.first..knobs.first + count)
@@ -205,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         let knobs = Knobs {
             first: 1_000,
             groups: Span { low: 1, high: 3 },

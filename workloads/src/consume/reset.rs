@@ -1,7 +1,7 @@
-//! An operator who moves groups while they consume: to their topic's beginning, back by some seconds, or
-//! past everything.
+//! An operator that resets the offsets of running consumer groups: to the start of a topic, to an
+//! earlier timestamp, or to the end.
 //!
-//! Order of draws: for each move its pause, the group, the topic, and where to.
+//! Each reset draws its delay, group, topic and target, in that order.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -17,40 +17,40 @@ use crate::scenario::Span;
 use crate::smaller::Operation;
 use crate::stage::Stage;
 
-/// The longest step back in time, in ms.
+/// The maximum time by which a reset rewinds a group, in ms.
 const BACK_MS_MAX: u64 = 60_000;
 
-/// An operator.
+/// The plan of the operator that resets offsets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OperatorPlan {
-    /// Its node.
+    /// The name of the operator's node.
     pub name: String,
-    /// What it does, one after the other.
+    /// The offset resets, in execution order.
     pub moves: Vec<MovePlan>,
 }
 
-/// One group moved in one topic.
+/// A reset of one group's offsets for one topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MovePlan {
-    /// The pause before it.
+    /// The delay before the reset.
     pub pause_ms: u64,
-    /// The group.
+    /// The consumer group to reset.
     pub group: String,
-    /// The topic.
+    /// The topic whose offsets are reset.
     pub topic: String,
-    /// Where to.
+    /// The target of the reset.
     pub to: Where,
 }
 
-/// Where a group is moved to.
+/// The target of an offset reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Where {
-    /// To the first message.
+    /// The first message of each queue.
     First,
-    /// Past the last one.
+    /// The end of each queue.
     Last,
-    /// Back by so many ms.
+    /// The timestamp this many milliseconds ago.
     Back(u64),
 }
 
@@ -60,7 +60,8 @@ impl Operation for MovePlan {
     }
 }
 
-/// Draws the plan of the operator of that name, who knows these groups and topics.
+/// Draws the resets that operator `name` applies to `groups` and `topics`. Returns `None` if it
+/// draws no resets.
 pub(super) fn plan(
     rng: &Rng,
     name: String,
@@ -84,8 +85,8 @@ pub(super) fn plan(
     (!moves.is_empty()).then_some(OperatorPlan { name, moves })
 }
 
-/// Moves groups until nothing new is sent. `next`: a restart goes on behind what the killed process
-/// began.
+/// Runs the planned resets until sending stops. `next` outlives the process, so a restarted
+/// operator continues after the last reset that it began.
 pub(super) async fn operate(stage: &Stage, plan: &OperatorPlan, next: &AtomicUsize) {
     let client = stage.client(format!("{}.{}", plan.name, stage.incarnation));
     let admin = client.admin();
@@ -118,7 +119,7 @@ async fn move_group(stage: &Stage, admin: &Admin, one: &MovePlan) -> Result<(), 
     let planned = |one: &Move| one.to.max(0) as u64;
     note(&moves, &planned);
     let moved = admin.reset(group, topic, to, &moves).await;
-    // What came meanwhile may have been passed over, too.
+    // The reset may also have skipped messages that arrived after it was planned.
     if to != ResetTo::First {
         match admin.plan_reset(group, topic, ResetTo::Last).await {
             Ok(ends) if moved.is_ok() => note(&ends, &planned),

@@ -1,4 +1,4 @@
-//! Producers whose messages are to come later: in a moment, in years, at a time that is over.
+//! Producers of delayed messages, with delivery times that range from the past to years ahead.
 
 mod plan;
 
@@ -17,7 +17,7 @@ use crate::smaller::{Number, Planned, retain, thin, without_topics};
 use crate::stage::{Stage, Workload};
 pub use plan::{Knobs, Op, Plan, ProducerPlan, When, plan};
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 4] = [
     "a delayed message was taken",
     "a delayed message was taken back",
@@ -25,18 +25,19 @@ pub const GOALS: [&str; 4] = [
     "a delay beyond the limit was refused",
 ];
 
-/// Beyond this, in ms, no broker takes a message.
+/// A delay in ms beyond which every broker rejects the message.
 const FAR_MS: i64 = 12 * 365 * 24 * 3_600_000;
 
-/// Producers that follow a plan.
+/// A workload that runs the delayed-message producers of a [`Plan`].
 pub struct Delay {
     plan: Arc<Plan>,
-    /// Each producer's next message; a restart goes on behind what the killed process began.
+    /// The index of each producer's next message. A restarted producer continues after the last
+    /// send that it began.
     next: Arc<Vec<AtomicUsize>>,
 }
 
 impl Delay {
-    /// Producers at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let next = plan.producers.iter().map(|_| AtomicUsize::new(0)).collect();
         Self { plan: Arc::new(plan), next: Arc::new(next) }
@@ -139,9 +140,9 @@ async fn follow(
     }
 }
 
-/// Asks for a message back, if it waits.
+/// Recalls a delayed message if it has not been delivered yet.
 async fn recall(stage: &Stage, client: &Client, id: Identity, sent: &SendResult) {
-    // An earlier attempt may wait as well, under the same id.
+    // Skip retried sends, because an earlier attempt may be pending under the same message id.
     if sent.attempts.len() != 1 {
         return;
     }

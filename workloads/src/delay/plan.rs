@@ -1,7 +1,7 @@
-//! The plan of producers whose messages are to come later.
+//! The plan of the delayed-message workload.
 //!
-//! Order of draws, for each producer from a stream of its own: for each message its pause, its
-//! topic, its tag, its length, and when it is to come.
+//! Each producer draws from its own random stream. Each message draws its send delay, topic, tag,
+//! length and delivery time, in that order.
 
 use invariants::identity::Identity;
 use message::{Message, property};
@@ -17,86 +17,89 @@ const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 const YEAR_MS: i64 = 365 * DAY_MS;
 
-/// What the plan is drawn from.
+/// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
 pub struct Knobs {
-    /// The number of the first producer: identities of a run must not repeat.
+    /// The number of the first producer. Message identities must be unique within a run.
     pub first: u32,
-    /// How many.
+    /// The number of producers.
     pub producers: Span,
-    /// Messages each sends.
+    /// The number of messages that each producer sends.
     pub messages: Span,
-    /// Where they go.
+    /// The topics to send to.
     pub topics: Vec<String>,
-    /// How long the traffic lasts, about.
+    /// The approximate duration of the traffic.
     pub lasts_ms: u64,
-    /// Whether some are to come in days or years.
+    /// Whether some messages are delayed by days or years.
     pub far: bool,
 }
 
-/// All producers of one run.
+/// The planned delayed-message producers of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The topics they send to.
+    /// The topics to send to.
     pub topics: Vec<String>,
-    /// One after the other.
+    /// The plan of each producer.
     pub producers: Vec<ProducerPlan>,
 }
 
-/// One producer.
+/// The plan of one producer of delayed messages.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ProducerPlan {
-    /// Its number in identities.
+    /// The producer number that appears in message identities.
     pub number: u32,
-    /// What it sends, one after the other.
+    /// The messages, in send order.
     pub ops: Vec<Op>,
 }
 
 impl ProducerPlan {
-    /// The name of its node.
+    /// Returns the name of the producer's node.
     pub fn name(&self) -> String {
         format!("producer-{}", self.number)
     }
 }
 
-/// One message.
+/// One planned delayed message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Op {
-    /// The pause before it.
+    /// The time to wait before sending the message.
     pub pause_ms: u64,
-    /// Which of the topics.
+    /// An index into the plan's topics.
     pub topic: usize,
-    /// Its tag.
+    /// The message tag.
     pub tag: Option<String>,
-    /// Bytes of its body.
+    /// The body length in bytes.
     pub len: u64,
-    /// What the body is made from.
+    /// The seed from which the body is generated.
     pub fill: u64,
-    /// When it is to come.
+    /// The requested delivery time.
     pub when: When,
-    /// How long after its answer its producer wants it back, in ms; mostly never.
+    /// The time in ms between the acknowledgement and the producer's recall of the message. Most
+    /// messages are never recalled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recalled_after_ms: Option<u64>,
 }
 
-/// When a message is to come, and how it says so.
+/// The requested delivery time of a message. Each variant uses a different message property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum When {
-    /// At once.
+    /// No delay.
     Now,
-    /// By a delay level: those above 18 count as 18.
+    /// A delay level. Levels above 18 are treated as 18.
     Level(i64),
-    /// In so many seconds.
+    /// A delay in seconds.
     Seconds(i64),
-    /// In so many milliseconds.
+    /// A delay in milliseconds.
     Millis(i64),
-    /// At a time of the wall clock: so many milliseconds from when it is sent, by the producer's.
+    /// An absolute delivery time, given in milliseconds relative to the producer's wall clock at
+    /// the time of the send.
     At(i64),
 }
 
 impl When {
-    /// The property that asks for it, at `now_ms` of the producer's clock.
+    /// Returns the message property that requests this delivery time. `now_ms` is the producer's
+    /// wall clock.
     fn property(self, now_ms: u64) -> Option<(&'static str, i64)> {
         Some(match self {
             When::Now => return None,
@@ -109,7 +112,7 @@ impl When {
 }
 
 impl Op {
-    /// The message, with an identity, as it is sent at `now_ms` of the producer's clock.
+    /// Builds the message and stamps it with `id`. `now_ms` is the producer's wall clock.
     pub(super) fn message(&self, topic: &str, id: Identity, now_ms: u64) -> Message {
         let message = id.stamp(Message::new(topic, body::of(self.len, self.fill)));
         let message = self.tag.iter().fold(message, |message, tag| message.with_tags(tag));
@@ -132,7 +135,7 @@ impl AboutTopic for Op {
     }
 }
 
-/// Draws a plan.
+/// Draws a plan from `rng` within the limits of `knobs`.
 pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     let count = knobs.producers.draw(rng) as u32;
     let producer = |number: u32| {
@@ -146,13 +149,13 @@ pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
 }
 
 fn plan_op(rng: &Rng, mean_ms: u64, knobs: &Knobs) -> Op {
-    // Half of them come in a rush, so that many are due at once.
+    // Half of the messages are sent in bursts, so that many become due together.
     let pause_ms = if rng.chance(0.5) { rng.below(5) } else { rng.below(4 * mean_ms + 1) };
     let topic = rng.below(knobs.topics.len() as u64) as usize;
     let tag = rng.chance(0.7).then(|| TAGS[rng.below(TAGS.len() as u64) as usize].to_owned());
     let len = 1 + if rng.chance(0.9) { rng.below(200) } else { rng.below(6_000) };
     let (fill, when) = (rng.next_u64(), plan_when(rng, knobs.far));
-    // Also shortly before it is due, or after.
+    // A recall can also happen shortly before or after the message is due.
     let recalled_after_ms = rng.chance(0.08).then(|| rng.below(1 << rng.below(14)));
     Op { pause_ms, topic, tag, len, fill, when, recalled_after_ms }
 }
@@ -166,14 +169,14 @@ fn plan_when(rng: &Rng, far: bool) -> When {
         50..60 => When::Seconds(below(30)),
         60..75 => When::Millis(below([100, 5_000, MINUTE_MS][rng.below(3) as usize])),
         75..85 => When::At(below([100, 5_000, MINUTE_MS][rng.below(3) as usize])),
-        // It is over already: now.
+        // A delivery time in the past means immediate delivery.
         85..88 => When::At(-1 - below(YEAR_MS)),
         88..90 => When::Seconds(-1 - below(1_000)),
-        // Longer than a broker lets anything wait.
+        // These delays exceed the broker's maximum.
         90..92 => When::At([15 * YEAR_MS, i64::MAX][rng.below(2) as usize]),
         92..94 => When::Seconds([15 * YEAR_MS / 1_000, i64::MAX][rng.below(2) as usize]),
         94 => When::Millis(i64::MAX),
-        // As many of one time as there can be.
+        // Put as many messages as possible on the same delay.
         _ if !far => When::Level(2),
         95 => When::Level([19, 1 << 31, i64::MAX][rng.below(3) as usize]),
         96 => When::At(YEAR_MS + below(8 * YEAR_MS)),
@@ -193,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         let drawn = plan(&Rng::from_seed([1; 32]), &knobs(true));
         assert_eq!(drawn, plan(&Rng::from_seed([1; 32]), &knobs(true)));
         assert_ne!(drawn, plan(&Rng::from_seed([2; 32]), &knobs(true)));
@@ -202,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_far_plan_has_messages_that_are_taken_and_come_in_hours() {
+    fn only_a_far_plan_has_valid_delays_of_hours() {
         for far in [false, true] {
             let drawn = plan(&Rng::from_seed([3; 32]), &knobs(far));
             let ops = drawn.producers.iter().flat_map(|producer| &producer.ops);
@@ -217,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_says_when_it_is_to_come() {
+    fn message_carries_its_delay_property() {
         let asked = |when: When| {
             let (tag, recalled_after_ms) = (None, None);
             let op = Op { pause_ms: 0, topic: 0, tag, len: 1, fill: 0, when, recalled_after_ms };

@@ -1,21 +1,22 @@
-//! Messages that end where a file of the broker's log ends.
+//! Sends messages that end at the boundary of a CommitLog segment.
 //!
-//! A producer knows a broker by its answers alone: two of them, one right behind the other, tell
-//! how long a record is besides its body and where the log stands. Other producers may come in
-//! between: then the message is one of an odd size, and no more.
+//! A producer sees only the broker's responses. The responses to two consecutive messages reveal
+//! the record overhead and the end of the log. If another producer appends in between, the message
+//! misses the boundary and is just a message of unusual size.
 
 use hotfire_client::{Producer, SendResult};
 use message::{Message, MessageQueue, message_id};
 
-/// The length of the brokers' log files: that of every simulated one.
+/// The CommitLog segment size of the simulated brokers.
 const FILE_LEN: u64 = 64 << 10;
-/// What stays free behind a record.
+/// The bytes that must remain free after a record, for the header of the end-of-segment marker.
 const BLANK_HEAD_LEN: u64 = 8;
-/// What a record takes besides its body, at the least and at the most, in bytes.
+/// The plausible range of a record's size without its body, in bytes.
 const OVERHEAD: std::ops::Range<u64> = 91..600;
 
-/// Sends two messages to `queue` and the third in the length that fits; where the answers say
-/// nothing it stays as it is. `make` gives the n-th message with a body of that length, if any.
+/// Sends two messages to `queue`, then a third that is sized to reach the segment boundary. The
+/// third keeps its planned length if the responses do not reveal the boundary. `make` builds the
+/// n-th message, optionally with a given body length.
 pub(super) async fn send(
     producer: &Producer,
     queue: &MessageQueue,
@@ -27,7 +28,7 @@ pub(super) async fn send(
     let Ok(one) = producer.send_to(queue, first).await else { return };
     let Ok(two) = producer.send_to(queue, second).await else { return };
     let len = address(&one).zip(address(&two)).and_then(|(one, two)| fit((one, two), lens, delta));
-    // How it ended is noted by the producer's hook.
+    // The producer's hook records the outcome.
     let _ = producer.send_to(queue, make(2, len)).await;
 }
 
@@ -35,8 +36,8 @@ fn address(result: &SendResult) -> Option<u64> {
     message_id::decode(&result.offset_message_id).ok().map(|(_, address)| address.0)
 }
 
-/// The length of the body with which a third record ends `delta` bytes behind the last place that
-/// its file has for it.
+/// Returns the body length that makes a third record end `delta` bytes after the last position that
+/// fits in its segment.
 fn fit((one, two): (u64, u64), lens: [u64; 2], delta: i64) -> Option<u64> {
     let overhead = two.checked_sub(one)?.checked_sub(lens[0])?;
     if !OVERHEAD.contains(&overhead) || one / FILE_LEN != two / FILE_LEN {
@@ -53,8 +54,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_third_record_ends_where_its_file_does() {
-        // Records of 200 and 300 bytes, of which 150 are overhead.
+    fn third_record_ends_at_the_segment_boundary() {
+        // Two records of 200 and 300 bytes, each with 150 bytes of overhead.
         let body = fit((0, 200), [50, 150], 0).unwrap();
         assert_eq!(500 + 150 + body + 8, FILE_LEN);
         assert_eq!(fit((0, 200), [50, 150], 1), Some(body + 1));

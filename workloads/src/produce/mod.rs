@@ -1,4 +1,5 @@
-//! Producers: messages of many sizes, tagged or not, now and then in batches or oneway.
+//! The producer workload: messages of many sizes, with or without tags, sometimes sent as batches
+//! or oneway.
 
 mod fit;
 mod plan;
@@ -18,7 +19,7 @@ use crate::smaller::{AboutTopic, Number, Operation, Planned, retain, thin, witho
 use crate::stage::{Stage, Workload};
 pub use plan::{Knobs, MessagePlan, Op, OpKind, Plan, ProducerPlan, TAGS, plan};
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 8] = [
     "a message of a fitting size was sent",
     "a batch was sent",
@@ -30,22 +31,22 @@ pub const GOALS: [&str; 8] = [
     "a send was stored with less than the promise",
 ];
 
-/// Producers that follow a plan.
+/// A workload that runs the producers of a [`Plan`].
 pub struct Produce {
     plan: Arc<Plan>,
-    /// Each producer's next operation; a restart goes on behind what the killed process began, for
-    /// an attempt begins once.
+    /// The index of each producer's next operation. A restarted producer continues after the last
+    /// operation that it began, because an identity must never be sent twice.
     next: Arc<Vec<AtomicUsize>>,
 }
 
 impl Produce {
-    /// Producers at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let next = plan.producers.iter().map(|_| AtomicUsize::new(0)).collect();
         Self { plan: Arc::new(plan), next: Arc::new(next) }
     }
 
-    /// What they follow.
+    /// Returns the plan that the workload runs.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
@@ -94,7 +95,7 @@ impl Planned for Plan {
         let mut numbers = Vec::new();
         for op in ops {
             numbers.push(Number::new(&mut op.pause_ms, 0));
-            // A checksum of 0 takes four bytes.
+            // Forcing the checksum to 0 needs a body of at least four bytes.
             numbers.extend(op.messages.iter_mut().map(|message| Number::new(&mut message.len, 4)));
         }
         numbers
@@ -150,7 +151,7 @@ async fn produce(
     producer.shutdown().await;
 }
 
-/// Sends what ends where a file of the log ends, to one of the topic's queues.
+/// Sends an [`OpKind::Fit`] operation to one of the topic's queues.
 async fn send_fitting(producer: &Producer, number: u32, op: &Op, (topic, delta): (&str, i64)) {
     let Ok(queues) = producer.queues(topic).await else { return };
     let Some(queue) = queues.get(op.first as usize % queues.len().max(1)) else { return };
@@ -164,7 +165,7 @@ async fn send_fitting(producer: &Producer, number: u32, op: &Op, (topic, delta):
     fit::send(producer, queue, delta, make).await;
 }
 
-/// Makes one call. How it ended is noted attempt by attempt.
+/// Executes one planned send. The producer's hook records the outcome of each attempt.
 async fn send(producer: &Producer, number: u32, op: &Op, topic: &str) {
     if let OpKind::Fit(delta) = op.kind {
         return send_fitting(producer, number, op, (topic, delta)).await;

@@ -1,7 +1,7 @@
-//! The plan of producers.
+//! The plan of the producer workload.
 //!
-//! Order of draws, for each producer from a stream of its own: how it sends, then for each
-//! operation its pause, its kind, its topic, and each message's body, tag, keys and flag.
+//! Each producer draws from its own random stream, starting with its timeout and retry limit. Each
+//! operation then draws its delay, kind and topic, and each message's body, tag, keys and flag.
 
 use invariants::identity::Identity;
 use message::{Message, property};
@@ -11,105 +11,106 @@ use serde::{Deserialize, Serialize};
 use crate::body;
 use crate::scenario::Span;
 
-/// Tags that messages get; the last two have the same hash.
+/// The tags that messages can have. The last two have the same hash.
 pub const TAGS: [&str; 4] = ["TagA", "TagB", "Aa", "BB"];
 
-/// Messages in a batch.
+/// The number of messages in a batch.
 const BATCH: Span = Span { low: 2, high: 6 };
 
-/// What the plan is drawn from.
+/// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
 pub struct Knobs {
-    /// The number of the first producer: identities of a run must not repeat.
+    /// The number of the first producer. Message identities must be unique within a run.
     pub first: u32,
-    /// How many.
+    /// The number of producers.
     pub producers: Span,
-    /// Messages each sends.
+    /// The number of messages that each producer sends.
     pub messages: Span,
-    /// Bytes of a body.
+    /// The body length in bytes.
     pub body: Span,
-    /// Where they go.
+    /// The topics to send to.
     pub topics: Vec<String>,
-    /// How long the traffic lasts, about.
+    /// The approximate duration of the traffic.
     pub lasts_ms: u64,
-    /// Whether messages are sent that hit edges: see [`OpKind::Fit`] and [`MessagePlan`].
+    /// Whether some messages exercise edge cases; see [`OpKind::Fit`] and [`MessagePlan`].
     pub odd: bool,
 }
 
-/// All producers of one run.
+/// The planned producers of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The topics they send to.
+    /// The topics to send to.
     pub topics: Vec<String>,
-    /// One after the other.
+    /// The plan of each producer.
     pub producers: Vec<ProducerPlan>,
 }
 
-/// One producer.
+/// The plan of one producer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ProducerPlan {
-    /// Its number in identities.
+    /// The producer number that appears in message identities.
     pub number: u32,
-    /// For one send with all its attempts.
+    /// The timeout of one send, including all its attempts.
     pub send_timeout_ms: u64,
-    /// Attempts after the first.
+    /// The maximum number of retries after the first attempt.
     pub retries_max: u32,
-    /// What it sends, one after the other.
+    /// The sends, in execution order.
     pub ops: Vec<Op>,
 }
 
-/// One call of the client.
+/// One planned send call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Op {
-    /// The pause before it.
+    /// The delay before the send.
     pub pause_ms: u64,
-    /// How it is sent.
+    /// The send method.
     pub kind: OpKind,
-    /// Which of the topics.
+    /// An index into the plan's topics.
     pub topic: usize,
-    /// The number of its first message; the others' follow.
+    /// The identity number of the first message. The other messages are numbered consecutively.
     pub first: u32,
-    /// One, or a batch's.
+    /// The messages to send: a single message, or all messages of a batch.
     pub messages: Vec<MessagePlan>,
 }
 
-/// How messages are sent.
+/// The method with which messages are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OpKind {
-    /// One, answered.
+    /// A single message, sent synchronously.
     Send,
-    /// Several at once.
+    /// Several messages in one batch.
     Batch,
-    /// One, not answered.
+    /// A single message, sent without waiting for a response.
     Oneway,
-    /// Two to learn from their answers where the broker's log stands, and a third that ends so many
-    /// bytes behind where the log's file just takes it: at 0 it fits to the byte.
+    /// Two messages whose responses reveal the end of the broker's log, then a third that
+    /// overshoots the space left in the segment by this many bytes. With 0, the third message fits
+    /// exactly.
     Fit(i64),
 }
 
-/// One message.
+/// One planned message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MessagePlan {
-    /// Bytes of its body.
+    /// The body length in bytes.
     pub len: u64,
-    /// What the body is made from.
+    /// The seed from which the body is generated.
     pub fill: u64,
-    /// Its tag.
+    /// The message tag.
     pub tag: Option<String>,
-    /// Its keys.
+    /// The message keys, separated by spaces.
     pub keys: Option<String>,
-    /// The user's flag.
+    /// The application-defined flag.
     pub flag: i32,
-    /// Whether its answer shall not wait for the flush.
+    /// Whether the message sets `WAIT=false`, so that the response does not wait for the flush.
     #[serde(default)]
     pub hasty: bool,
-    /// Whether the checksum of its body shall be 0.
+    /// Whether the body is adjusted to have a checksum of 0.
     #[serde(default)]
     pub checksum_0: bool,
 }
 
-/// Draws a plan.
+/// Draws a plan from `rng` within the limits of `knobs`.
 pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     let count = knobs.producers.draw(rng) as u32;
     let producers = (knobs.first..knobs.first + count)
@@ -124,7 +125,7 @@ fn plan_producer(rng: &Rng, number: u32, knobs: &Knobs) -> ProducerPlan {
     let messages = knobs.messages.draw(rng);
     let mean_ms = knobs.lasts_ms / messages.max(1);
     let (mut ops, mut sent) = (Vec::new(), 0);
-    // From a stream of their own: other plans stay as they are.
+    // Edge cases use a separate random stream, so that they do not shift the other draws.
     let odd = knobs.odd.then(|| rng.stream("odd"));
     while u64::from(sent) < messages {
         let mut op = plan_op(rng, sent, mean_ms, knobs);
@@ -138,7 +139,7 @@ fn plan_producer(rng: &Rng, number: u32, knobs: &Knobs) -> ProducerPlan {
 }
 
 fn plan_op(rng: &Rng, first: u32, mean_ms: u64, knobs: &Knobs) -> Op {
-    // Half of them come in a rush, so that appends meet in one lock and one flush.
+    // Half of the sends arrive in bursts, so that several appends share one lock and one flush.
     let pause_ms = if rng.chance(0.5) { rng.below(5) } else { rng.below(4 * mean_ms + 1) };
     let (kind, count) = match rng.below(100) {
         0..8 => (OpKind::Batch, BATCH.draw(rng)),
@@ -161,7 +162,7 @@ fn plan_message(rng: &Rng, number: u32, knobs: &Knobs) -> MessagePlan {
     MessagePlan { len, fill, tag, keys, flag, hasty: false, checksum_0: false }
 }
 
-/// Lets an operation hit an edge, or not.
+/// Randomly turns `op` into an edge case, or leaves it unchanged.
 fn make_odd(rng: &Rng, op: &mut Op) {
     let (kind, amount) = (rng.below(100), rng.below(3) as i64 - 1);
     match (kind, op.kind) {
@@ -186,14 +187,14 @@ fn make_odd(rng: &Rng, op: &mut Op) {
 }
 
 impl ProducerPlan {
-    /// The name of its node.
+    /// Returns the name of the producer's node.
     pub fn name(&self) -> String {
         format!("producer-{}", self.number)
     }
 }
 
 impl MessagePlan {
-    /// The message, with an identity.
+    /// Builds the message and stamps it with `id`.
     pub(crate) fn message(&self, topic: &str, id: Identity) -> Message {
         let body = body::of(self.len, self.fill);
         let body = if self.checksum_0 { body::with_checksum_0(body) } else { body };
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         let knobs = Knobs { odd: true, ..knobs() };
         let drawn = plan(&Rng::from_seed([1; 32]), &knobs);
         assert_eq!(drawn, plan(&Rng::from_seed([1; 32]), &knobs));
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn no_identity_is_planned_twice_and_every_body_has_a_size_that_was_asked_for() {
+    fn identities_are_unique_and_body_sizes_are_in_range() {
         for seed in 0..20 {
             let odd = seed % 2 == 1;
             let drawn = plan(&Rng::from_seed([seed; 32]), &Knobs { odd, ..knobs() });

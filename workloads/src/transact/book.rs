@@ -1,5 +1,5 @@
-//! What a group knows about its local transactions, as a database that all its members share: it
-//! outlives each of them.
+//! The state of a producer group's local transactions. It models a database that all producers of
+//! the group share and that survives their crashes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,29 +15,29 @@ use super::plan::{End, Op};
 use crate::attempts::Attempts;
 use crate::recorder::Recorder;
 
-/// A half message as its producer knows it.
+/// The producer's record of a stored half message.
 #[derive(Clone, Debug)]
 pub(super) struct Half {
-    /// The attempt that stored it.
+    /// The send attempt that stored the half message.
     pub(super) id: Identity,
-    /// Its broker.
+    /// The broker that stores the half message.
     pub(super) broker_name: String,
-    /// What decides it.
+    /// The fields that identify the half message in a commit or rollback request.
     pub(super) names: UndecidedTransaction,
 }
 
-/// What is known about one local transaction.
+/// The state of one local transaction.
 #[derive(Debug, Default)]
 struct Known {
-    /// Where its half message is, by the last attempt.
+    /// The half message that the most recent attempt stored.
     half: Option<Half>,
-    /// What it came to; once this stands it never changes.
+    /// The outcome of the local transaction. It never changes once it is set.
     ended: Option<TransactionState>,
-    /// How often somebody asked.
+    /// The number of transaction checks received.
     asked: u32,
 }
 
-/// All local transactions of a group, by producer and operation.
+/// All local transactions of a producer group, keyed by producer number and operation number.
 #[derive(Debug, Default)]
 pub(super) struct Book(Mutex<BTreeMap<(u32, u32), Known>>);
 
@@ -46,13 +46,13 @@ impl Book {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The half message of an operation.
+    /// Returns the half message of the operation that `id` belongs to.
     pub(super) fn half(&self, id: Identity) -> Option<Half> {
         self.all().get(&(id.producer, id.op))?.half.clone()
     }
 
-    /// A local transaction has run. What it came to: it fails when somebody was told before that there
-    /// is none.
+    /// Completes a local transaction and returns its outcome. The transaction rolls back if an
+    /// earlier transaction check already reported a rollback.
     pub(super) fn ran(&self, id: Identity, op: &Op) -> TransactionState {
         let state = match op.end {
             End::Commit => TransactionState::Commit,
@@ -62,8 +62,9 @@ impl Book {
         *self.all().entry((id.producer, id.op)).or_default().ended.get_or_insert(state)
     }
 
-    /// Somebody asks what became of a local transaction, for the n-th time. One that has not come to
-    /// an end never will.
+    /// Handles a transaction check, and returns the number of checks so far and the state to
+    /// report. A local transaction that is still running is rolled back, so it can never commit
+    /// later.
     pub(super) fn asked(&self, id: Identity, op: &Op) -> (u32, TransactionState) {
         let mut all = self.all();
         let known = all.entry((id.producer, id.op)).or_default();
@@ -81,7 +82,7 @@ impl Book {
     }
 }
 
-/// The hook of a transaction producer: notes its attempts, and where half messages are.
+/// The hook of a transaction producer. It records send attempts and the locations of half messages.
 pub(super) struct Halves {
     attempts: Attempts,
     recorder: Recorder,
@@ -116,7 +117,8 @@ impl AttemptHook for Halves {
         };
         let half = Half { id, broker_name: stored.queue.broker_name.clone(), names };
         self.book.all().entry((id.producer, id.op)).or_default().half = Some(half);
-        // The client takes back what is stored with less than the promise.
+        // The client rolls back a half message that was stored without the full durability
+        // guarantee.
         if !matches!(&attempt.outcome, AttemptOutcome::Answered { code, .. } if code.0 == 0) {
             self.recorder.record(What::Deciding { id, commits: false });
         }
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_transaction_came_to_never_changes() {
+    fn transaction_outcome_never_changes() {
         let book = Book::default();
         let id = |op| Identity::new(1, op, 0);
         assert_eq!(book.ran(id(0), &op(End::Commit)), TransactionState::Commit);

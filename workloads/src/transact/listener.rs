@@ -1,4 +1,5 @@
-//! Runs local transactions, looks them up, and lets others decide, too.
+//! The transaction listener: runs local transactions, responds to transaction checks, and sends
+//! competing commits and rollbacks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +15,14 @@ use super::plan::{End, Other, Plan};
 use crate::recorder::Recorder;
 use crate::stage::Stage;
 
-/// The listener of one member of the group.
+/// The transaction listener of one producer.
 pub(super) struct Listener {
     recorder: Recorder,
     clock: Clock,
     tasks: Tasks,
-    /// The client that lives here.
+    /// The instance name of the producer's client.
     name: String,
-    /// That of the producer, and another one.
+    /// The producer's own client, and a second client with separate connections.
     clients: [Client; 2],
     plan: Arc<Plan>,
     book: Arc<Book>,
@@ -38,7 +39,7 @@ impl Listener {
         Self { recorder: stage.recorder.clone(), clock, tasks, name, clients, plan, book }
     }
 
-    /// Lets somebody else decide after its time.
+    /// Sends the competing commit or rollback `other` after its planned delay.
     fn decide_later(&self, half: Half, other: Other) {
         let (recorder, clock) = (self.recorder.clone(), self.clock.clone());
         let client = self.clients[usize::from(other.elsewhere)].clone();

@@ -1,5 +1,6 @@
-//! Producers whose messages depend on local transactions: these succeed, fail, take long, are
-//! forgotten, or are known only later; and others decide about them, too.
+//! Producers of transactional messages. Local transactions commit, roll back, run slowly, are
+//! abandoned, or resolve only after transaction checks. Some also get competing commits or
+//! rollbacks.
 
 mod book;
 mod listener;
@@ -21,7 +22,7 @@ use book::{Book, Halves};
 use listener::Listener;
 pub use plan::{End, Knobs, Op, Other, Plan, ProducerPlan, plan};
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 7] = [
     "a half message was committed",
     "a half message was rolled back",
@@ -32,19 +33,20 @@ pub const GOALS: [&str; 7] = [
     "a producer forgot about its half message",
 ];
 
-/// A producer that forgets about a local transaction does so after this time.
+/// How long a producer waits before it abandons a local transaction that never completes.
 const FORGETS_AFTER: Duration = Duration::from_secs(5);
 
-/// A producer group that follows a plan.
+/// A workload that runs the transactional producer group of a [`Plan`].
 pub struct Transact {
     plan: Arc<Plan>,
-    /// Each producer's next message; a restart goes on behind what the killed process began.
+    /// The index of each producer's next message. A restarted producer continues after the last
+    /// send that it began.
     next: Arc<Vec<AtomicUsize>>,
     book: Arc<Book>,
 }
 
 impl Transact {
-    /// A group at the beginning of its plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let next = plan.producers.iter().map(|_| AtomicUsize::new(0)).collect();
         Self { plan: Arc::new(plan), next: Arc::new(next), book: Arc::default() }

@@ -1,8 +1,8 @@
-//! The plan of producers whose messages depend on local transactions.
+//! The plan of the transactional-message workload.
 //!
-//! Order of draws: how many producers and members; then for each producer, from a stream of its own,
-//! for each message its pause, its topic, its tag, its length, its local transaction, and who else
-//! decides about it.
+//! The numbers of sending and non-sending producers are drawn first. Each sending producer then
+//! draws from its own random stream. Each message draws its delay, topic, tag, length, local
+//! transaction and competing decisions, in that order.
 
 use invariants::identity::Identity;
 use message::{Message, property};
@@ -14,126 +14,131 @@ use crate::produce::TAGS;
 use crate::scenario::Span;
 use crate::smaller::{AboutTopic, Operation};
 
-/// What the plan is drawn from.
+/// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
 pub struct Knobs {
-    /// The number of the first producer: identities of a run must not repeat.
+    /// The number of the first producer. Message identities must be unique within a run.
     pub first: u32,
-    /// How many.
+    /// The number of sending producers.
     pub producers: Span,
-    /// Messages each sends.
+    /// The number of messages that each producer sends.
     pub messages: Span,
-    /// Members of their group that send nothing.
+    /// The number of additional producers in the group that only respond to transaction checks.
     pub members: Span,
-    /// Where messages go.
+    /// The topics to send to.
     pub topics: Vec<String>,
-    /// How long the traffic lasts, about.
+    /// The approximate duration of the traffic.
     pub lasts_ms: u64,
 }
 
-/// One producer group.
+/// The plan of one transactional producer group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The topics that it sends to.
+    /// The topics to send to.
     pub topics: Vec<String>,
-    /// Its name.
+    /// The name of the producer group.
     pub group: String,
-    /// The numbers of the members that send nothing: they are asked about others' transactions.
+    /// The numbers of the producers that send nothing and only respond to transaction checks.
     pub members: Vec<u32>,
-    /// Those who send.
+    /// The plans of the sending producers.
     pub producers: Vec<ProducerPlan>,
 }
 
 impl Plan {
-    /// The name of a member's node. One of each group lives to the end.
+    /// Returns the node name of a non-sending producer. In each group, one of these producers stays
+    /// alive until the end of the run.
     pub(super) fn member(&self, number: u32) -> String {
         format!("{}-member-{number}", self.group)
     }
 
-    /// What was planned for a message.
+    /// Returns the planned operation that `id` belongs to.
     pub(super) fn op(&self, id: Identity) -> Option<&Op> {
         let producer = self.producers.iter().find(|producer| producer.number == id.producer)?;
         producer.ops.get(id.op as usize)
     }
 }
 
-/// One producer.
+/// The plan of one transactional producer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ProducerPlan {
-    /// Its number in identities.
+    /// The producer number that appears in message identities.
     pub number: u32,
-    /// How long it stays when nothing new is sent, to be asked about what it left undecided.
+    /// How long the producer stays connected after sending stops, to receive checks for its pending
+    /// transactions.
     pub lingers_ms: u64,
-    /// What it sends, one after the other.
+    /// The messages, in send order.
     pub ops: Vec<Op>,
 }
 
 impl ProducerPlan {
-    /// The name of its node.
+    /// Returns the name of the producer's node.
     pub fn name(&self) -> String {
         format!("producer-{}", self.number)
     }
 }
 
-/// One message and its transaction.
+/// One planned message and its local transaction.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Op {
-    /// The pause before it.
+    /// The delay before the send.
     pub pause_ms: u64,
-    /// Which of the topics.
+    /// An index into the plan's topics.
     pub topic: usize,
-    /// Its tag.
+    /// The message tag.
     pub tag: Option<String>,
-    /// Bytes of its body.
+    /// The body length in bytes.
     pub len: u64,
-    /// What the body is made from.
+    /// The seed from which the body is generated.
     pub fill: u64,
-    /// How long the local transaction takes.
+    /// The duration of the local transaction.
     pub takes_ms: u64,
     /// `CHECK_IMMUNITY_TIME_IN_SECONDS`, if the message has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub immunity_s: Option<u64>,
-    /// How long after its commit the message is to come, if not at once.
+    /// The delivery delay after the commit, or `None` for immediate delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay_ms: Option<u64>,
-    /// What the local transaction comes to.
+    /// The outcome of the local transaction.
     pub end: End,
-    /// Who else decides, and when.
+    /// The competing commits and rollbacks to send for this message.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<Other>,
 }
 
-/// What a local transaction comes to.
+/// The planned outcome of a local transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum End {
-    /// It succeeds.
+    /// The transaction commits.
     Commit,
-    /// It fails.
+    /// The transaction rolls back.
     RollBack,
-    /// Nobody knows until a broker has asked this often; then it has succeeded.
+    /// The outcome is unknown until this many transaction checks have arrived. Then the transaction
+    /// commits.
     CommitAtCheck(u32),
-    /// The same, and it has failed.
+    /// The outcome is unknown until this many transaction checks have arrived. Then the transaction
+    /// rolls back.
     RollBackAtCheck(u32),
-    /// Nobody ever knows.
+    /// The outcome stays unknown forever.
     Never,
-    /// Its producer forgets about it while it goes on.
+    /// The producer abandons the transaction while it is still running.
     Abandoned,
 }
 
-/// A decision besides that of the producer.
+/// A commit or rollback that competes with the producer's own decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Other {
-    /// How long after the local transaction has ended; 0 is in the same moment.
+    /// The delay after the local transaction ends. With 0, both decisions are sent at the same
+    /// time.
     pub after_ms: u64,
-    /// What it says.
+    /// True for a commit, false for a rollback.
     pub commits: bool,
-    /// Whether it comes on a connection of its own.
+    /// Whether the request uses a different connection than the producer's.
     pub elsewhere: bool,
 }
 
 impl Op {
-    /// The message, with an identity.
+    /// Builds the message and stamps it with `id`.
     pub(super) fn message(&self, topic: &str, id: Identity) -> Message {
         let mut message = id.stamp(Message::new(topic, body::of(self.len, self.fill)));
         if let Some(tag) = &self.tag {
@@ -162,7 +167,7 @@ impl AboutTopic for Op {
     }
 }
 
-/// Draws a plan.
+/// Draws a plan from `rng` within the limits of `knobs`.
 pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     let first = knobs.first;
     let count = knobs.producers.draw(rng) as u32;
@@ -180,13 +185,13 @@ pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
 }
 
 fn plan_op(rng: &Rng, mean_ms: u64, knobs: &Knobs) -> Op {
-    // Half of them come in a rush, so that several are stored in one millisecond.
+    // Half of the messages are sent in bursts, so that several are stored in the same millisecond.
     let pause_ms = if rng.chance(0.5) { rng.below(5) } else { rng.below(4 * mean_ms + 1) };
     let topic = rng.below(knobs.topics.len() as u64) as usize;
     let tag = rng.chance(0.7).then(|| TAGS[rng.below(TAGS.len() as u64) as usize].to_owned());
     let len = 1 + if rng.chance(0.9) { rng.below(200) } else { rng.below(6_000) };
     let fill = rng.next_u64();
-    // Some take longer than a broker waits before it asks.
+    // Some local transactions outlast the broker's delay before the first transaction check.
     let scale = [1, 100, 9_000][rng.below(3) as usize];
     let takes_ms = rng.below(scale);
     let immunity_s = rng.chance(0.2).then(|| rng.below(12));
@@ -226,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn one_stream_gives_one_plan_and_it_survives_being_written_down() {
+    fn plan_is_deterministic_and_round_trips_through_toml() {
         assert_eq!(drawn(1), drawn(1));
         assert_ne!(drawn(1), drawn(2));
         let text = toml::to_string(&drawn(1)).expect("a plan is plain data");
@@ -234,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_says_how_long_nobody_shall_ask_and_when_it_is_to_come() {
+    fn message_carries_its_check_immunity_and_delay() {
         let mut op = drawn(1).producers[0].ops[0].clone();
         (op.immunity_s, op.delay_ms) = (Some(7), Some(9));
         let message = op.message("t", Identity::new(7, 0, 0));
