@@ -1,45 +1,45 @@
-//! How a send ended, and where its answer said that the message is.
+//! The outcome of a send, and the message location that its response reported.
 
 use message::{MessageQueue, PhysicalOffset, QueueOffset, message_id};
 
 use crate::outcome::Class;
 
-/// Where an answer said that a message is stored.
+/// The location at which a send response reports that a message is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// The queue.
+    /// The queue that stores the message.
     pub queue: MessageQueue,
-    /// Its place in the queue.
+    /// The message's offset in the queue.
     pub offset: QueueOffset,
-    /// The id that holds the broker's address and its place in the log.
+    /// The message id that encodes the broker's address and the CommitLog offset.
     pub offset_message_id: String,
 }
 
 impl Placed {
-    /// Its place in the log, if the id holds one.
+    /// Returns the CommitLog offset from the message id, or `None` if the id is malformed.
     pub fn address(&self) -> Option<PhysicalOffset> {
         message_id::decode(&self.offset_message_id).ok().map(|(_, address)| address)
     }
 }
 
-/// How a send ended; which one it is, [`crate::outcome::classify`] says.
+/// The outcome of a send, as classified by [`crate::outcome::classify`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The promise is met.
+    /// The message is stored with the configured durability guarantee.
     Ok(Placed),
-    /// Stored, but the promise is not met.
+    /// The message is stored, but the flush or the replication was not confirmed.
     Weak(Placed),
-    /// Nothing was appended.
+    /// The broker did not append the message.
     Rejected {
-        /// The response code; 0 when the request never left.
+        /// The response code, or 0 if the request was never sent.
         code: i32,
     },
-    /// Anything may have happened, or may still.
+    /// The message may have been stored, or may still be stored later.
     Unknown,
 }
 
 impl Outcome {
-    /// What it proves.
+    /// Returns the class of this outcome.
     pub fn class(&self) -> Class {
         match self {
             Outcome::Ok(_) => Class::Ok,
@@ -49,7 +49,7 @@ impl Outcome {
         }
     }
 
-    /// Where the message is stored, if it is known to be.
+    /// Returns the message's location if the response reported one.
     pub fn placed(&self) -> Option<&Placed> {
         match self {
             Outcome::Ok(placed) | Outcome::Weak(placed) => Some(placed),

@@ -1,5 +1,5 @@
-//! Raw logs with delayed messages, retries and dead letters, for the properties' own tests. Written
-//! with the product's own encoder.
+//! Test helper that builds raw logs with delayed messages, retries and dead letters. It uses the
+//! product's record encoder.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::disk::{DiskImage, NodeDisk};
 use crate::identity::Identity;
 use crate::testing::{LOG, message};
 
-/// One record to append.
+/// The fields of a record to append to a [`DelayedLog`].
 #[derive(Clone, Debug)]
 pub(crate) struct Put {
     pub(crate) op: u32,
@@ -19,55 +19,55 @@ pub(crate) struct Put {
     pub(crate) store_ms: u64,
     pub(crate) failures: u32,
     pub(crate) made_of: Option<u64>,
-    /// Its place in the queue; without, the next one.
+    /// The queue offset, or `None` for the queue's next offset.
     pub(crate) place: Option<u64>,
     pub(crate) properties: Vec<(&'static str, String)>,
 }
 
 impl Put {
-    /// An ordinary message of topic `t`.
+    /// Returns an ordinary message for topic `t`.
     pub(crate) fn plain(op: u32, store_ms: u64) -> Self {
         let (topic, properties) = ("t".to_owned(), Vec::new());
         let (failures, made_of, place) = (0, None, None);
         Self { op, topic, queue_id: 0, store_ms, failures, made_of, place, properties }
     }
 
-    /// A message of topic `t` that waits with a level.
+    /// Returns a pending message for topic `t` with delay level `level`.
     pub(crate) fn level(op: u32, level: u32, store_ms: u64) -> Self {
         let topic = "SCHEDULE_TOPIC_XXXX".to_owned();
         let plain = Self { topic, queue_id: level - 1, ..Self::plain(op, store_ms) };
         plain.with("DELAY", &level.to_string()).meant_for("t")
     }
 
-    /// A message of topic `t` that waits until a time.
+    /// Returns a pending message for topic `t` that is due at `due_ms`.
     pub(crate) fn timer(op: u32, due_ms: u64, store_ms: u64) -> Self {
         let plain = Self { topic: "rmq_sys_wheel_timer".into(), ..Self::plain(op, store_ms) };
         plain.with("TIMER_OUT_MS", &due_ms.to_string()).meant_for("t")
     }
 
-    /// The same with a property more.
+    /// Adds a property to the message.
     pub(crate) fn with(mut self, name: &'static str, value: &str) -> Self {
         self.properties.push((name, value.to_owned()));
         self
     }
 
-    /// The same, waiting for another topic.
+    /// Changes the destination topic of a pending message.
     pub(crate) fn meant_for(mut self, topic: &str) -> Self {
         self.properties.retain(|(name, _)| !name.starts_with("REAL_"));
         self.with("REAL_TOPIC", topic).with("REAL_QID", "0")
     }
 }
 
-/// A log of one file.
+/// A CommitLog that consists of a single segment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DelayedLog {
     bytes: Vec<u8>,
-    /// The end of each queue.
+    /// The next offset of each queue.
     ends: BTreeMap<(String, u32), u64>,
 }
 
 impl DelayedLog {
-    /// Appends a record and says where it stands.
+    /// Appends a record and returns its log offset.
     pub(crate) fn put(&mut self, put: Put) -> u64 {
         let address = self.bytes.len() as u64;
         let end = self.ends.entry((put.topic.clone(), put.queue_id)).or_default();
@@ -103,7 +103,7 @@ impl DelayedLog {
         address
     }
 
-    /// The disk of node `n` with this log.
+    /// Returns a disk for node `n` that contains this log.
     pub(crate) fn disk(&self) -> NodeDisk {
         let mut bytes = self.bytes.clone();
         bytes.resize(64 << 10, 0);

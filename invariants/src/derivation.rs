@@ -1,4 +1,4 @@
-//! Why a message is owed, or is not, step by step: for whoever reads a failure.
+//! Explains step by step why a message is or is not guaranteed, for failure reports.
 
 use crate::history::Sent;
 use crate::ledger::{Entry, Fault, Ledger};
@@ -6,8 +6,8 @@ use crate::outcome::Class;
 use crate::promise::{Excuse, Fate, Flush, Owed, Replica, Replication, fate};
 use crate::world::World;
 
-/// From the configuration to the promise, to the faults since, to what is owed. Times are in
-/// seconds since `epoch_ms` of true time.
+/// Returns the lines of the explanation: the broker's configuration, the guarantee of the response,
+/// the later faults, and the conclusion. Times are in seconds of true time since `epoch_ms`.
 pub fn derive(world: &World<'_>, sent: &Sent, epoch_ms: u64) -> Vec<String> {
     let said = world.said(sent);
     let broker = sent.placed().and_then(|at| world.cluster.get(&at.queue.broker_name));
@@ -20,12 +20,12 @@ pub fn derive(world: &World<'_>, sent: &Sent, epoch_ms: u64) -> Vec<String> {
     let mut ledger = Ledger::new();
     for entry in world.ledger.entries() {
         let index = ledger.append(entry.at_ms, entry.node.clone(), entry.fault.clone());
-        // Starts are steps of a life and take nothing.
+        // A startup cannot lose a message, so it is not listed.
         let copy = copies.iter().find(|copy| copy.node == entry.node);
         let Some(copy) = copy.filter(|_| entry.fault != Fault::Started) else { continue };
         let fate = if is_stored { fate(&said, copy, &ledger) } else { Fate::Kept };
         let takes = fate.excuse() == Some(index);
-        // What struck before it was sent bears on it only when it lay in wait, or was going on.
+        // A fault from before the send matters only if its effect was latent or still ongoing.
         if !(takes || lasts_until(entry) >= said.from_ms) {
             continue;
         }
@@ -42,7 +42,8 @@ pub fn derive(world: &World<'_>, sent: &Sent, epoch_ms: u64) -> Vec<String> {
     lines
 }
 
-/// When a fault was over, in ms of true time: a stall makes later what was due meanwhile.
+/// Returns when a fault ended, in ms of true time. A stall has a duration, because it delays
+/// pending flushes.
 fn lasts_until(entry: &Entry) -> u64 {
     match entry.fault {
         Fault::Stall { for_ms } => entry.at_ms.saturating_add(for_ms),
@@ -50,7 +51,7 @@ fn lasts_until(entry: &Entry) -> u64 {
     }
 }
 
-/// An entry of the ledger in one line.
+/// Formats a fault log entry as one line.
 pub fn told(entry: &Entry, epoch_ms: u64) -> String {
     let seconds = entry.at_ms.saturating_sub(epoch_ms) as f64 / 1_000.0;
     let Entry { index, node, fault, .. } = entry;
@@ -69,7 +70,7 @@ fn configured(copy: &Replica) -> String {
     format!("{node} runs {answers}{}", pool.unwrap_or_default())
 }
 
-/// What an answer waits for besides the copy that gives it.
+/// Describes which replicas a response waits for, or returns `None` for a standalone broker.
 fn replicated(replication: Replication) -> Option<String> {
     match replication {
         Replication::Alone => None,
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_from_the_configuration_over_the_faults_to_what_is_owed() {
+    fn derivation_lists_configuration_faults_and_conclusion() {
         let owed = derived(Flush::Sync, Fault::PowerLoss);
         for step in ["SYNC_FLUSH", "was OK", "PL PowerLoss: takes nothing", "still owed"] {
             assert!(owed.contains(step), "{owed}");
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn it_names_what_struck_before_the_send_when_that_bears_on_it() {
+    fn derivation_lists_earlier_faults_only_if_relevant() {
         let path = "store/commitlog/00000000000000000000".to_owned();
         let rot = || Fault::BitRot { path: path.clone(), offset: 0, len: 1 };
         let told = derived_of(Flush::Sync, [(10, Fault::ProcessKill), (20, rot())]);
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn it_names_the_fault_that_excuses_a_loss() {
+    fn derivation_names_the_fault_that_excuses_a_loss() {
         let excused = derived(Flush::Async, Fault::PowerLoss);
         assert!(excused.contains("may have taken it\nso entry 0"), "{excused}");
     }

@@ -1,14 +1,15 @@
-//! A fingerprint of what a producer put into a message, equal wherever the message is met.
+//! A fingerprint of the content that a producer put into a message. It is equal at the producer, on
+//! disk and at the consumer.
 
 use message::{Message, property};
 use serde::Serialize;
 
-/// A hash over flag, body and the user's properties. Two messages of one run that differ have the
-/// same digest with probability 2⁻⁶⁴; nobody in a simulation tries to make them collide.
+/// A hash of a message's flag, body and user properties. Two different messages collide with
+/// probability 2⁻⁶⁴. The hash is not cryptographic, because a simulation has no adversary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Digest(pub u64);
 
-/// Properties that the system adds, changes or takes away on a message's way; they do not count.
+/// The properties that the broker or the client adds, changes or removes. The digest ignores them.
 const SYSTEM: [&str; 33] = [
     property::WAIT,
     property::DELAY,
@@ -46,21 +47,21 @@ const SYSTEM: [&str; 33] = [
 ];
 
 impl Digest {
-    /// The digest of a message as a client holds it, its body not compressed.
+    /// Returns the digest of a client-side message with an uncompressed body.
     pub fn of(message: &Message) -> Self {
         let pairs = message.properties.iter();
         let pairs = pairs.map(|(name, value)| (name.as_bytes(), value.as_bytes()));
         Self::of_parts(message.flag, &message.body, pairs)
     }
 
-    /// The digest of a message in parts; the order of the properties does not count.
+    /// Returns the digest of a message's fields. The order of the properties does not affect it.
     pub fn of_parts<'a>(
         flag: i32,
         body: &[u8],
         properties: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     ) -> Self {
         let of_user = |(name, _): &(&[u8], &[u8])| !SYSTEM.iter().any(|s| s.as_bytes() == *name);
-        // The last of two wins, as everywhere.
+        // If a property appears twice, the last value wins, as it does in the broker.
         let pairs: std::collections::BTreeMap<_, _> = properties.filter(of_user).collect();
         let mut hash = word(0xcbf2_9ce4_8422_2325, u64::from(flag as u32));
         hash = part(hash, body);
@@ -71,18 +72,20 @@ impl Digest {
     }
 }
 
-/// One part with its length, so that bytes cannot wander from one part to the next unseen.
+/// Hashes `bytes` together with their length, so that moving bytes between adjacent fields changes
+/// the hash.
 fn part(hash: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();
     let hash = words
         .iter()
         .fold(word(hash, bytes.len() as u64), |hash, bytes| word(hash, u64::from_le_bytes(*bytes)));
-    // The length tells how much of the last word is there.
+    // The hashed length already distinguishes padding from data in the last word.
     let last = rest.iter().rev().fold(0, |last, byte| last << 8 | u64::from(*byte));
     word(hash, last)
 }
 
-/// Folds a word in: another word gives another hash, and every bit reaches every bit in two steps.
+/// Mixes one word into the hash. Different words give different hashes, and every input bit affects
+/// every output bit within two steps.
 fn word(hash: u64, word: u64) -> u64 {
     let hash = (hash ^ word).wrapping_mul(0x9fb2_1c65_1e98_df25);
     hash ^ hash >> 32
@@ -93,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_system_adds_does_not_count_and_what_the_user_set_does() {
+    fn digest_covers_user_content_and_ignores_system_properties() {
         let sent = Message::new("t", "body").with_tags("a").with_property("x", "1");
         let digest = Digest::of(&sent);
         let added = sent.clone().with_property("CLUSTER", "c").with_property("UNIQ_KEY", "u");

@@ -1,35 +1,37 @@
-//! When a delayed message is due: what producers may ask for, and what each delay level means.
+//! The due times of delayed messages: the delays that producers can request, and the delay of each
+//! level.
 
 use message::Message;
 
-/// How long a message of each level waits, in seconds; level 1 is the first.
+/// The delay of each level in seconds, starting with level 1.
 const LEVELS_S: [u64; 18] =
     [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200];
 
-/// The highest level.
+/// The highest delay level.
 pub const LEVEL_MAX: u32 = LEVELS_S.len() as u32;
 
-/// The longest time that a message may wait, in ms: ten years of 366 days.
+/// The maximum delay in ms: ten years of 366 days.
 pub const WAIT_MS_MAX: i64 = 10 * 366 * 24 * 3_600_000;
 
-/// How long a message of `level`, from 1, waits in ms. A level above the highest counts as it.
+/// Returns the delay of `level` (starting at 1) in ms. Levels above the highest are treated as the
+/// highest.
 pub fn level_ms(level: u32) -> u64 {
     LEVELS_S[(level.clamp(1, LEVEL_MAX) - 1) as usize] * 1_000
 }
 
-/// What a producer asked for about the time of a message.
+/// The delay that a producer requested for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delay {
-    /// A level, as it was written: above 18 it counts as 18.
+    /// A delay level as the producer sent it. Levels above 18 are treated as 18.
     Level(u32),
-    /// A time from now on, in ms; not above 0 is at once.
+    /// A relative delay in ms. Zero or a negative value means immediate delivery.
     After(i64),
-    /// A time of the wall clock, in ms; one that is over is at once.
+    /// An absolute wall-clock time in ms. A time in the past means immediate delivery.
     At(i64),
 }
 
 impl Delay {
-    /// What this message asks for; `None` when it is to be delivered at once.
+    /// Returns the delay that `message` requests, or `None` if it requests none.
     pub fn of(message: &Message) -> Option<Self> {
         let number = |name: &str| message.properties.get(name)?.parse::<i64>().ok();
         let level = number("DELAY").filter(|level| *level > 0);
@@ -40,7 +42,7 @@ impl Delay {
         level.or_else(seconds).or_else(millis).or_else(at)
     }
 
-    /// How long it waits at the least by true time, if that does not depend on a wall clock.
+    /// Returns the minimum delay in ms of true time, or `None` if it depends on a wall clock.
     pub fn wait_ms(self) -> Option<u64> {
         match self {
             Delay::Level(level) => Some(level_ms(level)),
@@ -59,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_says_when_it_is_due() {
+    fn delay_is_read_from_the_message_properties() {
         assert_eq!(asked("DELAY", "99"), Some(Delay::Level(99)));
         assert_eq!(asked("DELAY", "0"), None);
         assert_eq!(asked("TIMER_DELAY_SEC", "3"), Some(Delay::After(3_000)));
@@ -70,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ladder_of_sixteen_retries_lasts_four_hours_and_three_quarters() {
+    fn sixteen_retries_take_four_and_three_quarter_hours() {
         let ladder_ms: u64 = (3..=LEVEL_MAX).map(level_ms).sum();
         assert_eq!(ladder_ms, ((4 * 60 + 45) * 60 + 40) * 1_000);
         assert_eq!(level_ms(19), level_ms(18));

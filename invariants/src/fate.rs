@@ -1,118 +1,124 @@
-//! What became of a message on one copy of its log, given the faults that really struck there.
+//! Determines whether one replica still has a message, given the faults injected on its node.
 //!
 //! | outcome, mode | kill | power loss | disk lost | bit rot |
 //! |---|---|---|---|---|
-//! | `OK`, sync flush | kept | kept | gone | perhaps, at and behind the place |
+//! | `OK`, sync flush | kept | kept | gone | may be lost at or after the corruption |
 //! | `OK`, sync flush, `WAIT=false` | as async flush | | | |
-//! | `OK`, async flush | kept | kept if answered more than H before, else perhaps | gone | as above |
-//! | `OK`, async flush, pool | kept if answered more than C before | so, H + C before | gone | so |
-//! | `WEAK` | as `OK` | perhaps | gone | as above |
+//! | `OK`, async flush | kept | kept if acknowledged more than H earlier | gone | as above |
+//! | `OK`, async flush, pool | kept if acknowledged more than C earlier | kept if more than H + C earlier | gone | as above |
+//! | `WEAK` | as `OK` | may be lost | gone | as above |
 //!
-//! Damage that no start has come by yet counts also for what is sent after it struck.
+//! If the condition of a "kept if" cell is false, the message may be lost.
 //!
-//! Where the node deleted the head of its log, everything below the deleted file's end is gone.
+//! Corruption that no recovery has scanned yet also affects messages that are sent after the fault.
 //!
-//! Where the pool's row says kept it says perhaps otherwise.
+//! If retention deleted a segment, every message below the end of that segment is gone.
 //!
-//! H, the horizon, is the longest time an append may wait for its flush. It grows by every stall of
-//! the node, because nothing is flushed meanwhile. C is the longest time that an append may stay in
-//! a private buffer of the process, likewise. A failed sync of the log leaves whatever was not
-//! flushed before in the cache only: a later power loss takes it, however late, and so does an
-//! eviction of clean pages, unless it was answered `OK` under sync flush. What is appended behind
-//! such pages before the next start goes with them: that start finds a hole and cuts there.
+//! H, the flush horizon, is the maximum time that an append waits for its flush. C, the commit
+//! horizon, is the maximum time that an append stays in the process's buffer pool. Every stall of
+//! the node extends both, because nothing is written during a stall.
+//!
+//! After a failed fsync of the log, unflushed data exists only in the page cache. Any later power
+//! loss or eviction of clean pages may lose it, unless it was acknowledged with `OK` under sync
+//! flush. Messages appended after such pages and before the next startup are lost with them,
+//! because that recovery finds a hole and truncates the log there.
 
 use message::PhysicalOffset;
 
 use crate::ledger::{Entry, Fault, Ledger};
 use crate::outcome::Class;
 
-/// The room an append needs from the moment its flush is due: scheduling and the disk itself.
+/// The allowance for scheduling and disk latency after a flush is due, in ms.
 const FLUSH_SLACK_MS: u64 = 1_000;
 
-/// The room a commit needs from the moment it is due: it is a copy in memory.
+/// The allowance after a buffer pool commit is due, in ms. It is short because a commit only copies
+/// memory.
 const COMMIT_SLACK_MS: u64 = 100;
 
-/// No record of a simulated run is longer; bit rot this far behind a record's start spares it.
+/// An upper bound on the record length in a simulated run. Corruption this far after the start of a
+/// record cannot affect it.
 pub(crate) const RECORD_LEN_BOUND: u64 = 64 * 1024;
 
-/// When a broker acknowledges.
+/// The flush mode, which determines when a broker acknowledges a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flush {
-    /// After its log is synced.
+    /// The broker acknowledges after it has fsynced the log.
     Sync,
-    /// After the append; the sync follows.
+    /// The broker acknowledges after the append and fsyncs later.
     Async,
 }
 
-/// One copy of a broker's log: a node and its disk.
+/// One replica of a broker's log: a node and its disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// The node it runs on, as the ledger calls it.
+    /// The name of the node in the fault log.
     pub node: String,
-    /// When it acknowledges.
+    /// The replica's flush mode.
     pub flush: Flush,
-    /// H, in ms; see [`horizon_ms`].
+    /// The flush horizon H in ms; see [`horizon_ms`].
     pub horizon_ms: u64,
-    /// C, in ms, where appends go to a pool of private buffers first; see [`commit_horizon_ms`].
+    /// The commit horizon C in ms, if appends go to a buffer pool first; see [`commit_horizon_ms`].
     pub commit_ms: Option<u64>,
 }
 
-/// H of a broker that looks every `flush_interval_ms` and then flushes at least `flush_pages_least`
-/// pages, or everything if `flush_thorough_ms` have passed.
+/// Returns the flush horizon H of a broker. The broker checks every `flush_interval_ms`, and
+/// flushes if at least `flush_pages_least` pages are dirty or `flush_thorough_ms` have passed.
 pub fn horizon_ms(flush_interval_ms: u64, flush_pages_least: u64, flush_thorough_ms: u64) -> u64 {
     let deferred = if flush_pages_least > 0 { flush_thorough_ms } else { 0 };
-    // Twice the interval: an append just behind one look waits for the whole next one.
+    // Use twice the interval, because an append just after one check waits for the whole next
+    // cycle.
     2 * flush_interval_ms + deferred + FLUSH_SLACK_MS
 }
 
-/// C of a broker that commits at the latest `commit_delay_ms` after an append.
+/// Returns the commit horizon C of a broker that commits its buffer pool within `commit_delay_ms`
+/// of an append.
 pub fn commit_horizon_ms(commit_delay_ms: u64) -> u64 {
     commit_delay_ms + COMMIT_SLACK_MS
 }
 
-/// What was said about a message, and when.
+/// What a broker's response revealed about a message, and when.
 #[derive(Clone, Copy, Debug)]
 pub struct Said {
-    /// What the answer proved.
+    /// The outcome class of the response.
     pub class: Class,
-    /// When the request began, in ms of true time: the append was not earlier.
+    /// The start of the request in ms of true time. The append did not happen earlier.
     pub from_ms: u64,
-    /// When the answer was there, in ms of true time: the append was not later.
+    /// The arrival of the response in ms of true time. The append did not happen later.
     pub at_ms: u64,
-    /// Where the message stands in the log, if the answer said so.
+    /// The message's log offset, if the response contained it.
     pub address: Option<PhysicalOffset>,
-    /// Whether the answer waited for the flush, where the broker lets answers wait.
+    /// Whether the request asked to wait for the flush, on brokers whose flush mode supports that.
     pub waits: bool,
-    /// Whether a client was shown it: nothing is visible while it stands in a private buffer, so
-    /// the end of the process takes none of it.
+    /// Whether a client has read the message. Data in the buffer pool is not visible, so a process
+    /// kill cannot lose a message that was read.
     pub shown: bool,
 }
 
 impl Said {
-    /// When this was said: after the flush, or before.
+    /// Returns the effective flush mode of this response.
     fn flush(&self, replica: &Replica) -> Flush {
         if self.waits { replica.flush } else { Flush::Async }
     }
 
-    /// C of the copy, where this may still have stood in a private buffer.
+    /// Returns the replica's commit horizon if the message may still have been in the buffer pool.
     fn commit_ms(&self, replica: &Replica) -> Option<u64> {
         replica.commit_ms.filter(|_| !self.shown)
     }
 }
 
-/// What became of a message on one copy.
+/// The state of a message on one replica after all faults so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is there.
+    /// The replica must still have the message.
     Kept,
-    /// It may be there or not, because of the ledger's entry with this index.
+    /// The message may have been lost because of the fault log entry with this index.
     Perhaps(usize),
-    /// It is not there any more, because of that entry.
+    /// The message was removed by the fault log entry with this index.
     Gone(usize),
 }
 
 impl Fate {
-    /// The entry of the ledger that excuses a loss.
+    /// Returns the index of the fault log entry that excuses a loss.
     pub fn excuse(self) -> Option<usize> {
         match self {
             Fate::Kept => None,
@@ -121,8 +127,8 @@ impl Fate {
     }
 }
 
-/// What became of a message on a copy that had it when it was answered `OK` or `WEAK`, after all
-/// faults in the ledger.
+/// Returns the fate of a message after all faults in the fault log, on a replica that had the
+/// message when it was acknowledged with `OK` or `WEAK`.
 pub fn fate(said: &Said, replica: &Replica, ledger: &Ledger) -> Fate {
     fate_since(said, replica, ledger, 0)
 }
@@ -159,10 +165,11 @@ fn first_loss(
     }
 }
 
-/// Whether a fault that struck before the request began can have taken its append all the same:
-/// damage of the log that no start has come by since. What is appended behind it stands in the same
-/// tail, and the first start that walks it cuts it at the damage; what that start leaves is sound,
-/// or on record and never cut again. The cache may hide a misdirected page until the power fails.
+/// Returns true if a fault from before the request can still cause the loss of its append. This
+/// applies to log corruption that no recovery has scanned yet: the first recovery that scans the
+/// tail truncates it at the corruption, including later appends. Whatever that recovery keeps is
+/// valid or quarantined, and is never truncated again. The page cache can hide a misdirected write
+/// until the next power loss.
 fn lies_in_wait(entry: &Entry, ledger: &Ledger, said: &Said) -> bool {
     if entry.fault == Fault::PagesEvicted {
         return stands_behind_hole(entry, said, ledger);
@@ -178,11 +185,12 @@ fn lies_in_wait(entry: &Entry, ledger: &Ledger, said: &Said) -> bool {
     entry.fault.damage().is_some() && !walks.any(|later| later.fault == Fault::Started)
 }
 
-/// Whether this fault may have taken a message that was answered `OK` or `WEAK`.
+/// Returns true if this fault may have caused the loss of a message that was acknowledged with `OK`
+/// or `WEAK`.
 fn excuses(entry: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> bool {
     match &entry.fault {
         Fault::DiskLost => true,
-        // Retention: what stood below the end of a deleted file, and nothing else.
+        // Retention removes exactly the messages below the end of the deleted segment.
         Fault::Deleted(deletion) => said.address.is_some_and(|at| at.0 < deletion.end),
         Fault::BitRot { path, offset, .. } | Fault::Misdirected { path, offset, .. } => {
             rots(path, *offset, said.address)
@@ -195,7 +203,7 @@ fn excuses(entry: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> bo
                 Flushed::By(due_ms) => entry.at_ms <= due_ms,
             },
         },
-        // What was written into a file stays with the kernel.
+        // Data written to a file survives in the page cache, so a kill loses only the buffer pool.
         Fault::ProcessKill => said.commit_ms(replica).is_some_and(|commit_ms| {
             entry.at_ms <= committed_by(entry, said, commit_ms, replica, ledger)
         }),
@@ -221,15 +229,15 @@ fn excuses(entry: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> bo
     }
 }
 
-/// What became of the flush of a message that was answered before it.
+/// The result of the flush of a message that was acknowledged before it was flushed.
 enum Flushed {
-    /// It is durable by then, in ms of true time.
+    /// The message is durable by this time, in ms of true time.
     By(u64),
-    /// A sync failed that it may have been part of: it is in the cache only, and never elsewhere.
+    /// An fsync that may have covered the message failed, so it may never leave the page cache.
     Failed,
 }
 
-/// What became of a message's flush, given what struck until `strike`.
+/// Returns the result of a message's flush, given the faults up to `strike`.
 fn flush(strike: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> Flushed {
     let horizon_ms = replica.horizon_ms + said.commit_ms(replica).unwrap_or(0);
     let mut due_ms = said.at_ms.saturating_add(horizon_ms);
@@ -241,17 +249,17 @@ fn flush(strike: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> Flu
                 stalled_to_ms = entry.at_ms.saturating_add(*for_ms).max(stalled_to_ms);
                 due_ms = stalled(entry, *for_ms, said, due_ms);
             }
-            // The kernel says that the dirty pages are clean.
+            // After a failed fsync, the kernel marks the dirty pages as clean.
             fault if fault.is_log_sync_error() && is_within && entry.at_ms >= said.from_ms => {
                 return Flushed::Failed;
             }
-            // Nobody flushes while the process is dead; the start after it begins anew.
+            // A dead process does not flush. The horizon restarts at the next startup.
             Fault::ProcessKill if is_within && entry.at_ms >= said.from_ms => due_ms = u64::MAX,
-            // A delayed message may have been stored long after this start.
+            // A delayed message may have been stored long after this startup.
             Fault::Started if due_ms == u64::MAX => {
                 due_ms = entry.at_ms.max(said.at_ms).max(stalled_to_ms).saturating_add(horizon_ms);
             }
-            // A clean stop flushes everything.
+            // A graceful shutdown flushes everything.
             Fault::Stopped if entry.at_ms >= said.at_ms => due_ms = due_ms.min(entry.at_ms),
             _ => {}
         }
@@ -259,16 +267,18 @@ fn flush(strike: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> Flu
     Flushed::By(due_ms)
 }
 
-/// Whether the append may stand behind a hole that this eviction made. Scenario: 1. the kernel's
-/// own writeback of the log fails, and no sync has said so yet; 2. a message is appended; 3. the
-/// pages before it are evicted, also before 2; 4. the sync fails at last, the broker gives up, and
-/// its next start meets the hole and cuts the tail there.
+/// Returns true if the append may follow a hole that this eviction created. The sequence is:
+///
+/// 1. The kernel's background writeback of the log fails, and no fsync has reported it yet.
+/// 2. A message is appended.
+/// 3. The pages before the message are evicted. This can also happen before step 2.
+/// 4. An fsync finally fails, the broker exits, and its next recovery truncates the log at the hole.
 fn stands_behind_hole(eviction: &Entry, said: &Said, ledger: &Ledger) -> bool {
     let (at, from_ms) = (eviction.index, said.from_ms);
     let until = |entry: &&Entry| entry.index < at || entry.at_ms <= from_ms;
     let until = ledger.of(&eviction.node).take_while(until);
     until.fold(false, |unwritten, entry| match &entry.fault {
-        // It walked the tail, and what it kept is synced anew.
+        // The recovery scanned the tail and fsynced the part that it kept.
         Fault::Started => false,
         fault if fault.is_log_sync_error() => {
             unwritten || entry.index < at && entry.at_ms <= from_ms
@@ -277,7 +287,8 @@ fn stands_behind_hole(eviction: &Entry, said: &Said, ledger: &Ledger) -> bool {
     })
 }
 
-/// When it stands in a file, in ms of true time, given what struck until `strike`.
+/// Returns the true time in ms by which the message has moved from the buffer pool to a file, given
+/// the faults up to `strike`.
 fn committed_by(
     strike: &Entry,
     said: &Said,
@@ -293,15 +304,16 @@ fn committed_by(
     })
 }
 
-/// A stall that overlaps a wait which is due at `due_ms` makes it longer.
+/// Returns the deadline `due_ms`, extended by the stall if the stall overlaps the wait.
 fn stalled(entry: &Entry, for_ms: u64, said: &Said, due_ms: u64) -> u64 {
     let overlaps = entry.at_ms.saturating_add(for_ms) >= said.from_ms;
     let longer = if overlaps && entry.at_ms <= due_ms { for_ms } else { 0 };
     due_ms.saturating_add(longer)
 }
 
-/// Whether rot at this place of the log may reach a record at `address`: the record itself or one
-/// behind, because recovery ends at the first bad record.
+/// Returns true if corruption at `offset` of the file `path` may affect the record at `address`. It
+/// affects the record that it hits and all later records, because recovery stops at the first
+/// corrupt record.
 fn rots(path: &str, offset: u64, address: Option<PhysicalOffset>) -> bool {
     let mut parts = path.rsplit('/');
     let (name, dir) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());

@@ -1,5 +1,5 @@
-//! Raw logs with half messages and what became of them, for the properties' own tests. Written with
-//! the product's own encoder.
+//! Test helper that builds raw logs with half messages, commits and op records. It uses the
+//! product's record encoder.
 
 use message::record::{Fields, body_crc};
 use message::{PhysicalOffset, QueueOffset, SysFlag};
@@ -16,13 +16,13 @@ pub(crate) struct Half {
     pub(crate) queue_offset: u64,
 }
 
-/// A log of one file, in which the n-th half message has the queue offset n.
+/// A single-segment CommitLog in which the n-th half message has queue offset n.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HalfLog {
     log: Vec<u8>,
     halves: u64,
     ops: u64,
-    /// How far the group of transactions is said to be: half messages, op records.
+    /// The stored transaction progress, as offsets in the half topic and in the op topic.
     progress: Option<(u64, u64)>,
 }
 
@@ -35,12 +35,12 @@ impl HalfLog {
         Half { op, address, queue_offset }
     }
 
-    /// Commits it, without the op record.
+    /// Appends the committed message for `half`, without an op record.
     pub(crate) fn commit(&mut self, half: Half, store_ms: u64) {
         self.put("t", Some(half.op), (0, store_ms), (8, half.address));
     }
 
-    /// Says that it is decided.
+    /// Appends the op record that marks `half` as resolved.
     pub(crate) fn op(&mut self, half: Half, store_ms: u64) {
         let at = (self.ops, store_ms);
         self.ops += 1;
@@ -52,12 +52,12 @@ impl HalfLog {
         );
     }
 
-    /// Sets it aside, without the op record.
+    /// Appends the record that discards `half`, without an op record.
     pub(crate) fn aside(&mut self, half: Half, store_ms: u64) {
         self.put("TRANS_CHECK_MAX_TIME_TOPIC", Some(half.op), (0, store_ms), (0, 0));
     }
 
-    /// Says how far the next start may skip half messages and op records.
+    /// Sets the offsets below which the next startup may skip half messages and op records.
     pub(crate) fn progress(&mut self, halves: u64, ops: u64) {
         self.progress = Some((halves, ops));
     }
@@ -95,7 +95,7 @@ impl HalfLog {
         self.log.extend(record.encode());
     }
 
-    /// The disk of node `n` with this log.
+    /// Returns a disk for node `n` that contains this log.
     pub(crate) fn disk(&self) -> NodeDisk {
         let mut bytes = self.log.clone();
         bytes.resize(64 << 10, 0);

@@ -1,6 +1,6 @@
-//! Harm that no property forbids, because each bit of it lies within its bounds: a message that comes
-//! again, a queue without an owner, a send without an answer. One run shows nothing by it; a gate run
-//! adds it up and holds each kind against a budget.
+//! Measures degradation that no invariant forbids, such as redeliveries, queues without an owner,
+//! and sends without a response. A single run proves nothing, so the CI gate sums each metric over
+//! all runs and compares it with a budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::ledger::Fault;
 use crate::outcome::Class;
 use crate::world::World;
 
-/// How much harm of each kind a run did.
+/// Returns the value of each degradation metric for a run.
 pub fn of(world: &World<'_>) -> BTreeMap<&'static str, u64> {
     let classes = |class| world.history.all_sent().filter(|sent| sent.class() == class).count();
     [
@@ -32,7 +32,7 @@ pub fn count_excused(world: &World<'_>) -> u64 {
     acknowledged.filter(|sent| !world.owed(sent).is_must()).count() as u64
 }
 
-/// Messages that reached a group again after it had finished them.
+/// Returns the number of deliveries of messages that the group had already processed.
 fn delivered_again(world: &World<'_>) -> u64 {
     let (mut done, mut again) = (BTreeSet::new(), 0);
     for event in world.history.events() {
@@ -49,8 +49,8 @@ fn delivered_again(world: &World<'_>) -> u64 {
     again
 }
 
-/// How long it took until somebody could send again when all faults were over, in ms, over all topics
-/// and queues.
+/// Returns the time until sends succeeded again after all faults were healed, in ms, summed over
+/// all topics and queues.
 fn unserved_ms(world: &World<'_>) -> u64 {
     let waits = world.history.events().iter().map(|event| match event.what {
         What::Probed { started_ms, .. } => event.at_ms.saturating_sub(started_ms),
@@ -59,21 +59,21 @@ fn unserved_ms(world: &World<'_>) -> u64 {
     waits.sum()
 }
 
-/// What a member's node owns from then on; nothing when it died.
+/// A change in the queue assignment of a consumer's node.
 struct Turn<'a> {
     at_ms: u64,
     node: &'a str,
-    /// `None`: it is no member any more.
+    /// The queues that the consumer now owns, or `None` if it has left the group or died.
     queues: Option<&'a [MessageQueue]>,
 }
 
-/// How long queues in which messages stand had no owner in a group that had members, in ms, over all
-/// queues and groups.
+/// Returns the time for which non-empty queues had no owner in a group with running consumers, in
+/// ms, summed over all queues and groups.
 fn without_owner_ms(world: &World<'_>) -> u64 {
     let mut turns: BTreeMap<&str, Vec<Turn<'_>>> = BTreeMap::new();
     let mut topics: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let mut end_ms = world.now_ms();
-    // Who leaves says last that nothing is theirs.
+    // A consumer that leaves records an empty assignment as its last event.
     let mut last: BTreeMap<&str, usize> = BTreeMap::new();
     for event in world.history.events() {
         if let What::Rebalanced { consumer, .. } = &event.what {
@@ -98,7 +98,7 @@ fn without_owner_ms(world: &World<'_>) -> u64 {
     }
     let ends = |fault: &Fault| fault.ends() || *fault == Fault::GaveUp;
     let deaths: Vec<_> = world.ledger.entries().iter().filter(|entry| ends(&entry.fault)).collect();
-    // When the first message stood in each queue.
+    // The time at which each queue received its first message.
     let mut stored: BTreeMap<&MessageQueue, u64> = BTreeMap::new();
     for sent in world.history.all_sent().filter(|sent| sent.class() == Class::Ok) {
         let (Some(placed), Some(ended)) = (sent.placed(), &sent.ended) else { continue };
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delivery_counts_as_harm_only_behind_the_end_of_the_work() {
+    fn only_deliveries_after_processing_count_as_redeliveries() {
         let mut run = Run::idle(Flush::Sync);
         let id = run.send(0, 0);
         run.deliver(seen(id, 0));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_waits_for_an_owner_while_there_are_members() {
+    fn unowned_time_counts_only_while_the_group_has_consumers() {
         let mut run = Run::idle(Flush::Sync);
         run.event(What::Subscribed { group: "g".into(), topic: "t".into(), tags: None });
         run.send(0, 0);

@@ -1,5 +1,5 @@
-//! What clients did and saw, in the order they did and saw it. Nothing else gives verdicts about
-//! messages, except the raw disks.
+//! The history: every operation and observation of the clients, in order. Invariants learn about
+//! messages only from the history and from the raw disks.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,19 @@ pub use crate::due::Delay;
 use crate::identity::Identity;
 use crate::outcome::Class;
 
-/// How a message is on its way: only a plain one is found where its answer said.
+/// The type of a message. Only a plain message is readable at the location in its send response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// To be seen at once, in the queue and at the offset that the answer names.
+    /// A message that is visible immediately, at the queue and offset in the response.
     Plain,
-    /// To be seen later; the answer names where it waits.
+    /// A delayed message. The response gives its location in an internal queue.
     Delayed(Delay),
-    /// Of a transaction; the answer names the half message.
+    /// A transactional message. The response gives the location of the half message.
     Half,
 }
 
 impl Kind {
-    /// How a producer sends this message.
+    /// Returns the type of `message`, based on its properties.
     pub fn of(message: &Message) -> Self {
         if message.properties.get(property::TRAN_MSG) == Some("true") {
             return Kind::Half;
@@ -32,27 +32,28 @@ impl Kind {
     }
 }
 
-/// One message that a client saw in a queue.
+/// A message that a client read from a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// The queue it was read from.
+    /// The queue from which the message was read.
     pub queue: MessageQueue,
-    /// Its place there.
+    /// The message's offset in that queue.
     pub offset: QueueOffset,
-    /// Who it says that it is; `None` is nobody that was ever sent.
+    /// The identity that the message carries. `None` matches no message that was sent.
     pub id: Option<Identity>,
-    /// What it holds.
+    /// The digest of the message's content.
     pub digest: Digest,
-    /// When the broker stored it, by its clock.
+    /// The store timestamp by the broker's clock, in ms.
     pub store_timestamp: u64,
-    /// Its place in the log.
+    /// The message's CommitLog offset.
     pub address: PhysicalOffset,
-    /// How often consumers had failed on it, as it says.
+    /// The number of earlier failed deliveries, as reported in the message.
     pub failures: u32,
 }
 
 impl Seen {
-    /// What a client saw that read `message` (its body decompressed) from a broker of this name.
+    /// Creates the observation of `message`, read from broker `broker_name`. The body must be
+    /// decompressed.
     pub fn new(broker_name: &str, message: &MessageExt) -> Self {
         let topic = message.message.topic.clone();
         Self {
@@ -67,123 +68,128 @@ impl Seen {
     }
 }
 
-/// What a pull answered.
+/// The status of a pull response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PullStatus {
-    /// Messages.
+    /// The response contains messages.
     Found,
-    /// Nothing at or behind the offset.
+    /// There are no messages at or after the requested offset.
     NotFound,
-    /// Nothing that matched the filter.
+    /// No message matched the filter.
     NoMatch,
-    /// The offset is outside of the queue.
+    /// The requested offset is outside the queue's range.
     Illegal,
 }
 
-/// One pull of a reader that belongs to no group, with its answer.
+/// A pull request by a reader outside any consumer group, with its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pull {
-    /// When it began, in ms of true time; the event's own time is its end.
+    /// The start of the request in ms of true time. The event's time is the end of the request.
     pub started_ms: u64,
-    /// The queue.
+    /// The queue that was pulled.
     pub queue: MessageQueue,
-    /// From where on.
+    /// The requested offset.
     pub from: QueueOffset,
-    /// How long the broker may hold it when nothing is there, in ms.
+    /// The maximum time for which the broker may suspend the request if there are no messages, in
+    /// ms.
     pub hold_ms: u64,
-    /// What the answer said.
+    /// The status of the response.
     pub status: PullStatus,
-    /// Where to go on, as the answer said.
+    /// The offset at which the response tells the client to continue.
     pub next: QueueOffset,
-    /// The queue's lowest offset, as the answer said.
+    /// The queue's minimum offset according to the response.
     pub min: QueueOffset,
-    /// One more than the queue's highest offset, as the answer said.
+    /// The offset after the queue's last message according to the response.
     pub max: QueueOffset,
-    /// The messages.
+    /// The messages in the response.
     pub seen: Vec<Seen>,
 }
 
-/// Which message is meant when none was stored at exactly the time asked for, or several were.
+/// Selects the result of a timestamp search when no message or several messages have exactly that
+/// timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Boundary {
-    /// The first at this time or later; the queue's end when there is none.
+    /// The first message at or after the timestamp, or the end of the queue if there is none.
     Lower,
-    /// The last at this time or earlier; the queue's start when there is none.
+    /// The last message at or before the timestamp, or the start of the queue if there is none.
     Upper,
 }
 
-/// What a reader may ask of a queue.
+/// An offset query on a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Its lowest offset.
+    /// Requests the queue's minimum offset.
     Min,
-    /// One more than its highest offset.
+    /// Requests the offset after the queue's last message.
     Max,
-    /// The message of a time, in ms by the broker's clock.
+    /// Requests the offset for a timestamp, in ms by the broker's clock.
     Time(u64, Boundary),
 }
 
-/// One question about a queue, with its answer.
+/// An offset query with its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asked {
-    /// When it was asked, in ms of true time; the event's own time is the answer's.
+    /// The start of the request in ms of true time. The event's time is the arrival of the
+    /// response.
     pub started_ms: u64,
-    /// The queue.
+    /// The queue that was queried.
     pub queue: MessageQueue,
-    /// What was asked.
+    /// The query.
     pub question: Question,
-    /// The answer.
+    /// The offset that the broker returned.
     pub answer: QueueOffset,
 }
 
-/// One query of a broker for messages by key, with its answer.
+/// A query for messages by key, with its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queried {
-    /// When it was asked, in ms of true time; the event's own time is the answer's.
+    /// The start of the request in ms of true time. The event's time is the arrival of the
+    /// response.
     pub started_ms: u64,
-    /// The broker.
+    /// The broker that was queried.
     pub broker_name: String,
-    /// The topic.
+    /// The topic that was queried.
     pub topic: String,
-    /// A word of KEYS, or a unique key.
+    /// The key: one word of `KEYS`, or a unique key.
     pub key: String,
-    /// The most messages that the answer may hold.
+    /// The maximum number of messages in the response.
     pub count_max: usize,
-    /// The messages that have the key.
+    /// The returned messages that have the key.
     pub seen: Vec<Seen>,
-    /// Messages in the answer that have not: hits of the hash alone.
+    /// The number of returned messages that matched only the key's hash.
     pub strangers: usize,
-    /// The address of the last record that the answer says is in the index; an empty one does not say.
+    /// The log offset of the last indexed record according to the response, or `None` for an empty
+    /// response.
     pub indexed_to: Option<PhysicalOffset>,
 }
 
-/// One question of a broker about a half message.
+/// A transaction check that a producer received from a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checked {
-    /// The client that was asked.
+    /// The client that received the check.
     pub producer: String,
-    /// The attempt that is stored as the half message.
+    /// The send attempt that stored the half message.
     pub id: Identity,
-    /// When the half message was stored, by the broker's clock.
+    /// The store timestamp of the half message, by the broker's clock.
     pub store_timestamp: u64,
-    /// How long the message itself says that nobody shall ask, in ms.
+    /// The check immunity time that the message requests, in ms.
     pub immunity_ms: Option<u64>,
 }
 
-/// What an answer said about a queue's bounds.
+/// The minimum and maximum offsets of a queue, as reported by one response.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds<'a> {
-    /// When it was asked, in ms of true time.
+    /// The start of the request in ms of true time.
     pub started_ms: u64,
-    /// The queue.
+    /// The queue that the response describes.
     pub queue: &'a MessageQueue,
-    /// Its lowest offset, if the answer said it.
+    /// The queue's minimum offset, if the response contained it.
     pub min: Option<QueueOffset>,
-    /// One more than its highest offset, if the answer said it.
+    /// The offset after the queue's last message, if the response contained it.
     pub max: Option<QueueOffset>,
 }
 
-/// A table of a broker to which clients add.
+/// A broker metadata table to which clients can add entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Table {
     /// `topics.json`.
@@ -192,326 +198,332 @@ pub enum Table {
     Groups,
 }
 
-/// How far a broker that elects is, in offsets of its log.
+/// The replication state of one member of a replica group. Positions are log offsets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// The number of the last epoch that it knows: one for each round.
+    /// The replica's latest epoch number, which equals the term of that epoch's leader.
     pub round: u64,
-    /// Where that epoch begins.
+    /// The log offset at which that epoch starts.
     pub start: u64,
-    /// Whether it leads that round.
+    /// Whether the replica is the leader of that term.
     pub leads: bool,
-    /// Whether it is the preferred leader.
+    /// Whether the replica is the preferred leader.
     pub is_preferred: bool,
-    /// The end of what consumers may see.
+    /// The end of the log range that is visible to consumers.
     pub shown: u64,
-    /// The end of what it holds as its flush mode says.
+    /// The end of the log range that the replica has stored, according to its flush mode.
     pub held: u64,
 }
 
-/// One thing that a client did or saw.
+/// An operation or observation that is recorded in the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
-    /// A producer began to send.
+    /// A producer started a send attempt.
     SendStarted {
-        /// The attempt.
+        /// The identity of the attempt.
         id: Identity,
-        /// The topic.
+        /// The destination topic.
         topic: String,
-        /// The tag.
+        /// The message tag.
         tag: Option<String>,
-        /// What the message holds.
+        /// The digest of the message's content.
         digest: Digest,
-        /// How it is on its way.
+        /// Whether the message is plain, delayed or transactional.
         kind: Kind,
-        /// Whether the answer shall wait for the flush; without `WAIT=false` it shall.
+        /// Whether the response must wait for the flush. True unless the message sets `WAIT=false`.
         waits: bool,
-        /// By what it shall be found: its unique key and the words of KEYS.
+        /// The index keys of the message: its unique key and the words of `KEYS`.
         keys: Vec<String>,
     },
-    /// A send ended, or was given up.
+    /// A send attempt completed or timed out.
     SendEnded {
-        /// The attempt.
+        /// The identity of the attempt.
         id: Identity,
-        /// How.
+        /// The outcome of the attempt.
         outcome: Outcome,
     },
-    /// A group has subscribed and its first offsets stand: from here on it is owed every message.
-    /// For a group that consumes from the first offset that is before it starts.
+    /// A group has subscribed and its start offsets are fixed, so it must receive every later
+    /// message. For a group that consumes from the first offset, this is recorded before the group
+    /// starts.
     Subscribed {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The topic.
+        /// The subscribed topic.
         topic: String,
-        /// The tags it wants; `None` for all.
+        /// The subscribed tags, or `None` for all tags.
         tags: Option<Vec<String>>,
     },
-    /// A member joins a group of which nobody is owed anything: it begins at the end of its queues, and
-    /// other members may want other things.
+    /// A consumer joined a group that is not guaranteed any particular message. The group starts at
+    /// the end of its queues, and its consumers may have different subscriptions.
     JoinedLate {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The member.
+        /// The consumer that joined.
         consumer: String,
-        /// The tags that the member wants; `None` for all.
+        /// The tags that this consumer subscribes to, or `None` for all tags.
         tags: Option<Vec<String>>,
     },
-    /// A group left a topic for good: nothing is owed to it any more.
+    /// A group unsubscribed from a topic permanently, so it no longer has to receive the topic's
+    /// messages.
     Unsubscribed {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The topic.
+        /// The topic that the group unsubscribed from.
         topic: String,
     },
-    /// A consumer was told that these, and no others, are its queues now.
+    /// A consumer received a new queue assignment, which replaces its previous assignment.
     Rebalanced {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The member: its node, a dot, and whatever tells its lives apart.
+        /// The consumer: its node name, a dot, and a suffix that distinguishes its restarts.
         consumer: String,
-        /// All its queues.
+        /// All queues that the consumer now owns.
         queues: Vec<MessageQueue>,
     },
-    /// A consumer was told to go on elsewhere, perhaps further back.
+    /// A consumer started a queue at a new position, which may be before its previous position.
     Rewound {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The member.
+        /// The consumer whose position changed.
         consumer: String,
-        /// The queue.
+        /// The queue whose position changed.
         queue: MessageQueue,
-        /// The next offset it will see, at the lowest.
+        /// The lowest offset that the consumer can receive next.
         to: QueueOffset,
     },
-    /// Somebody set a group's offset: what lies below is not owed to it any more.
+    /// An operator reset a group's offset. The group no longer has to receive messages below the
+    /// new offset.
     Reset {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The queue.
+        /// The queue whose offset was reset.
         queue: MessageQueue,
         /// The new offset.
         to: QueueOffset,
     },
-    /// An operator was answered that a group goes on there, by brokers that its members are connected to.
+    /// Brokers acknowledged an offset reset while the group's consumers were connected to them.
     MovedTo {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The queue.
+        /// The queue whose offset was reset.
         queue: MessageQueue,
         /// The new offset.
         to: QueueOffset,
     },
-    /// A member popped a message, or got more time for it: nobody else of its group has it meanwhile.
+    /// A consumer popped a message or extended its invisible time. No other consumer of the group
+    /// may receive the message during that time.
     Leased {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The member.
+        /// The consumer that has the lease.
         consumer: String,
-        /// The queue.
+        /// The queue that contains the message.
         queue: MessageQueue,
-        /// Its place there.
+        /// The message's queue offset.
         offset: QueueOffset,
-        /// When it was asked for, in ms of true time: its time begins then, or later.
+        /// The start of the request in ms of true time. The invisible time starts no earlier.
         asked_ms: u64,
-        /// For how long it is the member's, in ms.
+        /// The invisible time in ms.
         lasts_ms: u64,
     },
-    /// A member is about to change the time that it has a message for: somebody else may get it.
+    /// A consumer is about to change a message's invisible time, so another consumer may receive
+    /// the message.
     Released {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The queue.
+        /// The queue that contains the message.
         queue: MessageQueue,
-        /// Its place there.
+        /// The message's queue offset.
         offset: QueueOffset,
     },
-    /// A broker answered that a popped message is done with.
+    /// A broker confirmed the acknowledgement of a popped message.
     Acknowledged {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The member.
+        /// The consumer that acknowledged the message.
         consumer: String,
-        /// The queue.
+        /// The queue that contains the message.
         queue: MessageQueue,
-        /// Its place there.
+        /// The message's queue offset.
         offset: QueueOffset,
     },
-    /// A message reached a consumer of a group.
+    /// A message was delivered to a consumer of a group.
     Delivered {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The member.
+        /// The consumer that received the message.
         consumer: String,
-        /// Whether this consumer sees a queue's messages in order, between rewinds that are
-        /// recorded. False for concurrent listeners, and whenever rebalances are not recorded.
+        /// Whether this consumer receives each queue's messages in order between recorded rewinds.
+        /// False for concurrent listeners, and whenever rebalances are not recorded.
         in_order: bool,
-        /// The message.
+        /// The delivered message.
         seen: Seen,
     },
-    /// A consumer finished a message successfully.
+    /// A consumer processed a message successfully.
     Processed {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The member.
+        /// The consumer that processed the message.
         consumer: String,
-        /// Who it was; whatever queue (also of retries) it came from.
+        /// The message's identity, whether it came from its original queue or a retry queue.
         id: Identity,
     },
-    /// A consumer could not finish a message and wants it again later.
+    /// A consumer failed to process a message and requested a later redelivery.
     Failed {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The member.
+        /// The consumer that failed.
         consumer: String,
-        /// Who it was.
+        /// The message's identity.
         id: Identity,
-        /// How often it had failed before, as the message said.
+        /// The number of earlier failed deliveries, as reported in the message.
         failures: u32,
     },
-    /// A producer asked for a delayed message back, so that nobody gets it.
+    /// A producer requested the recall of a delayed message, to prevent its delivery.
     Recalled {
-        /// The message.
+        /// The message's identity.
         id: Identity,
-        /// Whether its broker has answered that it is taken back; false when it was just asked.
+        /// True if the broker has confirmed the recall, false if the request is only being sent.
         is_ok: bool,
     },
-    /// A broker took a message back that a group failed on.
+    /// A broker accepted a failed message that a consumer sent back for retry.
     HandedBack {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The queue that it came from.
+        /// The queue from which the message was delivered.
         queue: MessageQueue,
-        /// Its place there.
+        /// The message's offset in that queue.
         offset: QueueOffset,
-        /// Who it was.
+        /// The message's identity.
         id: Identity,
     },
-    /// A producer is there that answers what becomes of half messages of its group, until it is killed
-    /// or everything has drained.
+    /// A producer started that responds to its group's transaction checks until it is killed or the
+    /// run has drained.
     Answers {
-        /// The client: its node, a dot, and whatever tells its lives apart.
+        /// The client: its node name, a dot, and a suffix that distinguishes its restarts.
         producer: String,
     },
-    /// Somebody begins to tell a broker what becomes of a half message.
+    /// A client started to send a commit or rollback for a half message.
     Deciding {
-        /// The attempt that is stored as the half message.
+        /// The send attempt that stored the half message.
         id: Identity,
-        /// Whether the message is sent; otherwise it never was.
+        /// True for a commit, false for a rollback.
         commits: bool,
     },
-    /// A broker answered a decision with success.
+    /// A broker acknowledged a commit or rollback.
     Decided {
-        /// The attempt that is stored as the half message.
+        /// The send attempt that stored the half message.
         id: Identity,
-        /// What was decided.
+        /// True for a commit, false for a rollback.
         commits: bool,
-        /// Whether the answer said that this decision stands, and none before it.
+        /// Whether the response reported that this request resolved the transaction, rather than an
+        /// earlier request.
         is_first: bool,
     },
-    /// A broker asked a producer what became of a half message.
+    /// A producer received a transaction check for a half message.
     Checked(Checked),
     /// A commit of a group's offset was acknowledged.
     Committed {
-        /// The group.
+        /// The consumer group.
         group: String,
-        /// The queue.
+        /// The queue whose offset was committed.
         queue: MessageQueue,
         /// The next offset to consume.
         offset: QueueOffset,
     },
-    /// A member of a broadcast has written down how far it is: no broker knows.
+    /// A broadcast consumer persisted its offset locally. Brokers do not store broadcast offsets.
     WrittenDown {
-        /// The group that it is alone.
+        /// The single-consumer group name under which the history records this consumer.
         group: String,
-        /// The queue.
+        /// The queue whose offset was persisted.
         queue: MessageQueue,
         /// The next offset to consume.
         offset: QueueOffset,
     },
-    /// A reader that belongs to no group pulled and was answered.
+    /// A reader outside any consumer group received a pull response.
     Pulled(Pull),
-    /// A reader asked for a place in a queue and was answered.
+    /// A reader received the response to an offset query.
     Asked(Asked),
-    /// Somebody asked for messages by key and was answered.
+    /// A client received the response to a query by key.
     Queried(Queried),
-    /// A broker answered that it has created something.
+    /// A broker acknowledged the creation of a topic or consumer group.
     Created {
-        /// The broker.
+        /// The broker that created the entry.
         broker_name: String,
-        /// Where it stands from now on.
+        /// The metadata table that must now contain the entry.
         table: Table,
-        /// Its name.
+        /// The name of the topic or group.
         name: String,
     },
-    /// A name server said which brokers there are: by name, the address of each copy by its id.
+    /// A name server returned its list of brokers.
     Listed {
         /// The name server's address.
         namesrv: String,
-        /// The brokers.
+        /// The address of each replica, by broker name and broker id.
         brokers: BTreeMap<String, BTreeMap<i64, String>>,
     },
-    /// Somebody read a topic that was deleted before, from its beginning to its end.
+    /// A client read all messages of a topic that had been deleted earlier.
     ReadAgain {
-        /// The topic.
+        /// The topic that was read.
         topic: String,
-        /// The messages that were there before it was deleted, by their numbers.
+        /// The numbers of the messages that were deleted with the topic.
         gone: Vec<u32>,
-        /// Those that are there now.
+        /// The numbers of the messages that the read returned.
         seen: Vec<u32>,
     },
-    /// Somebody asked what a group has committed that was deleted before, with its offsets.
+    /// A client queried a committed offset of a group that had been deleted with its offsets.
     GroupAgain {
-        /// The group.
+        /// The deleted consumer group.
         group: String,
-        /// A queue in which it had committed something before it was deleted, and nothing since.
+        /// A queue for which the group committed an offset before its deletion, but not since.
         queue: MessageQueue,
-        /// The answer.
+        /// The committed offset that the broker returned.
         committed: Option<QueueOffset>,
     },
-    /// After the heal somebody sent to a queue, or to any of a topic's, until it was `OK`, or gave
-    /// up.
+    /// After all faults were healed, the prober retried a send to a topic or queue until it was
+    /// `OK` or timed out.
     Probed {
-        /// Where it went.
+        /// The destination topic or queue.
         about: String,
-        /// When it began, in ms of true time.
+        /// The start of the first attempt in ms of true time.
         started_ms: u64,
-        /// Whether it was `OK` in the end.
+        /// Whether a send eventually returned `OK`.
         served: bool,
     },
-    /// A broker with copies takes the messages of its name from now on.
+    /// A replica became the master or leader of its broker name and now accepts sends.
     Led {
-        /// The name.
+        /// The broker name.
         broker: String,
-        /// The node.
+        /// The node of the new master or leader.
         node: String,
-        /// The number of its epoch: where members elect, one for each round.
+        /// The new epoch number. In a replica group it equals the term.
         round: u64,
     },
-    /// A broker that elects was looked at.
+    /// The runner sampled the replication state of a member of a replica group.
     Stands {
-        /// The name.
+        /// The broker name.
         broker: String,
-        /// The node.
+        /// The replica's node.
         node: String,
-        /// What was seen.
+        /// The sampled state.
         standing: Standing,
     },
-    /// Every group has consumed everything, and nobody has left yet.
+    /// Every group has consumed all its messages, and no consumer has shut down yet.
     Drained,
-    /// At the end, a reader read a queue from its lowest offset to its highest.
+    /// At the end of the run, a reader read a queue from its minimum to its maximum offset.
     ReadBack {
-        /// The queue.
+        /// The queue that was read.
         queue: MessageQueue,
-        /// Everything in it.
+        /// All messages in the queue.
         seen: Vec<Seen>,
     },
 }
 
 impl What {
-    /// A producer begins to send this (stamped) message.
+    /// Returns the event for the start of a send of `message`.
     ///
     /// # Panics
-    /// When the message carries no identity: see [`Identity::stamp`].
+    /// Panics if the message carries no identity; see [`Identity::stamp`].
     pub fn send_started(message: &Message, kind: Kind) -> Self {
         What::SendStarted {
             id: Identity::of(message).expect("workloads stamp what they send"),
@@ -524,7 +536,7 @@ impl What {
         }
     }
 
-    /// What this says about a queue's bounds.
+    /// Returns the queue's minimum and maximum offsets, if this event reports either.
     pub fn bounds(&self) -> Option<Bounds<'_>> {
         match self {
             What::Pulled(pull) => {
@@ -544,7 +556,7 @@ impl What {
         }
     }
 
-    /// Every message that was seen in this.
+    /// Returns the messages that a client read in this event.
     pub fn seen(&self) -> &[Seen] {
         match self {
             What::Delivered { seen, .. } => std::slice::from_ref(seen),
@@ -555,7 +567,7 @@ impl What {
     }
 }
 
-/// By what a message shall be found.
+/// Returns the index keys of a message: its unique key and the words of `KEYS`.
 fn keys_of(message: &Message) -> Vec<String> {
     let unique = message.properties.get(property::UNIQ_KEY);
     let words = message.properties.get(property::KEYS).unwrap_or_default().split(' ');
@@ -565,68 +577,68 @@ fn keys_of(message: &Message) -> Vec<String> {
 /// One entry of the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Its place in the history.
+    /// The event's index in the history.
     pub index: usize,
-    /// When, in ms of true time.
+    /// The time of the event in ms of true time.
     pub at_ms: u64,
-    /// What.
+    /// The recorded operation or observation.
     pub what: What,
 }
 
-/// The life of one attempt to send.
+/// One send attempt, from its start to its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// The attempt.
+    /// The identity of the attempt.
     pub id: Identity,
-    /// The event that began it.
+    /// The index of the event that started the attempt.
     pub started: usize,
-    /// When it began, in ms of true time.
+    /// The start of the attempt in ms of true time.
     pub started_ms: u64,
-    /// The topic.
+    /// The destination topic.
     pub topic: String,
-    /// The tag.
+    /// The message tag.
     pub tag: Option<String>,
-    /// What the message holds.
+    /// The digest of the message's content.
     pub digest: Digest,
-    /// How it is on its way.
+    /// Whether the message is plain, delayed or transactional.
     pub kind: Kind,
-    /// Whether its answer waits for the flush.
+    /// Whether the response waits for the flush.
     pub waits: bool,
-    /// By what it is found: its unique key and the words of KEYS.
+    /// The index keys of the message: its unique key and the words of `KEYS`.
     pub keys: Vec<String>,
-    /// How it ended, if it did.
+    /// The completion of the attempt, or `None` while it is in flight.
     pub ended: Option<Ended>,
 }
 
-/// The end of one attempt to send.
+/// The completion of a send attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
-    /// The event.
+    /// The index of the `SendEnded` event.
     pub index: usize,
-    /// When, in ms of true time.
+    /// The completion time in ms of true time.
     pub at_ms: u64,
-    /// How.
+    /// The outcome of the attempt.
     pub outcome: Outcome,
 }
 
 impl Sent {
-    /// What is proven so far: `UNKNOWN` until it ended.
+    /// Returns the outcome class, which is `UNKNOWN` while the attempt is in flight.
     pub fn class(&self) -> Class {
         self.ended.as_ref().map_or(Class::Unknown, |ended| ended.outcome.class())
     }
 
-    /// Where it is stored, if it is known to be.
+    /// Returns the message's location if the response reported one.
     pub fn placed(&self) -> Option<&Placed> {
         self.ended.as_ref()?.outcome.placed()
     }
 
-    /// The events of its life so far.
+    /// Returns the indexes of the attempt's start event and, if present, its end event.
     pub fn indices(&self) -> Vec<usize> {
         std::iter::once(self.started).chain(self.ended.as_ref().map(|ended| ended.index)).collect()
     }
 }
 
-/// Everything clients did and saw so far. Only ever appended to.
+/// The append-only list of all client operations and observations in a run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     events: Vec<Event>,
@@ -634,16 +646,16 @@ pub struct History {
 }
 
 impl History {
-    /// An empty history.
+    /// Creates an empty history.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Notes what a client did or saw at `at_ms` of true time, and returns the event's index.
+    /// Appends an event at `at_ms` of true time and returns its index.
     ///
     /// # Panics
-    /// When true time runs back, an attempt begins twice, or one ends that did not begin or ended
-    /// already: these are mistakes of a workload.
+    /// Panics if time runs backwards, or if an attempt starts twice, ends twice or ends without a
+    /// start. Each of these is a bug in a workload.
     pub fn record(&mut self, at_ms: u64, what: What) -> usize {
         let index = self.events.len();
         let last = self.events.last();
@@ -675,17 +687,18 @@ impl History {
         index
     }
 
-    /// All events, oldest first.
+    /// Returns all events, oldest first.
     pub fn events(&self) -> &[Event] {
         &self.events
     }
 
-    /// The life of one attempt.
+    /// Returns the send attempt with identity `id`.
     pub fn sent(&self, id: Identity) -> Option<&Sent> {
         self.sent.get(&id)
     }
 
-    /// Whether somebody moved a group past this message: it is not owed to the group any more.
+    /// Returns true if an offset reset moved `group` past this message, so the group does not have
+    /// to receive it.
     pub fn is_passed_over(&self, group: &str, sent: &Sent) -> bool {
         let Some(placed) = sent.placed() else { return false };
         self.events.iter().any(|event| match &event.what {
@@ -696,7 +709,7 @@ impl History {
         })
     }
 
-    /// Every attempt, by identity.
+    /// Returns all send attempts, ordered by identity.
     pub fn all_sent(&self) -> impl Iterator<Item = &Sent> {
         self.sent.values()
     }

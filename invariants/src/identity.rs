@@ -1,45 +1,46 @@
-//! Who a message is, whatever happens to it: producer, operation, attempt.
+//! Message identities: a producer, operation and attempt number that identify a message wherever it
+//! appears.
 
 use message::Message;
 use serde::Serialize;
 
-/// The property that carries the identity. To the broker it is one user property among others, so
-/// it cannot invent one.
+/// The message property that carries the identity. The broker treats it as an opaque user property,
+/// so it cannot forge an identity.
 pub const PROPERTY: &str = "hotfire-id";
 
-/// One attempt to send one message. A retry is another attempt of the same operation, so two
-/// copies of one *attempt* are never the producer's doing.
+/// The identity of one attempt to send one message. A retry is a new attempt of the same operation,
+/// so the producer never causes two records with the same identity.
 ///
-/// Workloads stamp each of the client's own retries with a number of its own, or one attempt could
-/// rightly be stored twice.
+/// Workloads give each of the client's internal retries its own attempt number. Otherwise one
+/// attempt could legitimately be stored twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Identity {
-    /// Which producer of the run.
+    /// The producer's number, unique within the run.
     pub producer: u32,
-    /// Its operation, from 0.
+    /// The number of the producer's operation, starting at 0.
     pub op: u32,
-    /// The operation's attempt, from 0.
+    /// The number of the attempt within the operation, starting at 0.
     pub attempt: u32,
 }
 
 impl Identity {
-    /// Names an attempt.
+    /// Creates an identity.
     pub fn new(producer: u32, op: u32, attempt: u32) -> Self {
         Self { producer, op, attempt }
     }
 
-    /// The message with this identity as a property.
+    /// Returns `message` with this identity set as a property.
     #[must_use]
     pub fn stamp(self, message: Message) -> Message {
         message.with_property(PROPERTY, self.to_string())
     }
 
-    /// The identity that a message carries.
+    /// Returns the identity that `message` carries, if any.
     pub fn of(message: &Message) -> Option<Self> {
         Self::parse(message.properties.get(PROPERTY)?.as_bytes())
     }
 
-    /// Reads what [`Identity`]'s `Display` writes: `producer.op.attempt;`.
+    /// Parses the `Display` format, `producer.op.attempt;`.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(text).ok()?.strip_suffix(';')?;
         let mut parts = text.split('.');
@@ -50,7 +51,7 @@ impl Identity {
 }
 
 impl std::fmt::Display for Identity {
-    /// The end mark keeps `1.2.3;` from being found within `1.2.30;` in raw bytes.
+    /// The terminator prevents a search of raw bytes from finding `1.2.3;` inside `1.2.30;`.
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(to, "{}.{}.{};", self.producer, self.op, self.attempt)
     }
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_survives_its_property_and_nothing_else_is_one() {
+    fn identity_round_trips_and_malformed_values_are_rejected() {
         let identity = Identity::new(1, 2, 30);
         let stamped = identity.stamp(Message::new("t", "b"));
         assert_eq!(Identity::of(&stamped), Some(identity));

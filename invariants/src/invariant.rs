@@ -1,43 +1,44 @@
-//! What every property is: a claim, and up to three moments at which it looks.
+//! The [`Invariant`] trait, the claim that describes an invariant, and the results of its checks.
 
 use crate::disk::NodeDisk;
 use crate::history::Event;
 use crate::violation::Violation;
 use crate::world::{Recovery, World};
 
-/// Violations of one property that are kept; the others are only counted.
+/// The maximum number of violations stored per invariant. Further violations are only counted.
 const VIOLATIONS_KEPT_MAX: usize = 16;
 
-/// A property in words.
+/// The human-readable description of an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Its name in the catalogue, such as `D1`.
+    /// The invariant's id in the catalogue, such as `D1`.
     pub id: &'static str,
-    /// What must hold, in one sentence.
+    /// The condition that must be true, in one sentence.
     pub sentence: &'static str,
-    /// Where it comes from.
+    /// The specification or known bug that motivates the invariant.
     pub source: &'static str,
-    /// What it does not see.
+    /// The cases that the invariant does not check.
     pub limits: &'static str,
 }
 
-/// Something that must never be broken. It draws no randomness and changes nothing but itself.
+/// A condition that every run must satisfy. An implementation must not draw random numbers or
+/// modify anything but its own state.
 pub trait Invariant {
-    /// What it claims.
+    /// Returns the description of this invariant.
     fn claim(&self) -> &'static Claim;
 
-    /// Looks at what a client just did or saw.
+    /// Checks an event that was just appended to the history.
     fn on_event(&mut self, _world: &World<'_>, _event: &Event, _found: &mut Found) {}
 
-    /// Looks at a node that was just started on a disk it had before.
+    /// Checks a node that has just started on an existing disk.
     fn on_recovery(&mut self, _world: &World<'_>, _recovery: &Recovery, _found: &mut Found) {}
 
-    /// Looks at everything when clients have drained and no fault strikes any more. `disks` are
-    /// what programs could read on each node, running or dead.
+    /// Checks the final state, after clients have drained and faults have ended. `disks` contains
+    /// the files that a process could read on each node, whether or not the node is running.
     fn when_quiet(&mut self, _world: &World<'_>, _disks: &[NodeDisk], _found: &mut Found) {}
 }
 
-/// What one property has checked and found.
+/// The check count and the violations of one invariant.
 #[derive(Clone, Debug)]
 pub struct Found {
     claim: &'static Claim,
@@ -48,13 +49,13 @@ pub struct Found {
 }
 
 impl Found {
-    /// Nothing yet.
+    /// Creates an empty result for `claim`.
     pub fn new(claim: &'static Claim) -> Self {
         Self { claim, node: None, checks: 0, broken: 0, violations: Vec::new() }
     }
 
-    /// Counts one real check. When it does not hold, keeps a violation with the fewest events that
-    /// show it (as indices of the history) and what `details` says.
+    /// Counts one check. If `holds` is false, records a violation with the description from
+    /// `details`. `events` should be the fewest history indexes that demonstrate the violation.
     pub fn check(
         &mut self,
         holds: bool,
@@ -80,27 +81,28 @@ impl Found {
         }
     }
 
-    /// Says which node the next checks are about, if any.
+    /// Sets or clears the node to which subsequent violations are attributed.
     pub fn about(&mut self, node: Option<&str>) {
         self.node = node.map(str::to_owned);
     }
 
-    /// What was claimed.
+    /// Returns the description of the invariant.
     pub fn claim(&self) -> &'static Claim {
         self.claim
     }
 
-    /// How often something was really checked. Zero over many runs means that it checks nothing.
+    /// Returns the number of checks performed. Zero over many runs means that the invariant is
+    /// never exercised.
     pub fn checks(&self) -> u64 {
         self.checks
     }
 
-    /// How often it did not hold.
+    /// Returns the number of checks that failed.
     pub fn broken(&self) -> u64 {
         self.broken
     }
 
-    /// The violations that were kept.
+    /// Returns the stored violations, which are the first few that occurred.
     pub fn violations(&self) -> &[Violation] {
         &self.violations
     }

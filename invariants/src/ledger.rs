@@ -1,98 +1,102 @@
-//! The faults that were really applied. An excuse that quotes no entry of it is none.
+//! The fault log: the faults that were actually injected. An invariant may excuse a loss only by
+//! citing an entry of this log.
 
 use std::ops::Range;
 
 use serde::Serialize;
 
-/// How long a full disk is full, in ms of true time: the ledger does not say when it ends.
+/// The assumed duration of a full disk in ms of true time, because the fault log does not record
+/// when it ends.
 const FULL_MS_MAX: u64 = 60_000;
 
-/// How long an entry of a ConsumeQueue is.
+/// The length of a ConsumeQueue entry in bytes.
 const ENTRY_LEN: u64 = 20;
 
-/// One kind of fault, or a step in a node's life.
+/// An injected fault, or a lifecycle event of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Fault {
-    /// PK: the process died; what it had written to files stays.
+    /// PK: the process was killed. Data that it had written to files survives.
     ProcessKill,
-    /// PL: the power failed; what was not synced may be lost or torn.
+    /// PL: the power failed. Data that was not fsynced may be lost or torn.
     PowerLoss,
     /// DL: the disk was lost or wiped.
     DiskLost,
-    /// BR: bytes of a file changed by themselves.
+    /// BR: bytes of a file were silently corrupted.
     BitRot {
-        /// The file.
+        /// The path of the corrupt file.
         path: String,
-        /// Where in it the changed bytes begin.
+        /// The file offset of the first corrupt byte.
         offset: u64,
-        /// How many bytes may have changed.
+        /// The number of bytes that may be corrupt.
         len: u64,
     },
-    /// MW: the device wrote a page elsewhere than it was told. Each such write has two entries: the
-    /// place that kept its old bytes, and the place that was written over.
+    /// MW: the device wrote a page to the wrong location. Each such write has two entries: one for
+    /// the range that kept its old bytes, and one for the range that was overwritten.
     Misdirected {
-        /// The file.
+        /// The path of the corrupt file.
         path: String,
-        /// Where in it the wrong bytes begin.
+        /// The file offset of the first wrong byte.
         offset: u64,
-        /// How many bytes may be wrong.
+        /// The number of bytes that may be wrong.
         len: u64,
     },
-    /// FE: a sync returned an error.
+    /// FE: an fsync returned an error.
     SyncError {
-        /// The file or directory.
+        /// The path of the file or directory.
         path: String,
     },
     /// FE: a write or a read returned an error.
     InputOutputError {
-        /// The file.
+        /// The path of the file.
         path: String,
     },
-    /// NS: a write or a creation found no space.
+    /// NS: a write or a file creation failed because the disk was full.
     NoSpace,
-    /// ST: the process or its disk stands still, or is so slow that flushes come late.
+    /// ST: the process or its disk stalled, or became slow enough to delay flushes.
     Stall {
-        /// For how long from now on; `u64::MAX` while nobody knows.
+        /// The duration of the stall, or `u64::MAX` if it is not yet known.
         for_ms: u64,
     },
-    /// EV: memory was tight and the kernel dropped the pages that it took for clean, also those
-    /// that a failed sync had left unwritten.
+    /// EV: under memory pressure, the kernel evicted the pages that it considered clean, including
+    /// pages that a failed fsync had left unwritten.
     PagesEvicted,
-    /// NP: something between this node and others: partition, loss, reset, delay.
+    /// NP: a network fault between this node and others, such as a partition, packet loss, a reset
+    /// or a delay.
     Network {
-        /// What, in words.
+        /// A description of the network fault.
         what: String,
-        /// For how long from now on.
+        /// The duration of the fault.
         for_ms: u64,
     },
-    /// CJ: the wall clock jumped, or runs wrong.
+    /// CJ: the wall clock jumped or started to drift.
     Clock {
-        /// By how much it is off from now on, in ms.
+        /// The clock's error from now on, in ms.
         off_by_ms: i64,
     },
-    /// RT: the node deleted the head of its log, or what it takes for it.
+    /// RT: the node deleted a log segment for retention. It should be the oldest segment.
     Deleted(Deletion),
-    /// The node was started and serves; a fault that only a process remembers ends here.
+    /// The node started and is serving. Faults that affect only a process's memory end here.
     Started,
-    /// The node was asked to stop and did.
+    /// The node shut down gracefully on request.
     Stopped,
-    /// The node itself said that it can go on no more; its process is ended behind this entry.
+    /// The node reported a fatal error. Its process is terminated after this entry.
     GaveUp,
-    /// The node serves its broker's name from now on: it was promoted, elected, or is back and has
-    /// fetched from the others what it lacked.
+    /// The node became the master or leader of its broker name. It was promoted, elected, or
+    /// restarted and fetched its missing data from the other replicas.
     Leads {
-        /// Where its log ended then: what stands below it has.
+        /// The end of the node's log at that moment. The node has all data below this offset.
         held_to: u64,
     },
-    /// The node has met another one that serves its broker's name, too, and follows it from now on.
+    /// The node found another master or leader for its broker name, and now follows that node.
     SteppedDown {
-        /// Since when both served, in ms of true time: what was answered since then may be of either.
+        /// The start of the split brain in ms of true time. Either node may have sent the responses
+        /// since then.
         both_since_ms: u64,
     },
 }
 
 impl Fault {
-    /// Two letters for reports and for the coverage table.
+    /// Returns the two-letter code that reports and the coverage table use.
     pub fn code(&self) -> &'static str {
         match self {
             Fault::ProcessKill => "PK",
@@ -115,7 +119,7 @@ impl Fault {
         }
     }
 
-    /// The file and the bytes of it that are not what was written there, and nobody was told.
+    /// Returns the file and byte range that this fault silently corrupted, if any.
     pub fn damage(&self) -> Option<(&str, Range<u64>)> {
         match self {
             Fault::BitRot { path, offset, len } | Fault::Misdirected { path, offset, len } => {
@@ -125,12 +129,12 @@ impl Fault {
         }
     }
 
-    /// Whether it damages a CommitLog.
+    /// Returns true if this fault corrupts a CommitLog.
     pub fn is_log_damage(&self) -> bool {
         self.damage().is_some_and(|(path, _)| is_log(path))
     }
 
-    /// Whether it damages a part of these bytes of a CommitLog.
+    /// Returns true if this fault corrupts any part of the given CommitLog range.
     pub(crate) fn strikes(&self, log: &Range<u64>) -> bool {
         let Some((path, range)) = self.damage().filter(|(path, _)| is_log(path)) else {
             return false;
@@ -141,14 +145,14 @@ impl Fault {
         })
     }
 
-    /// Whether it damages a part of the entry of a ConsumeQueue at that place.
+    /// Returns true if this fault corrupts the ConsumeQueue entry at queue offset `place`.
     fn strikes_entry(&self, queue: (&str, u32), place: u64) -> bool {
         let entry = place * ENTRY_LEN..(place + 1) * ENTRY_LEN;
         let struck = self.struck_bytes(queue);
         struck.is_some_and(|struck| struck.start < entry.end && entry.start < struck.end)
     }
 
-    /// The bytes of a queue that it damages.
+    /// Returns the byte range of the given queue that this fault corrupts, if any.
     pub(crate) fn struck_bytes(&self, (topic, queue_id): (&str, u32)) -> Option<Range<u64>> {
         let (path, range) = self.damage()?;
         let mut parts = path.rsplit('/');
@@ -159,17 +163,17 @@ impl Fault {
         base.filter(|_| is_it).map(|base| base + range.start..base.saturating_add(range.end))
     }
 
-    /// Whether it ends the process of its node.
+    /// Returns true if this fault terminates the node's process.
     pub fn ends(&self) -> bool {
         matches!(self, Fault::ProcessKill | Fault::PowerLoss | Fault::DiskLost | Fault::Stopped)
     }
 
-    /// Whether it is a sync of a CommitLog file, or of their directory, that failed.
+    /// Returns true for a failed fsync of a CommitLog segment or of the CommitLog directory.
     pub fn is_log_sync_error(&self) -> bool {
         matches!(self, Fault::SyncError { path } if is_log(path))
     }
 
-    /// Whether it is a sync, a write or a read of the CommitLog that failed.
+    /// Returns true for a failed fsync, write or read of the CommitLog.
     pub fn is_log_error(&self) -> bool {
         match self {
             Fault::SyncError { path } | Fault::InputOutputError { path } => is_log(path),
@@ -177,62 +181,64 @@ impl Fault {
         }
     }
 
-    /// Whether it is a sync, a write or a read that failed, whatever the file.
+    /// Returns true for a failed fsync, write or read of any file.
     pub fn is_disk_error(&self) -> bool {
         matches!(self, Fault::SyncError { .. } | Fault::InputOutputError { .. })
     }
 
-    /// Where the CommitLog file starts whose sync failed.
+    /// Returns the base offset of the CommitLog segment whose fsync failed, if this is such a
+    /// fault.
     pub fn failed_log_sync_base(&self) -> Option<u64> {
         let Fault::SyncError { path } = self else { return None };
         path.rsplit('/').next().filter(|_| is_log(path))?.parse().ok()
     }
 }
 
-/// Whether a path is of the CommitLog: a file, or the directory.
+/// Returns true if `path` is a CommitLog segment or the CommitLog directory.
 fn is_log(path: &str) -> bool {
     path.split('/').any(|part| part == "commitlog")
 }
 
-/// One file of a CommitLog that a program removed while newer ones were left: not the cut of a
-/// recovery, which takes the newest first.
+/// The removal of a CommitLog segment while newer segments remained. Truncation during recovery is
+/// not a deletion, because it removes the newest segment first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Deletion {
-    /// Where the file started.
+    /// The base offset of the segment.
     pub base: u64,
-    /// Where it ended: nothing below is owed any more.
+    /// The end offset of the segment. Messages below this offset are no longer guaranteed.
     pub end: u64,
-    /// When its newest record was stored, in ms; `None` without a record.
+    /// The store timestamp of the segment's newest record in ms, or `None` if it had no records.
     pub newest_ms: Option<u64>,
-    /// The true time of the removal in ms; a node without a clock fault shows the same.
+    /// The true time of the removal in ms. It equals the node's wall clock unless there was a clock
+    /// fault.
     pub at_ms: u64,
-    /// So long the node keeps records, in ms.
+    /// The node's retention time in ms.
     pub kept_ms: u64,
-    /// How full the disk was, in percent of its size.
+    /// The disk usage at the time of the removal, in percent.
     pub used_percent: u64,
-    /// Above this the node deletes whatever the age.
+    /// The disk usage, in percent, above which the node deletes segments regardless of their age.
     pub forcible_percent: u64,
-    /// Whether an older file was left.
+    /// Whether an older segment remained.
     pub older_left: bool,
-    /// Whether no newer file held a record.
+    /// Whether this was the last segment that contained a record.
     pub was_last: bool,
 }
 
-/// One entry of the ledger.
+/// One entry of the fault log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Entry {
-    /// Its place in the ledger.
+    /// The entry's index in the fault log.
     pub index: usize,
-    /// When, in ms of true time.
+    /// The time of the fault in ms of true time.
     pub at_ms: u64,
-    /// The node it struck.
+    /// The affected node.
     pub node: String,
-    /// What it was.
+    /// The fault or lifecycle event.
     pub fault: Fault,
 }
 
 impl Entry {
-    /// When what it disturbs is over, in ms of true time.
+    /// Returns when the fault's effect ends, in ms of true time.
     pub fn ends_ms(&self) -> u64 {
         match self.fault {
             Fault::Stall { for_ms } | Fault::Network { for_ms, .. } => {
@@ -244,20 +250,20 @@ impl Entry {
     }
 }
 
-/// All faults of a run so far, in order of true time. Only ever appended to.
+/// The fault log: an append-only list of all faults in a run, ordered by true time.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger(Vec<Entry>);
 
 impl Ledger {
-    /// An empty ledger.
+    /// Creates an empty fault log.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Notes a fault that was applied, and returns its index.
+    /// Appends an injected fault and returns its index.
     ///
     /// # Panics
-    /// When `at_ms` lies before the last entry.
+    /// Panics if `at_ms` is earlier than the last entry.
     pub fn append(&mut self, at_ms: u64, node: impl Into<String>, fault: Fault) -> usize {
         let index = self.0.len();
         assert!(
@@ -268,24 +274,24 @@ impl Ledger {
         index
     }
 
-    /// The entries, oldest first.
+    /// Returns all entries, oldest first.
     pub fn entries(&self) -> &[Entry] {
         &self.0
     }
 
-    /// The entries of one node, oldest first.
+    /// Returns the entries of `node`, oldest first.
     pub fn of<'a>(&'a self, node: &str) -> impl DoubleEndedIterator<Item = &'a Entry> {
         self.0.iter().filter(move |entry| entry.node == node)
     }
 
-    /// Why `node` does not run now: the fault that ended it, if no start followed.
+    /// Returns the fault that terminated `node`, or `None` if the node is running.
     pub fn down(&self, node: &str) -> Option<&Entry> {
         let is_step = |entry: &&Entry| entry.fault.ends() || entry.fault == Fault::Started;
         self.of(node).rev().find(is_step).filter(|entry| entry.fault.ends())
     }
 
-    /// Whether an entry is no fault, but what a start or the change of a leader leaves: a broker stops,
-    /// and starts at once in its new role.
+    /// Returns true if `entry` is a normal part of a startup or a leader change rather than a
+    /// fault. On a role change, a broker stops and immediately restarts in its new role.
     pub(crate) fn is_change_of_role(&self, entry: &Entry) -> bool {
         let is_start = |it: &Entry| it.fault == Fault::Started && it.at_ms == entry.at_ms;
         match entry.fault {
@@ -295,7 +301,7 @@ impl Ledger {
         }
     }
 
-    /// The entries of `node` since it was last started before `until_ms`, up to then.
+    /// Returns the entries of `node` from its last startup before `until_ms` up to `until_ms`.
     pub fn since_start(&self, node: &str, until_ms: u64) -> Vec<&Entry> {
         let mut since: Vec<&Entry> = Vec::new();
         for entry in self.of(node).take_while(|entry| entry.at_ms <= until_ms) {
@@ -307,13 +313,13 @@ impl Ledger {
         since
     }
 
-    /// The first sync, write or read of `node`'s log that failed since it was last started.
+    /// Returns the first failed fsync, write or read of `node`'s log since its last startup.
     pub fn failed_log(&self, node: &str) -> Option<&Entry> {
         let since = self.since_start(node, u64::MAX);
         since.into_iter().find(|entry| entry.fault.is_log_error())
     }
 
-    /// The deletions of one node, oldest first.
+    /// Returns the segment deletions of `node`, oldest first.
     pub fn deletions<'a>(&'a self, node: &str) -> impl Iterator<Item = &'a Deletion> {
         self.of(node).filter_map(|entry| match &entry.fault {
             Fault::Deleted(deletion) => Some(deletion),
@@ -321,8 +327,9 @@ impl Ledger {
         })
     }
 
-    /// The deletions of one node since its last process ended, newest first: while it starts, what
-    /// this start deleted, because the disk was full for instance.
+    /// Returns the segment deletions of `node` since its last process exited, newest first. During
+    /// a startup, these are the segments that the startup itself deleted, for example on a full
+    /// disk.
     pub fn deletions_since_end<'a>(&'a self, node: &str) -> impl Iterator<Item = &'a Deletion> {
         let since = self.of(node).rev().take_while(|entry| !entry.fault.ends());
         since.filter_map(|entry| match &entry.fault {
@@ -331,37 +338,39 @@ impl Ledger {
         })
     }
 
-    /// Whether an entry of `node` damages a part of these bytes of its CommitLog.
+    /// Returns true if a fault corrupted any part of the given range of `node`'s CommitLog.
     pub fn is_struck(&self, node: &str, log: &Range<u64>) -> bool {
         self.of(node).any(|entry| entry.fault.strikes(log))
     }
 
-    /// The same since its last process ended: while it starts, what struck during this start.
+    /// Returns true if a fault corrupted the given CommitLog range since `node`'s last process
+    /// exited. During a startup, this covers the faults of that startup.
     pub fn is_struck_since_end(&self, node: &str, log: &Range<u64>) -> bool {
         let mut since = self.of(node).rev().take_while(|entry| !entry.fault.ends());
         since.any(|entry| entry.fault.strikes(log))
     }
 
-    /// Whether an entry of `node` damages the entry of a ConsumeQueue at that place.
+    /// Returns true if a fault corrupted `node`'s ConsumeQueue entry at queue offset `place`.
     pub fn is_entry_struck(&self, node: &str, queue: (&str, u32), place: u64) -> bool {
         self.of(node).any(|entry| entry.fault.strikes_entry(queue, place))
     }
 
-    /// Whether this entry of a queue, or one before it, was damaged: a start makes the queue anew from
-    /// there.
+    /// Returns true if a fault corrupted the queue entry at `place` or an earlier entry. Recovery
+    /// rebuilds the queue from the corrupt entry onward.
     pub fn is_made_anew(&self, node: &str, queue: (&str, u32), place: u64) -> bool {
         let strikes = |fault: &Fault| fault.struck_bytes(queue);
         let mut struck = self.of(node).filter_map(|entry| strikes(&entry.fault));
         struck.any(|struck| struck.start < (place + 1) * ENTRY_LEN)
     }
 
-    /// The same since its last process ended.
+    /// Returns true if a fault corrupted the queue entry at `place` since `node`'s last process
+    /// exited.
     pub fn is_entry_struck_since_end(&self, node: &str, queue: (&str, u32), place: u64) -> bool {
         let mut since = self.of(node).rev().take_while(|entry| !entry.fault.ends());
         since.any(|entry| entry.fault.strikes_entry(queue, place))
     }
 
-    /// The first entry of `node` that damages what its CommitLog holds.
+    /// Returns the first fault that corrupted `node`'s CommitLog.
     pub fn log_rot(&self, node: &str) -> Option<&Entry> {
         self.of(node).find(|entry| entry.fault.damage().is_some_and(|(path, _)| is_log(path)))
     }

@@ -1,17 +1,19 @@
-//! What must never happen: history, ledger, promises and one property per file.
+//! The correctness checks of the simulator, with one invariant per file.
 //!
-//! Verdicts come from three things only: what clients did and saw ([`history`]), the faults that
-//! were really applied ([`ledger`]), and the raw disks, read by a decoder of their own ([`disk`]).
-//! Never from the product's memory: it would inherit the product's mistakes.
+//! Invariants use only three inputs: the operations and observations of clients ([`history`]), the
+//! faults that were actually injected ([`ledger`]), and the raw disks, read by an independent
+//! decoder ([`disk`]). They never read the product's memory, because that would inherit the
+//! product's bugs.
 //!
-//! *Invariant:* this package is pure. It knows no clock, no randomness and no file; it observes and
-//! changes nothing. Whatever a property excuses, it excuses with an entry of the ledger, by way of
-//! the one function [`promise::owes`]. The exception is the reference model in `model.rs`, which
+//! *Invariant:* this crate is pure. It uses no clock, randomness or file system, and it does not
+//! affect the run. An invariant may excuse a loss only with an entry of the fault log, through the
+//! single function [`promise::owes`]. The exception is the reference model in `model.rs`, which
 //! checks durability independently of that function.
 //!
-//! How to use it: make a [`Watch`] with [`all`] properties, feed it, and read its violations.
+//! To use the crate, create a [`Watch`] with [`all`] invariants, pass it the events and faults of a
+//! run, and read its violations.
 //!
-//! `README.md` has the table of all properties; each stands in a file of its family.
+//! `README.md` lists all invariants. Each family of invariants has its own directory.
 
 mod answer;
 mod consumer;
@@ -65,7 +67,7 @@ pub use watch::Watch;
 
 use invariant::Invariant;
 
-/// Every property there is, each fresh. What was found first in the order of this list leads a report.
+/// Returns a new instance of every invariant. Reports list violations in this order.
 pub fn all() -> Vec<Box<dyn Invariant>> {
     let families = [
         durability::all(),
@@ -96,7 +98,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_property_has_a_name_of_its_own_and_says_what_it_does_not_see() {
+    fn every_invariant_has_a_unique_id_and_documents_its_limits() {
         let claims: Vec<_> = super::all().iter().map(|invariant| invariant.claim()).collect();
         let ids: BTreeSet<&str> = claims.iter().map(|claim| claim.id).collect();
         assert_eq!(ids.len(), claims.len(), "two properties have one name");

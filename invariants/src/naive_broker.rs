@@ -1,8 +1,9 @@
-//! A naive broker under faults: all properties at once must be silent about it, and each bug that
-//! is planted in it must be told by the property that is meant for it.
+//! Tests all invariants together against a toy broker under faults. No invariant may fail for the
+//! correct broker, and each planted bug must be caught by the intended invariant.
 //!
-//! One queue whose log is a list. Clients overlap, answers are late or lost, the power fails and
-//! leaves pages in any order. Everything is drawn from a seed by a small generator of its own.
+//! The broker has one queue, and its log is a list. Client requests overlap, responses are late or
+//! lost, and a power failure keeps an arbitrary subset of the unflushed pages. A small built-in
+//! generator derives all choices from a seed.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,7 @@ use crate::testing::{
 use crate::watch::Watch;
 use crate::world::{Recovery, RecoveryEnd};
 
-/// What is wrong with the broker.
+/// A bug that can be planted in the toy broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
@@ -43,7 +44,7 @@ enum Bug {
     FindsNothing,
 }
 
-/// Numbers from a seed (splitmix64).
+/// A seeded pseudo-random number generator (splitmix64).
 struct Draw(u64);
 
 impl Draw {
@@ -68,13 +69,13 @@ struct Model {
     now_ms: u64,
     sent: u32,
     log: Vec<Identity>,
-    /// How much of the log is durable.
+    /// The number of durable messages at the start of the log.
     durable: usize,
-    /// When the oldest message that is not durable was appended.
+    /// The append time of the oldest message that is not yet durable.
     waiting_since_ms: u64,
-    /// Whether a sync failed since the last start.
+    /// Whether an fsync has failed since the last startup.
     poisoned: bool,
-    /// Answers and deliveries on their way.
+    /// The responses and deliveries that are in flight.
     on_their_way: Vec<What>,
     processed: BTreeSet<Identity>,
 }
@@ -123,7 +124,7 @@ impl Model {
         self.watch
     }
 
-    /// Lets time pass; what waits for its flush is flushed in time.
+    /// Advances the clock, and flushes pending appends before their deadline.
     fn pass(&mut self, ms: u64) {
         self.now_ms += ms;
         if self.now_ms - self.waiting_since_ms > HORIZON_MS / 2 && self.bug != Bug::NeverFlushes {
@@ -141,7 +142,7 @@ impl Model {
         self.watch.record(self.now_ms, what);
     }
 
-    /// Records now or later, or never.
+    /// Records a response immediately, delays it, or drops it.
     fn tell(&mut self, what: What) {
         match self.draw.below(8) {
             0 => {}
@@ -187,7 +188,7 @@ impl Model {
             if self.bug == Bug::StoresTwice && self.draw.one_in(4) {
                 self.append(id);
             }
-            // A flush that takes too long is told as such.
+            // A correct broker reports a flush timeout as `WEAK`.
             let lies = match self.bug {
                 Bug::AcksBeforeFlush => true,
                 Bug::AcksAfterFailedSync => self.poisoned,
@@ -198,7 +199,7 @@ impl Model {
         self.tell(What::SendEnded { id, outcome });
     }
 
-    /// How much of the log readers may see.
+    /// Returns the number of messages that are visible to readers.
     fn visible(&self) -> usize {
         match self.flush {
             Flush::Sync if self.bug != Bug::ShowsBeforeFlush => self.durable,
@@ -259,8 +260,8 @@ impl Model {
         self.restart(Fault::ProcessKill, before, kept);
     }
 
-    /// The device holds what is durable, perhaps some of what follows, and perhaps more behind a
-    /// page that it lost.
+    /// Simulates a power failure. The device keeps all durable records, possibly some that follow,
+    /// and possibly more after a lost page.
     fn fail_power(&mut self) {
         let loose = (self.log.len() - self.durable) as u64;
         let kept = self.durable + self.draw.below(loose + 1) as usize;
@@ -302,7 +303,7 @@ impl Model {
 
     fn disk(&self, len: usize) -> NodeDisk {
         let mut image = image(&self.log[..len]);
-        // A checkpoint that runs ahead vouches for what is not there yet.
+        // With this bug, the checkpoint covers a record that is not durable yet.
         let ahead = usize::from(self.bug == Bug::VouchesTooEarly);
         let vouched = address((self.durable.min(len) + ahead) as u64);
         image.insert("store/checkpoint".to_owned(), checkpoint(vouched, 7).into());
@@ -316,7 +317,8 @@ impl Model {
         NodeDisk::new("n", image)
     }
 
-    /// Starts anew if need be, waits for everything, reads everything back.
+    /// Restarts the broker if an fsync failed, completes all pending work, and reads the queue
+    /// back.
     fn settle(&mut self) {
         if self.poisoned {
             self.kill();
@@ -344,7 +346,7 @@ impl Model {
     }
 }
 
-/// The files without the record at the n-th place of the log.
+/// Returns the disk with the n-th record of the log overwritten with zeros.
 fn wiped(image: DiskImage, n: u64) -> NodeDisk {
     let path = image.keys().filter(|path| path.contains("commitlog")).nth(n as usize / 5);
     let path = path.expect("the record's file").clone();
@@ -355,7 +357,7 @@ fn wiped(image: DiskImage, n: u64) -> NodeDisk {
     })
 }
 
-/// The properties that runs broke, up to the first that broke the one that is looked for.
+/// Returns the ids of the violated invariants. Runs seeds until invariant `wanted` is violated.
 fn broken(bug: Bug, flush: Flush, wanted: &str) -> BTreeSet<&'static str> {
     let mut broken = BTreeSet::new();
     for seed in 0..RUNS {
@@ -368,14 +370,14 @@ fn broken(bug: Bug, flush: Flush, wanted: &str) -> BTreeSet<&'static str> {
     broken
 }
 
-/// How many seeds a bug may take.
+/// The maximum number of seeds within which a planted bug must be caught.
 const RUNS: u64 = 300;
 
 mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_without_bugs_is_never_accused() {
+    fn correct_broker_violates_no_invariant() {
         for flush in [Flush::Sync, Flush::Async] {
             for seed in 0..RUNS {
                 let violations = Model::new(Bug::None, flush, seed).run().violations();
@@ -386,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn every_property_that_the_model_can_reach_really_checks() {
+    fn every_reachable_invariant_performs_checks() {
         let mut checks = std::collections::BTreeMap::new();
         for flush in [Flush::Sync, Flush::Async] {
             for seed in 0..50 {
@@ -395,9 +397,9 @@ mod tests {
                 }
             }
         }
-        // The model has no transactions. It deletes nothing, has room without end and no keys, nobody probes it, no disk
-        // of it rots, nobody creates topics; its one consumer is no group, and its pulls do not wait. Nothing is
-        // delayed or popped, and there is one copy.
+        // The toy broker cannot exercise these invariants. It has no transactions, retention, disk
+        // limit, keys, prober, corruption or topic creation. Its single consumer is not a group,
+        // and its pulls are never suspended. It has no delayed messages, pop or replication.
         const BEYOND: &str = "L1 L4 L6 L8 L10 L13 H1 H2 H3 H4 H5 H6 H7 B1 C1 C10 C11 C2 C4 C5 C6 C7 C9 D12 D8 D9 E1 E2 E3 E4 E5 \
                               I19 LP1 LP2 LV1 N2 N3 N4 O3 O5 P5 S11 R1 R2 R3 R5 R7 R8 R9 R11 P7 P9 Y1 Y2 Y3 Y4 Y5 Y6 Y7 Y8 Y10 Y11 \
                               T1 T2 T3 T4 T5 T6 T7 T8 T9 T10 T11 T12 T13";
@@ -408,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn each_bug_is_told_by_the_property_that_is_meant_for_it() {
+    fn each_planted_bug_is_caught_by_its_invariant() {
         for (bug, flush, id) in [
             (Bug::AcksBeforeFlush, Flush::Sync, "D1"),
             (Bug::AcksBeforeFlush, Flush::Sync, "D4"),

@@ -1,43 +1,47 @@
-//! The one table that says what an answer proves: nobody else judges a response code.
+//! Classifies the result of a request. This is the only table in which invariants interpret
+//! response codes.
 
 use serde::Serialize;
 
-/// What the end of a request proves.
+/// What the result of a request proves about its effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Class {
-    /// The configured promise is met.
+    /// The request succeeded with the configured durability guarantee.
     Ok,
-    /// Stored, but the promise is not met: owed only what an append in one process owes.
+    /// The message is stored, but is only as durable as an unflushed local append.
     Weak,
-    /// Nothing was appended or changed.
+    /// The request had no effect.
     Rejected,
-    /// Anything may have happened, or may still: once for each attempt, at any later moment.
+    /// The request may have taken effect, or may still do so at any later time, at most once per
+    /// attempt.
     Unknown,
 }
 
-/// How a request ended at the client.
+/// How a request ended, as seen by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The answer with this response code came.
+    /// The client received a response with this code.
     Answered(i32),
-    /// No byte of the request left: no connection, or a check of the client's own.
+    /// No byte of the request was sent, because there was no connection or client-side validation
+    /// failed.
     NotSent,
-    /// The deadline passed after the request left.
+    /// The request was sent, and its deadline passed.
     TimedOut,
-    /// The connection ended after the request left, the client was killed, or the answer could
-    /// not be read.
+    /// The request was sent, and then the connection closed, the client was killed, or the response
+    /// could not be decoded.
     Lost,
 }
 
-/// What kinds of request there are, as far as answers mean different things.
+/// The categories of request whose response codes have different meanings.
 enum Request {
-    /// Appends a message: 10, 310, 320, 324, 325, and 36 (hand a message back).
+    /// A request that appends a message: codes 10, 310, 320, 324, 325, and 36 (send back for
+    /// retry).
     Append,
-    /// Everything else, where code 0 says that it is done.
+    /// Any other request. Response code 0 means that it completed.
     Other,
 }
 
-/// The class of a request with `request_code` that ended so.
+/// Returns the outcome class of a request with `request_code` that ended with `end`.
 pub fn classify(request_code: i32, end: End) -> Class {
     let code = match end {
         End::NotSent => return Class::Rejected,
@@ -66,11 +70,11 @@ fn append(response_code: i32) -> Class {
         // SYSTEM_BUSY, REQUEST_CODE_NOT_SUPPORTED: never executed.
         2 | 3 => Class::Rejected,
         // MESSAGE_ILLEGAL, SERVICE_NOT_AVAILABLE, VERSION_NOT_SUPPORTED, NO_PERMISSION,
-        // TOPIC_NOT_EXIST: each found before the append.
+        // TOPIC_NOT_EXIST: the broker detects each of these before the append.
         13..=17 => Class::Rejected,
         // SUBSCRIPTION_GROUP_NOT_EXIST, FLOW_CONTROL
         26 | 215 => Class::Rejected,
-        // SYSTEM_ERROR says nothing about when; neither do codes this table does not know.
+        // SYSTEM_ERROR and unknown codes can occur before or after the append.
         _ => Class::Unknown,
     }
 }
@@ -92,7 +96,7 @@ mod tests {
     const SENDS: [i32; 6] = [10, 36, 310, 320, 324, 325];
 
     #[test]
-    fn a_request_that_left_and_was_not_answered_is_unknown() {
+    fn sent_request_without_a_response_is_unknown() {
         for request in SENDS.into_iter().chain([15, 17]) {
             assert_eq!(classify(request, End::TimedOut), Class::Unknown);
             assert_eq!(classify(request, End::Lost), Class::Unknown);
@@ -101,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_of_a_send_stands_in_its_class() {
+    fn every_send_response_code_has_the_expected_class() {
         for request in SENDS {
             for code in -2_000..4_000 {
                 let expected = match code {

@@ -1,25 +1,27 @@
-//! The durability guarantee: what a broker's name owes for a message, given the faults that really
-//! happened to its copies.
+//! The durability guarantee: decides whether a broker must still have a message, given the faults
+//! that were injected on its replicas.
 //!
-//! The only place that knows modes of replication. [`fate()`] says what became of the message on one
-//! copy; [`owes`] combines the copies:
+//! This module contains the rules for the replication modes. [`fate()`] determines the state of a
+//! message on one replica, and [`owes`] combines the results for all replicas:
 //!
-//! | Mode, outcome | Must be there | Joint limit: beyond it, may |
+//! | Mode, outcome | The message must exist | A loss is excused if |
 //! |---|---|---|
-//! | alone | while its copy keeps it | |
-//! | asynchronous master, `OK` | while the copy that serves keeps it | another copy serves from now on and had not got it |
-//! | synchronous master, seen | as with an asynchronous master: a slave may have been missing | |
-//! | synchronous master, `OK` | while one of those that had it keeps it | as many copies as had to have it may have lost it; or, under ASYNC_FLUSH, a master lost it unflushed and could not reach a slave when it restarted |
+//! | standalone | while the only replica keeps it | |
+//! | asynchronous master, `OK` | while the serving replica keeps it | a replica that lacks it becomes the master |
+//! | synchronous master, read by a client | as for an asynchronous master, because a slave may have been absent | |
+//! | synchronous master, `OK` | while one of the replicas that had it keeps it | as many replicas as had to acknowledge it may have lost it; or, under `ASYNC_FLUSH`, a master lost it unflushed and could not reach a slave when it restarted |
 //! | raft, `OK` | while a majority keeps it | more than a minority may have lost it |
-//! | any, `WEAK` or `WAIT=false` | as with an asynchronous master | |
+//! | any, `WEAK` or `WAIT=false` | as for an asynchronous master | |
 //! | any, `UNKNOWN` | never | |
-//! | any, `REJECTED` | it must not | |
+//! | any, `REJECTED` | it must not exist | |
 //!
-//! A leadership change never excuses a message that a raft group or a synchronous pair acknowledged.
-//! Split brain excuses it only if the old master had another slave to acknowledge it with.
+//! A leadership change never excuses a message that a raft group or a synchronous pair
+//! acknowledged. Split brain excuses it only if the old master had another slave to acknowledge it
+//! with.
 //!
-//! A synchronous master may repair damage of its log or report it, so damage where it serves excuses
-//! a loss; raft repairs it from the others. What one copy deleted because it was old is owed by none.
+//! A synchronous master may either repair or report corruption of its log, so corruption on the
+//! serving replica excuses a loss. A raft group repairs corruption from its other replicas. Once
+//! retention has deleted a message on one replica, no replica has to keep it.
 
 use std::collections::BTreeMap;
 
@@ -33,41 +35,42 @@ pub use crate::fate::{Fate, Flush, Replica, Said, commit_horizon_ms, fate, horiz
 /// documented wait is 5 s; the margin allows for clock drift.
 const SLAVE_WAIT_MS_MIN: u64 = 4_500;
 
-/// How the copies of a broker's log depend on each other.
+/// The replication mode of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replication {
-    /// There is one copy.
+    /// A standalone broker with a single replica.
     Alone,
-    /// ASYNC_MASTER: an answer waits for the copy that serves only.
+    /// `ASYNC_MASTER`: a response waits only for the master.
     AsyncMaster,
-    /// SYNC_MASTER: an `OK` waits until so many copies have the message, with the one that serves.
+    /// `SYNC_MASTER`: an `OK` response waits until `in_sync` replicas have the message.
     SyncMaster {
-        /// How many.
+        /// The number of replicas that must have the message, including the master.
         in_sync: usize,
     },
-    /// A group that elects who serves; an `OK` waits for a majority.
+    /// A replica group with an elected leader. An `OK` response waits for a majority.
     Raft,
 }
 
-/// A broker as clients know it: a name, behind which there are copies.
+/// A broker as clients see it: one broker name that is served by one or more replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// How they depend on each other.
+    /// The replication mode.
     pub replication: Replication,
-    /// The copies, at least one. The first serves until the ledger says that another does.
+    /// The replicas, of which there is at least one. The first is the master or leader until the
+    /// fault log records a change.
     pub copies: Vec<Replica>,
-    /// When it asks about half messages.
+    /// The broker's transaction check settings.
     pub checks: Checks,
 }
 
-/// When a broker asks producers about half messages that nobody decides.
+/// The settings that control when a broker sends transaction checks for pending half messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checks {
-    /// `transactionTimeOut`, in ms: how long after it was stored.
+    /// `transactionTimeOut`: the time from storing a half message to its first check, in ms.
     pub timeout_ms: u64,
-    /// `transactionCheckInterval`, in ms: how long after the question before.
+    /// `transactionCheckInterval`: the time between two checks, in ms.
     pub interval_ms: u64,
-    /// `transactionCheckMax`: how often at the most.
+    /// `transactionCheckMax`: the maximum number of checks per half message.
     pub max: u32,
 }
 
@@ -78,12 +81,12 @@ impl Default for Checks {
 }
 
 impl Broker {
-    /// A broker with one copy.
+    /// Returns a standalone broker with a single replica.
     pub fn alone(copy: Replica) -> Self {
         Self { replication: Replication::Alone, copies: vec![copy], checks: Checks::default() }
     }
 
-    /// The copy that served at `at_ms` of true time.
+    /// Returns the replica that was the master or leader at `at_ms` of true time.
     pub fn served_by<'a>(&'a self, at_ms: u64, ledger: &Ledger) -> &'a Replica {
         let first = &self.copies[0];
         if self.copies.len() == 1 {
@@ -93,7 +96,8 @@ impl Broker {
         leads.last().map_or(first, |(_, copy, _)| copy)
     }
 
-    /// Each time a copy began to serve, with how far its log reached.
+    /// Returns each leadership change: its fault log entry, the new leader, and the end of that
+    /// leader's log.
     fn leads<'a, 'l>(
         &'a self,
         ledger: &'l Ledger,
@@ -109,39 +113,41 @@ impl Broker {
 /// The brokers of a run, by broker name.
 pub type Cluster = BTreeMap<String, Broker>;
 
-/// What is owed.
+/// What the durability guarantee requires for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owed {
-    /// It must be there.
+    /// The message must exist.
     Must,
-    /// It may be there or not.
+    /// The message may or may not exist.
     May(Excuse),
-    /// It must not be there, nor ever have been.
+    /// The message must not exist, and must never have existed.
     MustNot,
 }
 
 impl Owed {
-    /// Whether it must be there.
+    /// Returns true if the message must exist.
     pub fn is_must(self) -> bool {
         self == Owed::Must
     }
 }
 
-/// Why a loss is no violation.
+/// The reason why the loss of a message is not a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Excuse {
-    /// The outcome was `UNKNOWN`, so nothing was promised.
+    /// The outcome was `UNKNOWN`, so the broker gave no guarantee.
     Unknown,
-    /// The ledger's entry with this index.
+    /// The fault log entry with this index may have caused the loss.
     Fault(usize),
 }
 
-/// What `broker` owes for a message of which that was said, after all faults in the ledger.
+/// Returns what the durability guarantee of `broker` requires for a message with the response
+/// `said`, after all faults in the fault log.
 pub fn owes(said: &Said, broker: &Broker, ledger: &Ledger) -> Owed {
     let excuse = match (said.class, broker.replication) {
         (Class::Unknown, _) => return Owed::May(Excuse::Unknown),
         (Class::Rejected, _) => return Owed::MustNot,
-        // Without a slave in sync, what one copy holds is shown.
+        // Reads are excluded here, because a master without an in-sync slave exposes data that only
+        // it has.
         (Class::Ok, Replication::SyncMaster { in_sync }) if said.waits && !said.shown => {
             let server = broker.served_by(u64::MAX, ledger);
             let here = committed_fate(said, server, ledger).excuse();
@@ -213,10 +219,11 @@ fn was_peer_unreachable(from_ms: u64, lead: &Entry, broker: &Broker, ledger: &Le
     })
 }
 
-/// The entry with which the message may have gone from the copy that serves. Who begins to serve
-/// without it had not got it; who has it answers for it from then on.
+/// Returns the fault log entry that may have removed the message from the serving replica. A new
+/// leader that lacks the message excuses its loss. A new leader that has the message must keep it
+/// from then on.
 fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize> {
-    // What a client was shown may have been on its way for long.
+    // A read response may have been in flight for a long time.
     let mut since_ms = if said.shown { said.from_ms } else { said.at_ms };
     let (mut said, mut server) = (*said, broker.served_by(since_ms, ledger));
     let mut held = 0;
@@ -250,10 +257,12 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
             } else if copy.node != server.node {
                 return Some(lead.index);
             } else if said.address.is_some() {
-                // It lacked the message when it began to serve again: something took it before.
+                // The same replica resumed leading without the message, so an earlier fault must
+                // explain the loss.
                 let excuse = fate_since(&said, server, ledger, held).excuse();
                 let excuse = excuse.filter(|index| *index < lead.index);
-                // What was shown later may also have been stored later.
+                // A message that was read after this leadership change may also have been stored
+                // after it.
                 if excuse.is_some() || lead.at_ms > said.at_ms {
                     return excuse;
                 }
@@ -263,8 +272,9 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
     fate_since(&said, server, ledger, held).excuse()
 }
 
-/// Whether whoever took the message had begun to lead without an end that another copy may have: that end
-/// may stand where the message was, once both have lost what came later.
+/// Returns true if the replica that accepted the message had become leader without a log tail that
+/// another replica may have. If both later lose their newer data, that old tail can occupy the
+/// message's log offset.
 fn had_left_behind(said: &Said, broker: &Broker, ledger: &Ledger) -> bool {
     let Some(address) = said.address else { return false };
     let last = broker.leads(ledger).take_while(|(lead, ..)| lead.at_ms <= said.at_ms).last();
@@ -275,7 +285,8 @@ fn had_left_behind(said: &Said, broker: &Broker, ledger: &Ledger) -> bool {
     })
 }
 
-/// The end of a time when two copies served at `at_ms`: nobody knows which of them has what was said.
+/// Returns the step-down that ended a split brain covering `at_ms`. During a split brain it is
+/// unknown which replica sent a response.
 fn two_served<'l>(at_ms: u64, broker: &Broker, ledger: &'l Ledger) -> Option<&'l Entry> {
     ledger.entries().iter().find(|entry| match entry.fault {
         Fault::SteppedDown { both_since_ms } => {
@@ -339,10 +350,10 @@ mod tests {
     const MUST: Owed = Owed::Must;
     const MAY: Owed = Owed::May(Excuse::Fault(0));
 
-    /// Scenario: 1. a delayed message is sent; 2. its broker is killed and started; 3. the message is
-    /// delivered, and seen; 4. the power fails.
+    /// Scenario: a delayed message is sent, its broker is killed and restarted, the message is
+    /// delivered and read, and then the power fails.
     #[test]
-    fn what_was_stored_long_after_a_start_may_go_until_its_own_flush() {
+    fn message_stored_long_after_a_startup_has_its_own_flush_horizon() {
         for (lost_ms, is_must) in [(20_000 + H, false), (20_001 + H, true)] {
             let mut ledger = Ledger::new();
             ledger.append(1_005, "n", Fault::ProcessKill);
@@ -353,10 +364,10 @@ mod tests {
         }
     }
 
-    /// Scenario: 1. a send waits for its master; 2. that begins to lead again, and stores it; 3. a client
-    /// sees it; 4. the power fails before it is flushed.
+    /// Scenario: a send waits for its master, the master resumes leading and stores the message, a
+    /// client reads it, and the power fails before the flush.
     #[test]
-    fn what_was_seen_may_have_been_stored_after_its_master_began_to_lead() {
+    fn read_message_may_have_been_stored_after_the_leader_change() {
         let mut pair = broker(Flush::Async);
         pair.replication = Replication::SyncMaster { in_sync: 2 };
         pair.copies.push(copy("slave", Flush::Async));
@@ -372,11 +383,14 @@ mod tests {
         }
     }
 
-    /// Scenario: 1. both lose their power, and the slave comes back late; 2. the master leads without what
-    /// the slave alone has, and stores a message there; 3. both lose their power again; 4. the master takes
-    /// the slave's end back, which is longer than its own.
+    /// Scenario:
+    ///
+    /// 1. Both replicas lose power, and the slave restarts late.
+    /// 2. The master leads without the tail that only the slave has, and stores a message in that range.
+    /// 3. Both replicas lose power again.
+    /// 4. The master recovers the slave's tail, which is longer than its own.
     #[test]
-    fn where_a_message_was_an_end_may_stand_that_was_left_behind() {
+    fn old_tail_of_a_slave_may_replace_a_lost_message() {
         for (slave_is_late, is_must) in [(true, false), (false, true)] {
             let mut pair = broker(Flush::Async);
             pair.replication = Replication::AsyncMaster;
@@ -395,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_the_table_for_one_fault() {
+    fn single_fault_table_without_a_pool() {
         use Class::*;
         use Flush::*;
         let late = 1_010 + H + 1;
@@ -418,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_the_pools_rows() {
+    fn single_fault_table_with_a_pool() {
         for (class, cut_late) in [(Class::Ok, MUST), (Class::Weak, MAY)] {
             let row = |fault: Fault, at_ms: u64| after_pool(class, &[(at_ms, fault)]);
             assert_eq!(row(Fault::ProcessKill, 999), MUST, "before it was sent");
@@ -442,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_did_not_wait_promises_what_async_flush_does() {
+    fn wait_false_has_the_guarantee_of_async_flush() {
         let hasty = Said { waits: false, ..said(Class::Ok) };
         for (at_ms, owed) in [(1_010 + H, MAY), (1_011 + H, MUST)] {
             let mut ledger = Ledger::new();
@@ -453,23 +467,24 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_answered_may_be_there_and_what_was_refused_must_not() {
+    fn unknown_message_may_exist_and_rejected_message_must_not() {
         assert_eq!(after(Class::Unknown, Flush::Sync, &[]), Owed::May(Excuse::Unknown));
         assert_eq!(after(Class::Rejected, Flush::Sync, &[(1_020, Fault::DiskLost)]), Owed::MustNot);
     }
 
     #[test]
-    fn a_power_loss_between_append_and_answer_excuses_async_flush() {
+    fn power_loss_before_the_response_excuses_only_async_flush() {
         assert_eq!(after(Class::Ok, Flush::Async, &[(1_005, Fault::PowerLoss)]), MAY);
         assert_eq!(after(Class::Ok, Flush::Sync, &[(1_005, Fault::PowerLoss)]), MUST);
     }
 
     #[test]
-    fn a_stall_moves_the_horizon_and_a_failed_sync_removes_it() {
+    fn stall_extends_the_horizon_and_a_failed_fsync_removes_it() {
         let cut = 1_010 + H + 500;
         let stalled = [(900, Fault::Stall { for_ms: 600 }), (cut, Fault::PowerLoss)];
         assert_eq!(after(Class::Ok, Flush::Async, &stalled), Owed::May(Excuse::Fault(1)));
-        // A start on a disk that still stands still; big_messages, seed 669581.
+        // The broker restarts while its disk is still stalled (scenario `big_messages`, seed
+        // 669581).
         let (kill, stall) = ((1_020, Fault::ProcessKill), (1_100, Fault::Stall { for_ms: 900 }));
         let started = [kill, stall, (1_200, Fault::Started), (2_000 + H, Fault::PowerLoss)];
         assert_eq!(after(Class::Ok, Flush::Async, &started), Owed::May(Excuse::Fault(3)));
@@ -502,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn rot_excuses_the_record_it_struck_and_those_behind_it() {
+    fn corruption_excuses_the_affected_record_and_later_records() {
         let rot = |offset| [(1_500, Fault::BitRot { path: log(), offset, len: 1 })];
         assert_eq!(after(Class::Ok, Flush::Sync, &rot(100_050)), MAY);
         assert_eq!(after(Class::Ok, Flush::Sync, &rot(7)), MAY);
@@ -515,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_waits_in_the_tail_for_what_is_sent_behind_it_until_a_start_walks_it() {
+    fn corruption_affects_later_appends_until_a_recovery_scans_it() {
         let rot = |offset| (500, Fault::BitRot { path: log(), offset, len: 1 });
         let misdirected = |offset| (500, Fault::Misdirected { path: log(), offset, len: 4_096 });
         let after = |faults: &[(u64, Fault)]| after(Class::Ok, Flush::Sync, faults);
@@ -546,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_excuses_what_stood_below_its_end_and_nothing_else() {
+    fn retention_excuses_only_messages_below_the_segment_end() {
         let deleted = |end| [(1_500, Fault::Deleted(deletion(end)))];
         assert_eq!(after(Class::Ok, Flush::Sync, &deleted(100_001)), MAY);
         assert_eq!(after(Class::Ok, Flush::Sync, &deleted(100_000)), MUST);
@@ -554,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_process_flushes_nothing() {
+    fn dead_process_does_not_flush() {
         let taken = |faults: &[(u64, Fault)], lost_ms| {
             let mut ledger = Ledger::default();
             for (at_ms, fault) in faults {
@@ -573,12 +588,13 @@ mod tests {
     }
 
     #[test]
-    fn the_horizon_covers_a_look_just_missed_and_the_thorough_flush() {
+    fn horizon_covers_a_missed_interval_and_the_thorough_flush() {
         assert_eq!(horizon_ms(500, 0, 10_000), 2_000);
         assert_eq!(horizon_ms(500, 4, 10_000), 12_000);
     }
 
-    /// What is owed for a message at 100,000 that `a` answered at 1,010 ms, after these faults.
+    /// Returns the requirement after `faults` for a message at log offset 100,000 that node `a`
+    /// acknowledged at 1,010 ms.
     fn of_copies(
         replication: Replication,
         (class, flush): (Class, Flush),
@@ -601,13 +617,14 @@ mod tests {
         Owed::May(Excuse::Fault(index))
     }
 
-    /// One copy serves from then on, with a log that holds the message or not.
+    /// Returns the fault with which `node` becomes leader. `holds` is whether its log contains the
+    /// message.
     fn leads(at_ms: u64, node: &str, holds: bool) -> (u64, &str, Fault) {
         (at_ms, node, Fault::Leads { held_to: if holds { 100_001 } else { 100_000 } })
     }
 
     #[test]
-    fn an_asynchronous_master_owes_what_the_copy_that_serves_owes() {
+    fn asynchronous_master_has_the_guarantee_of_the_serving_replica() {
         let after = |flush, faults: &[(u64, &str, Fault)]| {
             of_copies(Replication::AsyncMaster, (Class::Ok, flush), &["a", "b"], faults)
         };
@@ -619,7 +636,8 @@ mod tests {
         assert_eq!(after(lazy, &[(YOUNG, "b", Fault::DiskLost)]), MUST, "it does not serve");
         let lost = (OLD, "a", Fault::DiskLost);
         assert_eq!(after(sync, std::slice::from_ref(&lost)), may(0));
-        // Another takes over: what it had not got is lost, what it had is owed by it alone.
+        // After a failover, a message that the new master lacks is lost. Otherwise only the new
+        // master must keep it.
         assert_eq!(after(sync, &[leads(OLD, "b", false)]), may(0));
         assert_eq!(after(sync, &[lost.clone(), leads(OLD, "b", false)]), may(1));
         assert_eq!(after(sync, &[lost.clone(), leads(OLD, "b", true)]), MUST);
@@ -627,14 +645,15 @@ mod tests {
         assert_eq!(after(lazy, &then(Fault::PowerLoss)), may(2));
         assert_eq!(after(sync, &then(Fault::PowerLoss)), MUST);
         assert_eq!(after(sync, &then(Fault::DiskLost)), may(2));
-        // The old one comes back empty and fetches everything, or leads again without a loss.
+        // The old master returns with an empty disk and fetches everything, or resumes leading
+        // without a loss.
         assert_eq!(after(sync, &[lost.clone(), leads(OLD, "a", true)]), MUST);
         assert_eq!(after(sync, &[lost, leads(OLD, "a", false)]), may(0));
         assert_eq!(after(sync, &[leads(OLD, "a", false)]), MUST, "no fault took it");
     }
 
     #[test]
-    fn a_synchronous_master_owes_it_until_each_copy_that_had_it_may_have_lost_it() {
+    fn synchronous_master_keeps_a_message_until_all_its_replicas_may_have_lost_it() {
         let mode = Replication::SyncMaster { in_sync: 2 };
         let after = |flush, faults: &[(u64, &str, Fault)]| {
             of_copies(mode, (Class::Ok, flush), &["a", "b"], faults)
@@ -651,16 +670,17 @@ mod tests {
             assert_eq!(after(flush, &both(OLD, wiped.clone(), cut.clone())), MUST);
             assert_eq!(after(flush, &[(OLD, "a", wiped.clone()), leads(OLD, "b", true)]), MUST);
         }
-        // Only where the flush comes later a loss of power can take it from both.
+        // A power loss on both replicas can lose the message only under async flush.
         for (flush, owed) in [(Flush::Sync, MUST), (Flush::Async, may(1))] {
             assert_eq!(after(flush, &both(YOUNG, cut.clone(), cut.clone())), owed);
             assert_eq!(after(flush, &both(YOUNG, wiped.clone(), cut.clone())), owed);
         }
-        // Repaired or reported: nobody may rely on the first.
+        // Corruption may be either repaired or reported, so a repair is not guaranteed.
         let rot = Fault::BitRot { path: log(), offset: 100_050, len: 1 };
         assert_eq!(after(Flush::Sync, &[(OLD, "a", rot.clone())]), may(0));
         assert_eq!(after(Flush::Sync, &[(OLD, "b", rot)]), MUST, "it does not serve");
-        // The master comes back without it: it must have asked the other, unless it could not.
+        // The master restarts without the message. It must fetch it from the slave, unless the
+        // slave is unreachable.
         let back =
             [(YOUNG, "a", cut.clone()), (OLD, "a", Fault::Started), leads(OLD + 5_000, "a", false)];
         assert_eq!(after(Flush::Async, &back), MUST);
@@ -669,7 +689,7 @@ mod tests {
             back.insert(0, (YOUNG, "b", apart));
             assert_eq!(after(Flush::Async, &back), may(3));
         }
-        // Of three copies any two may be those that had it.
+        // With three replicas, any two may be the ones that acknowledged the message.
         let three = |faults: &[(u64, &str, Fault)]| {
             of_copies(mode, (Class::Ok, Flush::Sync), &["a", "b", "c"], faults)
         };
@@ -737,7 +757,7 @@ mod tests {
     }
 
     #[test]
-    fn raft_owes_it_while_a_minority_may_have_lost_it() {
+    fn raft_keeps_a_message_that_only_a_minority_may_have_lost() {
         for (nodes, minority) in [(&["a", "b", "c"][..], 1), (&["a", "b", "c", "d", "e"], 2)] {
             let after = |flush, at_ms, fault: Fault, count: usize| {
                 let faults: Vec<_> =
@@ -762,7 +782,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_confirmed_is_owed_by_the_copy_that_stored_it_whatever_the_mode() {
+    fn weak_message_depends_only_on_the_serving_replica_in_every_mode() {
         let nodes = ["a", "b", "c"];
         let modes =
             [Replication::AsyncMaster, Replication::SyncMaster { in_sync: 2 }, Replication::Raft];

@@ -1,11 +1,12 @@
-//! Places in a queue that were another message's before a power failure took it, or the kernel did
-//! whose sync had failed, or damage of the log, alone or together with that of the queue's entry.
+//! Detects queue offsets that were reused after their original message was lost. The loss can come
+//! from a power failure, page eviction after a failed fsync, or corruption of the log, with or
+//! without corruption of the queue entry.
 //!
-//! Under ASYNC_FLUSH the first two may take messages that consumers have seen, and damage may that
-//! stands beyond the checkpoint, where a start takes it for a torn tail. Recovery cuts the log, and
-//! the next messages get their places again. A consumer that already stood behind such a place, in
-//! its memory alone, never asks for it: no broker that speaks RocketMQ's protocol can tell that
-//! position from a good one. (Committed offsets the broker does lower at its start.)
+//! Under `ASYNC_FLUSH`, the first two can lose messages that consumers have already read. So can
+//! corruption after the checkpoint, which recovery treats as a torn tail. Recovery truncates the
+//! log, and new messages reuse the offsets. A consumer whose in-memory position is already past
+//! such an offset never requests it, and RocketMQ's protocol gives the broker no way to detect
+//! that. (The broker does lower committed offsets at startup.)
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +19,13 @@ use crate::outcome::Class;
 use crate::promise::{Flush, Replica};
 use crate::world::{Recovery, World};
 
-/// Where a damaged log ended after each start, by the ledger's entry for the end of the process
-/// before.
+/// The end offset of a corrupt log after each recovery, keyed by the fault log index of the
+/// preceding process exit.
 #[derive(Debug, Default)]
 pub(crate) struct Cuts(BTreeMap<usize, u64>);
 
 impl Cuts {
-    /// Looks at a start.
+    /// Records the end of the log after `recovery`, if the node's log has been corrupted.
     pub(crate) fn note(&mut self, world: &World<'_>, recovery: &Recovery) {
         let ledger = || world.ledger.of(&recovery.before.node);
         let end = ledger().rfind(|entry| entry.fault.ends());
@@ -34,21 +35,22 @@ impl Cuts {
     }
 }
 
-/// Messages that were at one place of a queue, each with its offset in the log.
+/// The messages that were observed at one queue offset, each with its log offset.
 type Occupants = BTreeSet<(Option<Identity>, u64)>;
 
-/// How far queues reached, and what may have made them shorter.
+/// The observed end offsets and contents of all queues, and the truncations that may have shortened
+/// them.
 #[derive(Debug)]
 pub(crate) struct Reach<'a> {
-    /// For each queue, how far it was known to reach when.
+    /// The observed end offsets of each queue, as pairs of time and offset.
     known: BTreeMap<MessageQueue, Vec<(u64, u64)>>,
-    /// For each queue, by place.
+    /// The messages observed at each offset of each queue.
     places: BTreeMap<MessageQueue, BTreeMap<u64, Occupants>>,
     cuts: &'a Cuts,
 }
 
-/// How many messages of a topic may have stood in any of its queues at that time without a word:
-/// their sends had no answer, and a consumer that wants other tags passes them unseen.
+/// Returns how many messages of `topic` may have been in one of its queues at `at_ms` without being
+/// observed. Their sends had no response, and a consumer with another tag filter skips them.
 fn silent(world: &World<'_>, topic: &str, at_ms: u64) -> u64 {
     let silent = |sent: &&Sent| {
         let answered = sent.ended.as_ref().is_some_and(|ended| ended.at_ms <= at_ms);
@@ -59,7 +61,7 @@ fn silent(world: &World<'_>, topic: &str, at_ms: u64) -> u64 {
 }
 
 impl<'a> Reach<'a> {
-    /// Everything clients ever learnt of their queues' ends.
+    /// Collects every queue offset that clients observed in `events`.
     pub(crate) fn of(events: &[Event], cuts: &'a Cuts) -> Self {
         let mut reach = Self { known: BTreeMap::new(), places: BTreeMap::new(), cuts };
         for event in events {
@@ -89,9 +91,9 @@ impl<'a> Reach<'a> {
         places.entry(at.0).or_default().extend(who);
     }
 
-    /// Whether the start after that entry cut whoever had this message's place before: the cut is a
-    /// suffix, so where nobody knows who that was, anybody above says it, too.
-    /// The same where another copy serves from then on, which had not got it.
+    /// Returns true if the recovery after `entry`, or the leader change in `entry`, removed the
+    /// earlier message at this message's offset. Truncation removes a suffix, so if the earlier
+    /// message is unknown, a removed message at a higher offset also counts.
     fn is_cut(&self, entry: &Entry, sent: &Sent, (queue, offset): (&MessageQueue, u64)) -> bool {
         let end = match entry.fault {
             Fault::Leads { held_to } => Some(held_to),
@@ -107,13 +109,14 @@ impl<'a> Reach<'a> {
         others.any(|(at, address)| address >= end && (!here || at == offset))
     }
 
-    /// Whether more than one record was seen at a place. Whether a loss allows that is I2's question.
+    /// Returns true if more than one record was observed at `offset`. I2 checks whether a loss
+    /// excuses that.
     pub(crate) fn is_reused(&self, queue: &MessageQueue, offset: QueueOffset) -> bool {
         let occupants = self.places.get(queue).and_then(|places| places.get(&offset.0));
         occupants.is_some_and(|occupants| occupants.len() > 1)
     }
 
-    /// Where somebody saw a message whose producer had no answer.
+    /// Returns the queue and offset at which a client read a message whose send got no response.
     fn seen_at(&self, sent: &Sent) -> Option<(&MessageQueue, u64)> {
         let own = self.places.iter().filter(|(queue, _)| queue.topic == sent.topic);
         own.flat_map(|(queue, places)| places.iter().map(move |(at, who)| (queue, *at, who)))
@@ -121,9 +124,9 @@ impl<'a> Reach<'a> {
             .map(|(queue, at, _)| (queue, at))
     }
 
-    /// The entry of the ledger that excuses a group from a message: the power failure of an
-    /// asynchronous broker, the loss of its pages behind a failed sync, or that of its disk, before
-    /// the message was sent, that took another from its place.
+    /// Returns the index of the fault log entry that excuses a group from receiving a message. That
+    /// is a fault before the send that removed another message from the same offset, such as a
+    /// power failure under async flush, page eviction after a failed fsync, or a lost disk.
     pub(crate) fn excuse(&self, world: &World<'_>, sent: &Sent) -> Option<usize> {
         let placed = sent.placed().map(|placed| (&placed.queue, placed.offset.0));
         let (queue, offset) = placed.or_else(|| self.seen_at(sent))?;
@@ -136,12 +139,12 @@ impl<'a> Reach<'a> {
                 let failed = failed(&copy.node).is_some_and(|at| at.index < entry.index);
                 copy.flush == Flush::Async && failed
             }
-            // What it alone took goes.
+            // A replica that steps down truncates the messages that only it had accepted.
             Fault::SteppedDown { .. } => true,
             _ => entry.fault == Fault::DiskLost,
         };
-        // An entry and its record are damaged both, and the next start finds neither: nothing says any
-        // more that the place was taken.
+        // If both a queue entry and its record are corrupt, the next recovery finds no trace that
+        // the offset was used.
         let is_entry_lost = |end: &Entry| {
             let key = (queue.topic.as_str(), queue.queue_id);
             let before = || world.ledger.of(&end.node).take_while(|at| at.index < end.index);

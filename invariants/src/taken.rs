@@ -1,11 +1,11 @@
-//! Which faults may have taken a part of a broker's log, whatever stood there.
+//! Classifies the faults that may remove data from a broker's log.
 
 use crate::ledger::{Entry, Fault};
 use crate::promise::Flush;
 use crate::world::World;
 
-/// Whether this may have taken records that were as durable as their broker promises. What a node
-/// deletes by its age is none of it.
+/// Returns true if this fault may have removed records that met their broker's durability
+/// guarantee. Deletion by retention does not count.
 pub(crate) fn may_take(world: &World<'_>, entry: &Entry) -> bool {
     let mut copies = world.cluster.values().flat_map(|broker| &broker.copies);
     let of_node = copies.find(|copy| copy.node == entry.node);

@@ -1,8 +1,8 @@
-//! Short histories and small disks for the properties' own tests.
+//! Builders for short histories and small disks, used by the unit tests of the invariants.
 //!
-//! One broker `b` on node `n`, one topic `t`, one queue 0. Every record has the same length, so the
-//! n-th stands at n times [`RECORD_LEN`]. The disks are written with the product's own encoder:
-//! that the decoder of this package, which knows nothing of it, reads them back is a test of both.
+//! The fixture has one broker `b` on node `n`, with one topic `t` and its queue 0. Every record has
+//! the length [`RECORD_LEN`], so its offset follows from its number. Disks are written with the
+//! product's encoder and read with this crate's independent decoder, which tests both.
 
 use bytes::Bytes;
 use message::record::{Fields, body_crc};
@@ -18,33 +18,33 @@ use crate::promise::{Broker, Cluster, Flush, Replica, Replication};
 use crate::watch::Watch;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// H of the broker.
+/// The flush horizon of the test broker.
 pub(crate) const HORIZON_MS: u64 = 2_000;
 /// The length of each record.
 pub(crate) const RECORD_LEN: u64 = 91 + 2 + 1 + 11 + 6 + 1 + 6;
-/// The length of a CommitLog file: five records and a blank.
+/// The length of a CommitLog segment: five records and an end-of-segment marker.
 pub(crate) const SEGMENT_LEN: u64 = 5 * RECORD_LEN + 40;
 /// The path of the first CommitLog file.
 pub(crate) const LOG: &str = "store/commitlog/00000000000000000000";
 /// The path of the first file of the queue.
 pub(crate) const QUEUE: &str = "store/consumequeue/t/0/00000000000000000000";
 
-/// A message of the run; each number of its identity has one digit.
+/// Returns the test message with identity `id`. Each number in the identity must have one digit.
 pub(crate) fn message(id: Identity) -> Message {
     id.stamp(Message::new("t", format!("m{}", id.op))).with_tags("x")
 }
 
-/// The queue of the run.
+/// Returns the fixture's only queue.
 pub(crate) fn queue() -> MessageQueue {
     MessageQueue::new("t", "b", 0)
 }
 
-/// Where the n-th record of the log stands: five to a file.
+/// Returns the log offset of the n-th record, with five records per segment.
 pub(crate) fn address(n: u64) -> u64 {
     n / 5 * SEGMENT_LEN + n % 5 * RECORD_LEN
 }
 
-/// What a client sees of the message at its offset.
+/// Returns a client's observation of message `id` at queue offset `offset`.
 pub(crate) fn seen(id: Identity, offset: u64) -> Seen {
     Seen {
         queue: queue(),
@@ -57,7 +57,7 @@ pub(crate) fn seen(id: Identity, offset: u64) -> Seen {
     }
 }
 
-/// A pull of the queue, answered with nothing found at what it says is the end.
+/// Returns an empty pull at offset `from`, whose response reports `from` as the end of the queue.
 pub(crate) fn pull(from: u64) -> Pull {
     let from = QueueOffset(from);
     Pull {
@@ -73,35 +73,36 @@ pub(crate) fn pull(from: u64) -> Pull {
     }
 }
 
-/// Where an answer says that a message stands.
+/// Returns the location that a send response reports for queue offset `offset`.
 pub(crate) fn placed(offset: u64) -> Placed {
     let host = "127.0.0.1:10911".parse().expect("an address");
     let offset_message_id = message_id::encode(host, PhysicalOffset(address(offset)));
     Placed { queue: queue(), offset: QueueOffset(offset), offset_message_id }
 }
 
-/// A copy of the broker begins to lead.
+/// Returns the event in which `node` becomes the leader of term `round`.
 pub(crate) fn led(node: &str, round: u64) -> What {
     What::Led { broker: "b".to_owned(), node: node.to_owned(), round }
 }
 
-/// That a node of the one broker stands so.
+/// Returns the event that samples the replication state `standing` on `node`.
 pub(crate) fn stands(node: &str, standing: crate::history::Standing) -> What {
     What::Stands { broker: "b".to_owned(), node: node.to_owned(), standing }
 }
 
-/// A name server lists the copies of the broker, the first as its master.
+/// Returns the event in which a name server lists the broker's replicas, the first as the master.
 pub(crate) fn says(copies: &[&str]) -> What {
     let copies = (0..).zip(copies.iter().map(|address| (*address).to_owned())).collect();
     What::Listed { namesrv: "10.0.0.9:9876".into(), brokers: [("b".to_owned(), copies)].into() }
 }
 
-/// The disk of a node whose log holds these messages, the n-th at offset n, all dispatched.
+/// Returns a disk whose log contains the messages `ids`, all dispatched, with the n-th at queue
+/// offset n.
 pub(crate) fn disk(ids: &[Identity]) -> NodeDisk {
     NodeDisk::new("n", image(ids))
 }
 
-/// The files of [`disk`].
+/// Returns the raw files of [`disk`].
 pub(crate) fn image(ids: &[Identity]) -> DiskImage {
     let segments = ids.len() / 5 + 1;
     let mut log = vec![0; segments * SEGMENT_LEN as usize];
@@ -130,7 +131,7 @@ pub(crate) fn image(ids: &[Identity]) -> DiskImage {
     image
 }
 
-/// The page of a checkpoint that vouches up to there, with that time.
+/// Returns a checkpoint page with the durable offset `durable_to` and the timestamp `time_ms`.
 pub(crate) fn checkpoint(durable_to: u64, time_ms: u64) -> Vec<u8> {
     let mut page = vec![0; 4096];
     page[..8].copy_from_slice(&time_ms.to_be_bytes());
@@ -142,13 +143,13 @@ pub(crate) fn checkpoint(durable_to: u64, time_ms: u64) -> Vec<u8> {
     page
 }
 
-/// CRC-32, bit by bit.
+/// Computes CRC-32 one bit at a time.
 fn crc32(bytes: &[u8]) -> u32 {
     let step = |crc: u32| if crc & 1 == 1 { crc >> 1 ^ 0xEDB8_8320 } else { crc >> 1 };
     !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), |crc, _| step(crc)))
 }
 
-/// The same files with one changed; `change` gets its bytes.
+/// Applies `change` to the bytes of the file at `path` and returns the decoded disk.
 pub(crate) fn changed(
     mut image: DiskImage,
     path: &str,
@@ -160,7 +161,7 @@ pub(crate) fn changed(
     NodeDisk::new("n", image)
 }
 
-/// The bytes of a record.
+/// Encodes the record of message `id`.
 pub(crate) fn record(id: Identity, offset: u64, address: u64) -> Vec<u8> {
     let message = message(id);
     let properties = message.properties.encode();
@@ -186,22 +187,22 @@ pub(crate) fn record(id: Identity, offset: u64, address: u64) -> Vec<u8> {
     record
 }
 
-/// C of a run's broker with a pool.
+/// The commit horizon of a test broker that has a buffer pool.
 pub(crate) const COMMIT_MS: u64 = 300;
 
-/// A run with one property that watches it.
+/// A scripted run that is checked by a single invariant.
 pub(crate) struct Run {
     watch: Watch,
     now_ms: u64,
 }
 
 impl Run {
-    /// Starts at 1,000 ms.
+    /// Creates a run with a standalone broker. The clock starts at 1,000 ms.
     pub(crate) fn new(invariant: impl Invariant + 'static, flush: Flush) -> Self {
         Self::with(invariant, flush, None)
     }
 
-    /// The same under async flush with a pool of private buffers.
+    /// Creates a run whose broker uses async flush and a buffer pool.
     pub(crate) fn pooled(invariant: impl Invariant + 'static) -> Self {
         Self::with(invariant, Flush::Async, Some(COMMIT_MS))
     }
@@ -212,17 +213,17 @@ impl Run {
         Self { watch: Watch::new(cluster, vec![Box::new(invariant)]), now_ms: 1_000 }
     }
 
-    /// A run whose broker has a slave on the node `slave`.
+    /// Creates a run whose broker has an asynchronous slave on node `slave`.
     pub(crate) fn pair(invariant: impl Invariant + 'static) -> Self {
         Self::copied(invariant, Replication::AsyncMaster)
     }
 
-    /// The same with a slave that counts.
+    /// Creates a run whose broker has a synchronous slave on node `slave`.
     pub(crate) fn pair_in_sync(invariant: impl Invariant + 'static) -> Self {
         Self::copied(invariant, Replication::SyncMaster { in_sync: 2 })
     }
 
-    /// The same of two that elect their leader.
+    /// Creates a run whose broker is a replica group with two members.
     pub(crate) fn elected(invariant: impl Invariant + 'static) -> Self {
         Self::copied(invariant, Replication::Raft)
     }
@@ -241,36 +242,36 @@ impl Run {
         Self { watch: Watch::new(cluster, vec![Box::new(invariant)]), now_ms: 1_000 }
     }
 
-    /// A run that no property watches.
+    /// Creates a run without any invariant.
     pub(crate) fn idle(flush: Flush) -> Self {
         let copy = Replica { node: "n".into(), flush, horizon_ms: HORIZON_MS, commit_ms: None };
         let cluster = Cluster::from([("b".into(), Broker::alone(copy))]);
         Self { watch: Watch::new(cluster, Vec::new()), now_ms: 1_000 }
     }
 
-    /// Shows what happened so far.
+    /// Calls `look` with the history and the faults so far.
     pub(crate) fn with_world<T>(&self, look: impl FnOnce(&World<'_>) -> T) -> T {
         let (history, ledger) = (self.watch.history(), self.watch.ledger());
         look(&World { history, ledger, cluster: self.watch.cluster() })
     }
 
-    /// Lets time pass.
+    /// Advances the clock by `ms`.
     pub(crate) fn pass(&mut self, ms: u64) {
         self.now_ms += ms;
     }
 
-    /// What time it is.
+    /// Returns the current time in ms.
     pub(crate) fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
-    /// Notes an event, a millisecond after the one before.
+    /// Advances the clock by 1 ms and records an event.
     pub(crate) fn event(&mut self, what: What) -> usize {
         self.now_ms += 1;
         self.watch.record(self.now_ms, what)
     }
 
-    /// Notes events of one moment.
+    /// Records several events with the same timestamp.
     pub(crate) fn events(&mut self, all: impl Iterator<Item = What>) {
         self.now_ms += 1;
         for what in all {
@@ -278,25 +279,25 @@ impl Run {
         }
     }
 
-    /// Notes a fault, a millisecond after the event before.
+    /// Advances the clock by 1 ms and records a fault on node `n`.
     pub(crate) fn fault(&mut self, fault: Fault) {
         self.fault_on("n", fault);
     }
 
-    /// The same on another node.
+    /// Advances the clock by 1 ms and records a fault on `node`.
     pub(crate) fn fault_on(&mut self, node: &str, fault: Fault) {
         self.now_ms += 1;
         self.watch.fault(self.now_ms, node, fault);
     }
 
-    /// Begins to send.
+    /// Records the start of a send.
     pub(crate) fn begin(&mut self, op: u32) -> Identity {
         let id = Identity::new(1, op, 0);
         self.event(What::send_started(&message(id), Kind::Plain));
         id
     }
 
-    /// Stores a half message, with the event that began it.
+    /// Records an acknowledged send of a half message, and returns its identity and start event.
     pub(crate) fn half(&mut self, op: u32) -> (Identity, usize) {
         let id = Identity::new(1, op, 0);
         let began = self.event(What::send_started(&message(id), Kind::Half));
@@ -304,7 +305,7 @@ impl Run {
         (id, began)
     }
 
-    /// Asks a producer about a half message.
+    /// Records a transaction check for half message `id`.
     pub(crate) fn check(
         &mut self,
         id: Identity,
@@ -315,55 +316,55 @@ impl Run {
         self.event(What::Checked(Checked { producer, id, store_timestamp, immunity_ms }))
     }
 
-    /// Ends a send.
+    /// Records the outcome of a send.
     pub(crate) fn end(&mut self, id: Identity, outcome: Outcome) -> usize {
         self.event(What::SendEnded { id, outcome })
     }
 
-    /// Sends, and is answered `OK` with this offset.
+    /// Records a send that is acknowledged with `OK` at `offset`.
     pub(crate) fn send(&mut self, op: u32, offset: u64) -> Identity {
         let id = self.begin(op);
         self.end(id, Outcome::Ok(placed(offset)));
         id
     }
 
-    /// Delivers to the one consumer of group `g`.
+    /// Records a delivery to the only consumer of group `g`.
     pub(crate) fn deliver(&mut self, seen: Seen) -> usize {
         let (group, consumer) = ("g".to_owned(), "c".to_owned());
         self.event(What::Delivered { group, consumer, in_order: true, seen })
     }
 
-    /// A fault, and a start that ends well.
+    /// Records `fault`, followed by a successful startup.
     pub(crate) fn restart(&mut self, fault: Fault, before: NodeDisk, after: NodeDisk) {
         self.recover(fault, Recovery { end: RecoveryEnd::Started, before, after, again: None });
     }
 
-    /// A fault, and a start.
+    /// Records `fault`, followed by the startup `recovery`.
     pub(crate) fn recover(&mut self, fault: Fault, recovery: Recovery) {
         self.fault(fault);
         self.fault(Fault::Started);
         self.watch.recovered(&recovery);
     }
 
-    /// The end of the run.
+    /// Runs the end-of-run checks on `disks`.
     pub(crate) fn quiet(&mut self, disks: &[NodeDisk]) {
         self.watch.quiet(disks);
     }
 
-    /// Nothing was found, and something was checked.
+    /// Asserts that the invariant performed at least one check and found no violation.
     #[track_caller]
     pub(crate) fn assert_green(&self) {
         assert_eq!(self.watch.violations(), []);
         assert!(self.watch.found().all(|found| found.checks() > 0), "nothing was checked");
     }
 
-    /// Nothing was found; perhaps nothing was owed either.
+    /// Asserts that there is no violation. The invariant may have performed no checks.
     #[track_caller]
     pub(crate) fn assert_no_violation(&self) {
         assert_eq!(self.watch.violations(), []);
     }
 
-    /// Exactly one violation was found, and these events show it.
+    /// Asserts that there is exactly one violation and that it cites `events`.
     #[track_caller]
     pub(crate) fn assert_red(&self, events: &[usize]) {
         let violations = self.watch.violations();
@@ -378,7 +379,7 @@ mod tests {
     use crate::disk::Stop;
 
     #[test]
-    fn a_disk_that_the_product_wrote_is_read_back() {
+    fn decoder_reads_what_the_product_encoder_wrote() {
         let ids: Vec<Identity> = (0..7).map(|op| Identity::new(1, op, 0)).collect();
         let disk = disk(&ids);
         assert_eq!(disk.log.stop, Stop::Clean);
@@ -398,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_ends_the_log_and_is_named() {
+    fn corruption_stops_the_scan_and_is_reported() {
         let ids = [Identity::new(1, 0, 0), Identity::new(1, 1, 0)];
         let torn = changed(image(&ids), LOG, |bytes| bytes[RECORD_LEN as usize + 84] = 0xff);
         assert_eq!(torn.log.records.len(), 1);
@@ -410,7 +411,7 @@ mod tests {
     }
 }
 
-/// The deletion of a file that is old enough, from the head, on a roomy disk.
+/// Returns the deletion of an expired oldest segment on a disk with plenty of free space.
 pub(crate) fn deletion() -> Deletion {
     Deletion {
         base: 0,

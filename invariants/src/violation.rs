@@ -1,19 +1,19 @@
-//! What a broken property looks like: a value, never a panic.
+//! The report of a violated invariant. A violation is a value, never a panic.
 
 use serde::Serialize;
 
-/// One thing that must never happen and did.
+/// One failed check of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    /// The property, such as `D1`.
+    /// The id of the invariant, such as `D1`.
     pub id: &'static str,
-    /// What it claims.
+    /// The invariant's claim.
     pub sentence: &'static str,
-    /// The fewest events of the history that show it, in order.
+    /// The fewest history indexes that demonstrate the violation, in ascending order.
     pub events: Vec<usize>,
-    /// The node, for what was found on a disk.
+    /// The node, if the violation was found on a disk.
     pub node: Option<String>,
-    /// What happened, with the values.
+    /// A description of the failure, including the observed values.
     pub details: String,
 }
 

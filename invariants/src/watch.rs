@@ -1,4 +1,4 @@
-//! One run, watched: takes what happens, keeps it, and asks every property.
+//! Records the events and faults of a run and passes them to every invariant.
 
 use crate::disk::NodeDisk;
 use crate::history::{History, What};
@@ -8,11 +8,11 @@ use crate::promise::Cluster;
 use crate::violation::Violation;
 use crate::world::{Recovery, World};
 
-/// The history and the ledger of a run and the properties that watch them. Silent: it draws no
-/// randomness, waits for nothing and changes nothing but itself.
+/// The history and fault log of a run, and the invariants that check them. A `Watch` cannot affect
+/// the run: it draws no random numbers, never waits, and modifies only its own state.
 ///
-/// The runner calls [`Watch::fault`], [`Watch::recovered`] and [`Watch::quiet`]; workloads call
-/// [`Watch::record`], through a recorder that knows the true time.
+/// The runner calls [`Watch::fault`], [`Watch::recovered`] and [`Watch::quiet`]. Workloads call
+/// [`Watch::record`] through a recorder that supplies the true time.
 pub struct Watch {
     cluster: Cluster,
     history: History,
@@ -21,7 +21,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Starts to watch a cluster.
+    /// Creates a watch that checks `invariants` on `cluster`.
     pub fn new(cluster: Cluster, invariants: Vec<Box<dyn Invariant>>) -> Self {
         let with_found = |invariant: Box<dyn Invariant>| {
             let found = Found::new(invariant.claim());
@@ -31,10 +31,10 @@ impl Watch {
         Self { cluster, history: History::new(), ledger: Ledger::new(), watchers }
     }
 
-    /// Notes what a client did or saw at `at_ms` of true time; returns the event's index.
+    /// Records and checks a client event at `at_ms` of true time, and returns the event's index.
     ///
     /// # Panics
-    /// As [`History::record`].
+    /// Panics under the same conditions as [`History::record`].
     pub fn record(&mut self, at_ms: u64, what: What) -> usize {
         let index = self.history.record(at_ms, what);
         let event = &self.history.events()[index];
@@ -45,18 +45,17 @@ impl Watch {
         index
     }
 
-    /// Notes a fault that was really applied at `at_ms` of true time, or that a node was started
-    /// (and serves) or stopped; returns the entry's index. Record first what clients did and saw
-    /// before.
+    /// Records an injected fault, a completed startup or a shutdown at `at_ms` of true time, and
+    /// returns the entry's index. The caller must record all earlier client events first.
     ///
     /// # Panics
-    /// As [`Ledger::append`].
+    /// Panics under the same conditions as [`Ledger::append`].
     pub fn fault(&mut self, at_ms: u64, node: &str, fault: Fault) -> usize {
         self.ledger.append(at_ms, node, fault)
     }
 
-    /// Shows a start of a node on a disk that was there before. Everything that clients did and saw
-    /// until the images were taken must be recorded, and nothing from later.
+    /// Checks the startup of a node on an existing disk. The history must contain exactly the
+    /// client events up to the time at which the disk images were taken.
     pub fn recovered(&mut self, recovery: &Recovery) {
         let world = World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster };
         for (invariant, found) in &mut self.watchers {
@@ -66,7 +65,7 @@ impl Watch {
         }
     }
 
-    /// Shows every node's disk at the end, after clients have drained (or should have).
+    /// Runs the end-of-run checks on every node's disk, after clients have drained or timed out.
     pub fn quiet(&mut self, disks: &[NodeDisk]) {
         let world = World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster };
         for (invariant, found) in &mut self.watchers {
@@ -74,27 +73,27 @@ impl Watch {
         }
     }
 
-    /// What clients did and saw so far.
+    /// Returns the history so far.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// The faults so far.
+    /// Returns the fault log so far.
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
     }
 
-    /// What was promised, to whom.
+    /// Returns the configuration of the brokers.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// What each property has checked and found, in the order they were given.
+    /// Returns the results of each invariant, in the order passed to [`Watch::new`].
     pub fn found(&self) -> impl Iterator<Item = &Found> {
         self.watchers.iter().map(|(_, found)| found)
     }
 
-    /// Every violation that was kept.
+    /// Returns the stored violations of all invariants.
     pub fn violations(&self) -> Vec<Violation> {
         self.found().flat_map(|found| found.violations().to_vec()).collect()
     }

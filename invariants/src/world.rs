@@ -1,4 +1,4 @@
-//! What an invariant may look at.
+//! The read-only view of a run that invariants receive, with common queries on it.
 
 use message::{MessageQueue, PhysicalOffset};
 
@@ -8,51 +8,52 @@ use crate::ledger::{Entry, Fault, Ledger};
 use crate::outcome::Class;
 use crate::promise::{Broker, Cluster, Fate, Flush, Owed, Replica, Said, fate, owes};
 
-/// How long clients and copies need to find each other again after a disturbance, in ms.
+/// The time that clients and replicas need to reconnect after a fault, in ms.
 pub(crate) const SETTLE_MS: u64 = 10_000;
 
-/// No record of a simulated run is longer.
+/// The assumed upper bound on the record length in a simulated run.
 const RECORD_LEN_BOUND: u64 = 16 * 1024;
 
-/// Length and magic: zeros there end a log.
+/// The length of a record's size and magic fields. Zeros in these fields mark the end of a log.
 const RECORD_HEAD_LEN: u64 = 8;
 
-/// What clients did and saw, which faults struck, and what was promised. Nothing of the product's
-/// own memory.
+/// The history, the fault log and the broker configuration of a run. It contains no state from the
+/// product's memory.
 #[derive(Clone, Copy, Debug)]
 pub struct World<'a> {
-    /// What clients did and saw, up to and with the event at hand.
+    /// The client events up to and including the current event.
     pub history: &'a History,
-    /// The faults so far.
+    /// The faults injected so far.
     pub ledger: &'a Ledger,
-    /// The brokers.
+    /// The configuration of the brokers.
     pub cluster: &'a Cluster,
 }
 
 impl World<'_> {
-    /// The copies of a queue's log: none when the cluster does not know its broker.
+    /// Returns the replicas of a queue's broker, or an empty slice if the broker is unknown.
     pub fn copies_of(&self, queue: &MessageQueue) -> &[Replica] {
         self.cluster.get(&queue.broker_name).map_or(&[], |broker| &broker.copies)
     }
 
-    /// The copy that served a queue at `at_ms` of true time: it took what was sent there and
-    /// answered who read.
+    /// Returns the replica that handled the sends and reads of `queue` at `at_ms` of true time.
     pub fn served_by(&self, queue: &MessageQueue, at_ms: u64) -> Option<&Replica> {
         Some(self.cluster.get(&queue.broker_name)?.served_by(at_ms, self.ledger))
     }
 
-    /// Whether the copy that serves a queue now runs.
+    /// Returns true if the current master or leader of `queue` is running.
     pub fn is_served(&self, queue: &MessageQueue) -> bool {
         let server = self.served_by(queue, u64::MAX);
         server.is_some_and(|copy| self.ledger.down(&copy.node).is_none())
     }
 
-    /// Whether nothing has kept any copy of a queue from dispatching since `since_ms`.
+    /// Returns true if no fault has been able to delay dispatch on any replica of `queue` since
+    /// `since_ms`.
     pub fn calm(&self, queue: &MessageQueue, since_ms: u64) -> bool {
         self.is_calm(&queue.broker_name, since_ms)
     }
 
-    /// The same for all queues of a broker.
+    /// Returns true if no fault has been able to delay dispatch on any replica of the broker since
+    /// `since_ms`.
     pub fn is_calm(&self, broker_name: &str, since_ms: u64) -> bool {
         let copies = self.cluster.get(broker_name).map_or(&[][..], |broker| &broker.copies);
         let now_ms = self.now_ms();
@@ -61,14 +62,16 @@ impl World<'_> {
         })
     }
 
-    /// Whether one copy of a queue answered everybody from `from_ms` to `at_ms`: there is no other, or
-    /// nothing had kept them apart for a while. A slave that answers in place of its master may know less.
+    /// Returns true if a single replica served all requests for `queue` from `from_ms` to `at_ms`,
+    /// because it is the only replica or the cluster was stable. Otherwise a lagging slave may have
+    /// responded instead of its master.
     pub fn is_one_copy(&self, queue: &MessageQueue, (from_ms, at_ms): (u64, u64)) -> bool {
         self.copies_of(queue).len() == 1 || self.are_together((from_ms, at_ms))
     }
 
-    /// Whether from `from_ms` to `at_ms` nobody could take a broker for the master that was one no more:
-    /// there is one copy of everything, or all run and nothing had kept them apart for a while.
+    /// Returns true if no client could have used a former master from `from_ms` to `at_ms`. That is
+    /// the case if no broker is replicated, or if all replicas are running and there was no recent
+    /// fault.
     pub fn are_together(&self, (from_ms, at_ms): (u64, u64)) -> bool {
         let mut several = self.cluster.values().filter(|broker| broker.copies.len() > 1).peekable();
         several.peek().is_none()
@@ -76,14 +79,14 @@ impl World<'_> {
                 && several.flat_map(|broker| &broker.copies).all(|copy| !self.was_down(copy, at_ms))
     }
 
-    /// The copies of the log that `node` has one of.
+    /// Returns all replicas of the broker that `node` belongs to.
     pub fn copies_with(&self, node: &str) -> &[Replica] {
         let has_one = |broker: &&Broker| broker.copies.iter().any(|copy| copy.node == node);
         self.cluster.values().find(has_one).map_or(&[], |broker| &broker.copies)
     }
 
-    /// Whether all copies of a broker were down at one moment, and one of them had just lost its power: what
-    /// they had agreed on last may be gone with all of them.
+    /// Returns true if one replica of broker `name` lost power while all its other replicas were
+    /// down. The most recently replicated data may then be lost on all of them.
     pub fn lost_together(&self, name: &str) -> bool {
         let copies = self.cluster.get(name).map_or(&[][..], |broker| &broker.copies);
         let mut of = copies.iter().flat_map(|copy| self.ledger.of(&copy.node));
@@ -93,27 +96,28 @@ impl World<'_> {
         })
     }
 
-    /// Whether a copy's process did not run at `at_ms`.
+    /// Returns true if the replica's process was not running at `at_ms`.
     pub fn was_down(&self, copy: &Replica, at_ms: u64) -> bool {
         let until = self.ledger.of(&copy.node).take_while(|entry| entry.at_ms <= at_ms);
         let is_step = |it: &&Entry| it.fault.ends() || it.fault == Fault::Started;
         until.filter(is_step).last().is_some_and(|entry| entry.fault.ends())
     }
 
-    /// Whether something like this ever struck a copy of a queue.
+    /// Returns true if a fault that matches `is_it` was ever injected on a replica of `queue`.
     pub fn has_struck(&self, queue: &MessageQueue, is_it: impl Fn(&Fault) -> bool) -> bool {
         self.has_struck_broker(&queue.broker_name, is_it)
     }
 
-    /// The same for all queues of a broker.
+    /// Returns true if a fault that matches `is_it` was ever injected on a replica of broker
+    /// `name`.
     pub fn has_struck_broker(&self, name: &str, is_it: impl Fn(&Fault) -> bool) -> bool {
         let copies = self.cluster.get(name).map_or(&[][..], |broker| &broker.copies);
         let mut of = copies.iter().flat_map(|copy| self.ledger.of(&copy.node));
         of.any(|entry| is_it(&entry.fault))
     }
 
-    /// Whether a page that was misdirected may have met a part of this message that no checksum of
-    /// the format covers: its properties, which end the record.
+    /// Returns true if a misdirected write may have hit this message's properties. They are at the
+    /// end of the record, and no checksum covers them.
     pub fn is_beyond_checksums(&self, seen: &Seen) -> bool {
         let behind = seen.address.0..seen.address.0 + RECORD_LEN_BOUND;
         self.has_struck(&seen.queue, |fault| match fault {
@@ -125,10 +129,10 @@ impl World<'_> {
         })
     }
 
-    /// Up to where the raw log of a disk can be read: to the first bytes that are no record where
-    /// the ledger says that it rotted. The store knows what stands behind them, this package does
-    /// not. Zeros end the log as damage does where the ledger says that they may be another page's,
-    /// and so does a record that says it stands elsewhere: it is another page's, too.
+    /// Returns the log offset up to which this crate can decode a corrupt log, or `u64::MAX` if
+    /// there is no limit. The store can read past injected corruption, but this decoder cannot.
+    /// Decoding stops at bytes that are not a record, and where a fault may have left zeros or a
+    /// record from another page.
     pub fn readable_to(&self, disk: &NodeDisk) -> u64 {
         let (log, ledger) = (&disk.log, self.ledger);
         if ledger.log_rot(&disk.node).is_none() {
@@ -143,56 +147,59 @@ impl World<'_> {
         log.records.iter().find(is_stray).map_or(end, |record| record.address)
     }
 
-    /// What the clock of a node showed at `at_ms`, if nobody has set it since.
+    /// Returns the node's wall clock reading at true time `at_ms`, assuming that the clock has not
+    /// been set since.
     pub fn clock_at(&self, disk: &NodeDisk, at_ms: u64) -> Option<u64> {
         let now_ms = disk.looked_ms.unwrap_or_else(|| self.now_ms());
         disk.clock_ms.map(|clock_ms| clock_ms.saturating_sub(now_ms.saturating_sub(at_ms)))
     }
 
-    /// The true time of the last thing that happened, in ms.
+    /// Returns the true time of the latest event or fault, in ms.
     pub fn now_ms(&self) -> u64 {
         let seen = self.history.events().last().map_or(0, |event| event.at_ms);
         self.ledger.entries().last().map_or(seen, |entry| entry.at_ms.max(seen))
     }
 
-    /// Whether a node runs and its log met no error since it was started.
+    /// Returns true if `node` is running and its log has had no I/O error since startup.
     pub fn serves_soundly(&self, node: &str) -> bool {
         self.ledger.down(node).is_none() && self.ledger.failed_log(node).is_none()
     }
 
-    /// Since when nothing keeps the node from dispatching, in ms of true time; `None` when
-    /// something still does at `at_ms`.
+    /// Returns the true time in ms since which no fault delays the node's dispatch. Returns `None`
+    /// if a disk error may still block it at `at_ms`.
     fn calm_since(&self, node: &str, at_ms: u64) -> Option<u64> {
         let since = self.ledger.since_start(node, at_ms);
         if since.iter().any(|entry| entry.fault.is_disk_error()) {
             return None;
         }
-        // A stall of the disk outlives the process.
+        // Include faults from before the last startup, because a disk stall outlasts the process.
         let until = self.ledger.of(node).take_while(|entry| entry.at_ms <= at_ms);
         Some(until.map(Entry::ends_ms).max().unwrap_or(0))
     }
 
-    /// When the last thing ended that struck any node up to `at_ms`, in ms of true time; 0 when
-    /// nothing did. What was asked for and answered between it and `at_ms` met a calm world.
+    /// Returns the latest end of any fault log entry up to `at_ms`, in ms of true time, or 0 if
+    /// there is none. A request that ran between that time and `at_ms` was not affected by any
+    /// fault.
     pub fn undisturbed_since(&self, at_ms: u64) -> u64 {
         let until = self.ledger.entries().iter().take_while(|entry| entry.at_ms <= at_ms);
         until.map(Entry::ends_ms).max().unwrap_or(0)
     }
 
-    /// The same, but a start alone is no strike: with it ends what struck before.
+    /// Like [`World::undisturbed_since`], but does not count a startup as a fault.
     pub fn struck_until(&self, at_ms: u64) -> u64 {
         let until = self.ledger.entries().iter().take_while(|entry| entry.at_ms <= at_ms);
         until.filter(|entry| entry.fault != Fault::Started).map(Entry::ends_ms).max().unwrap_or(0)
     }
 
-    /// Whether any node's clock ran wrong before `at_ms`: its timers may, too, from then on.
+    /// Returns true if no node has had a clock fault up to `at_ms`. After a clock fault, timers may
+    /// also be wrong.
     pub fn clocks_hold(&self, at_ms: u64) -> bool {
         let is_clock = |entry: &Entry| matches!(entry.fault, Fault::Clock { .. });
         let mut until = self.ledger.entries().iter().take_while(|entry| entry.at_ms <= at_ms);
         !until.any(is_clock)
     }
 
-    /// The plain messages that `node` stored itself, by its own answer, with where.
+    /// Returns the plain messages that `node` itself acknowledged, with their locations.
     pub fn stored_on(&self, node: &str) -> impl Iterator<Item = (&Sent, &Placed)> {
         self.placed().filter(move |(sent, placed)| {
             let answered_ms = sent.ended.as_ref().map_or(0, |ended| ended.at_ms);
@@ -201,7 +208,7 @@ impl World<'_> {
         })
     }
 
-    /// The plain messages of queues that `node` serves now, with where.
+    /// Returns the plain messages in the queues that `node` currently serves, with their locations.
     pub fn served_on(&self, node: &str) -> impl Iterator<Item = (&Sent, &Placed)> {
         self.placed().filter(move |(_, placed)| {
             self.served_by(&placed.queue, u64::MAX).is_some_and(|copy| copy.node == node)
@@ -213,7 +220,7 @@ impl World<'_> {
         plain.filter_map(|sent| Some((sent, sent.placed()?)))
     }
 
-    /// What was said about a send.
+    /// Returns what the response to `sent` revealed, as input for [`owes`].
     pub fn said(&self, sent: &Sent) -> Said {
         Said {
             class: sent.class(),
@@ -225,14 +232,14 @@ impl World<'_> {
         }
     }
 
-    /// What is owed for a send, after the faults so far.
+    /// Returns what the durability guarantee requires for `sent`, after the faults so far.
     pub fn owed(&self, sent: &Sent) -> Owed {
         let name = sent.placed().map_or("", |placed| placed.queue.broker_name.as_str());
         self.owed_by(name, &self.said(sent))
     }
 
-    /// Whether another copy has begun to serve without what stood at `address` at `at_ms`: whoever has it
-    /// cuts it off and follows.
+    /// Returns true if another replica became leader after `at_ms` without the data at `address`.
+    /// `node` must then truncate that data to follow the new leader.
     fn is_cut_off(&self, node: &str, address: Option<PhysicalOffset>, at_ms: u64) -> bool {
         let mut others = self.copies_with(node).iter().filter(|copy| copy.node != node);
         others.any(|copy| {
@@ -245,8 +252,8 @@ impl World<'_> {
         })
     }
 
-    /// Whether `node`, which stored that send itself, must still hold it: the others' copies do not
-    /// count, unless one of them serves without it.
+    /// Returns true if `node`, which stored `sent` itself, must still have the message. Other
+    /// replicas matter only if one of them became leader without the message.
     pub fn must_hold(&self, node: &str, sent: &Sent) -> bool {
         let copies = self.cluster.values().flat_map(|broker| &broker.copies);
         let copy = copies.into_iter().find(|copy| copy.node == node);
@@ -256,19 +263,19 @@ impl World<'_> {
         is_stored && fate == Fate::Kept && !self.is_cut_off(node, said.address, said.from_ms)
     }
 
-    /// What is owed for a message because a client saw it at `at_ms`: nothing is visible before it
-    /// is owed as if it had just been answered `OK`.
+    /// Returns what the durability guarantee requires for a message that a client read at `at_ms`.
+    /// A visible message must be as durable as a message that was just acknowledged with `OK`.
     ///
-    /// It may have been read long before the client saw it, so what struck since it was sent
-    /// counts.
+    /// The broker may have read the message long before the client received it, so all faults since
+    /// the send are considered.
     pub fn owed_to_reader(&self, seen: &Seen, at_ms: u64) -> Owed {
         let sent = seen.id.and_then(|id| self.history.sent(id));
         let from_ms = sent.map_or(at_ms, |sent| sent.started_ms);
         self.owed_by(&seen.queue.broker_name, &shown(from_ms, at_ms, Some(seen.address)))
     }
 
-    /// Whether `node` must still hold what it showed a client at `at_ms`: the others' copies do not
-    /// count.
+    /// Returns true if `node` itself must still have a message that it returned to a client at
+    /// `at_ms`, regardless of whether other replicas have it.
     pub fn must_hold_shown(&self, node: &str, seen: &Seen, at_ms: u64) -> bool {
         let sent = seen.id.and_then(|id| self.history.sent(id));
         let from_ms = sent.map_or(at_ms, |sent| sent.started_ms);
@@ -278,9 +285,9 @@ impl World<'_> {
             && !self.is_cut_off(node, said.address, said.from_ms)
     }
 
-    /// What is owed for whatever an answer at `at_ms`, to a request of `from_ms`, said that a queue
-    /// holds. It may have been stored any time before, so what struck since the node was started
-    /// counts.
+    /// Returns what the durability guarantee requires for the queue contents that a response
+    /// reported. The request started at `from_ms` and completed at `at_ms`. The contents may have
+    /// been stored at any earlier time, so all faults since the node's startup are considered.
     pub fn owed_to_reader_of(&self, queue: &MessageQueue, from_ms: u64, at_ms: u64) -> Owed {
         let node = self.served_by(queue, from_ms).map_or("", |copy| &copy.node);
         let since = self.ledger.since_start(node, from_ms);
@@ -289,8 +296,8 @@ impl World<'_> {
         self.owed_by(&queue.broker_name, &shown(from_ms, at_ms, None))
     }
 
-    /// What is owed for a decision about a half message of that broker, asked for at `from_ms` and
-    /// answered at `at_ms`: it is stored as a message is.
+    /// Returns what the durability guarantee requires for a commit or rollback that was sent at
+    /// `from_ms` and acknowledged at `at_ms`. The broker stores it like a message.
     pub fn owed_decision(&self, broker_name: &str, from_ms: u64, at_ms: u64) -> Owed {
         let (class, address) = (Class::Ok, None);
         self.owed_by(
@@ -307,56 +314,57 @@ impl World<'_> {
     }
 }
 
-/// What is said about a message that a client saw.
+/// Returns the [`Said`] for a message that a client has read.
 fn shown(from_ms: u64, at_ms: u64, address: Option<PhysicalOffset>) -> Said {
     Said { class: Class::Ok, from_ms, at_ms, address, waits: true, shown: true }
 }
 
-/// A broker that the cluster does not know has no excuse at all: that mistake must be loud.
+/// Returns a configuration for an unknown broker that excuses no loss, so that the mistake causes a
+/// violation.
 fn stranger(broker_name: &str) -> Broker {
     let node = broker_name.to_owned();
     Broker::alone(Replica { node, flush: Flush::Sync, horizon_ms: 0, commit_ms: None })
 }
 
-/// The name of a queue on its node's disk.
+/// Returns the key that identifies `queue` on its node's disk.
 pub fn key_of(queue: &MessageQueue) -> QueueKey {
     (queue.topic.clone(), queue.queue_id)
 }
 
-/// How a start of a node ended.
+/// The result of a node's startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryEnd {
-    /// It serves.
+    /// The node started and is serving.
     Started,
-    /// It refused to start and said why.
+    /// The node failed to start and reported an error.
     Refused {
-        /// Its words.
+        /// The error message.
         error: String,
     },
-    /// It panicked.
+    /// The node panicked during startup.
     Panicked {
         /// The panic's message.
         message: String,
     },
 }
 
-/// One start of a node on a disk that was there before.
+/// One startup of a node on an existing disk.
 #[derive(Clone, Debug)]
 pub struct Recovery {
-    /// How it ended.
+    /// The result of the startup.
     pub end: RecoveryEnd,
-    /// What a program could read from the disk before: all of the cache after a kill, only what was
-    /// durable after a power loss.
+    /// The readable files before the startup. They include the page cache after a kill, but only
+    /// durable data after a power loss.
     pub before: NodeDisk,
-    /// What a program can read from the disk as soon as the node serves, or gave up.
+    /// The readable files at the moment when the node starts serving or fails.
     pub after: NodeDisk,
-    /// What it can read after the node's store recovered `after` once more, with no traffic in
-    /// between; `None` if that was not tried.
+    /// The readable files after the store has recovered `after` a second time with no traffic in
+    /// between, or `None` if that was not tried.
     pub again: Option<NodeDisk>,
 }
 
 impl Recovery {
-    /// The node.
+    /// Returns the name of the node.
     pub fn node(&self) -> &str {
         &self.before.node
     }

@@ -1,4 +1,4 @@
-//! C3: every group gets every message it is owed.
+//! C3: every consumer group processes every guaranteed message at least once.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,13 @@ use crate::world::{Recovery, World};
 
 use crate::reused_place::{Cuts, Reach};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AtLeastOnce {
     processed: BTreeSet<(String, Identity)>,
     cuts: Cuts,
 }
 
-/// What C3 claims.
 const CLAIM: Claim = Claim {
     id: "C3",
     sentence: "When all is quiet, every group has processed every OK message that is owed and that \
@@ -37,7 +36,7 @@ impl Invariant for AtLeastOnce {
     }
 
     fn on_event(&mut self, _world: &World<'_>, event: &Event, _found: &mut Found) {
-        // What becomes of a message that its broker took back is R7's.
+        // R7 checks messages that were sent back to the broker for retry.
         if let What::Processed { group, id, .. } | What::HandedBack { group, id, .. } = &event.what
         {
             self.processed.insert((group.clone(), *id));
@@ -80,7 +79,8 @@ impl Invariant for AtLeastOnce {
     }
 }
 
-/// Whether a message must be there, on a node that could still deliver it.
+/// Returns true if the message is guaranteed and its broker is running, so it can still be
+/// delivered.
 fn is_owed(world: &World<'_>, sent: &Sent) -> bool {
     let is_up = sent.placed().is_some_and(|placed| world.is_served(&placed.queue));
     sent.kind == Kind::Plain && sent.class() == Class::Ok && is_up && world.owed(sent).is_must()
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn processing_everything_that_is_owed_is_fine() {
+    fn processing_every_guaranteed_message_passes() {
         let mut run = Run::new(AtLeastOnce::default(), Flush::Sync);
         run.send(9, 0);
         let (group, topic) = ("g".to_owned(), "t".to_owned());
@@ -121,9 +121,9 @@ mod tests {
         run.assert_green();
     }
 
-    /// misdirected_write, seeds 634476 and 701057.
+    /// Regression test for scenario `misdirected_write`, seeds 634476 and 701057.
     #[test]
-    fn a_place_that_a_start_cut_with_the_damage_before_it_is_owed_to_no_one() {
+    fn offset_reused_after_truncation_of_a_corrupt_log_is_excused() {
         let path = "store/commitlog/00000000000000000000".to_owned();
         let damage = Fault::Misdirected { path, offset: 0, len: 4_096 };
         for (damage, is_cut, is_owed) in
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_was_another_s_before_a_power_failure_is_owed_to_no_one() {
+    fn offset_reused_after_a_power_failure_is_excused() {
         let failed = || Fault::SyncError { path: "commitlog/00000000000000000000".into() };
         let rots = |of: &str| Fault::BitRot { path: format!("{of}/{:020}", 0), offset: 9, len: 1 };
         let (log_rots, entry_rots) = (|| rots("commitlog"), || rots("consumequeue/t/0"));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_nobody_processed_is_caught() {
+    fn unprocessed_message_fails() {
         let (mut run, event) = subscribed(Some("x"));
         let a = run.send(0, 0);
         run.send(1, 1);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_owed_below_a_reset_or_of_another_tag_or_from_a_node_that_is_down() {
+    fn reset_tag_filter_and_stopped_broker_excuse_a_message() {
         let (mut run, _) = subscribed(None);
         let (_, b) = (run.send(0, 0), run.send(1, 1));
         processed(&mut run, b);

@@ -1,4 +1,4 @@
-//! C5: a member of a broadcast goes on where it was.
+//! C5: a broadcast consumer resumes from its locally persisted offsets.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,13 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct BroadcastGoesOn {
-    /// By member and queue, what it wrote down last, and the event.
+    /// The last persisted offset and its event index, by consumer and queue.
     written: BTreeMap<(String, MessageQueue), (QueueOffset, usize)>,
 }
 
-/// What C5 claims.
 const CLAIM: Claim = Claim {
     id: "C5",
     sentence: "A member of a broadcast begins a queue again where it had written down that it was, \
@@ -52,7 +51,7 @@ impl Invariant for BroadcastGoesOn {
     }
 }
 
-/// Whether places of a log may be others' afterwards.
+/// Returns true if the fault may remove the log tail, so that its offsets can be reused.
 fn loses_the_end(fault: &Fault) -> bool {
     matches!(fault, Fault::PowerLoss | Fault::DiskLost | Fault::Leads { .. })
         || fault.damage().is_some()
@@ -75,14 +74,14 @@ mod tests {
     }
 
     #[test]
-    fn on_from_where_it_was_is_fine_and_back_only_with_the_log() {
+    fn resuming_at_the_persisted_offset_or_after_a_lost_tail_passes() {
         begins_again(None, 5).0.assert_green();
         begins_again(Some(Fault::ProcessKill), 6).0.assert_green();
         begins_again(Some(Fault::PowerLoss), 2).0.assert_no_violation();
     }
 
     #[test]
-    fn a_member_that_begins_anew_is_caught() {
+    fn resuming_before_the_persisted_offset_fails() {
         let (run, events) = begins_again(Some(Fault::ProcessKill), 4);
         run.assert_red(&events);
     }

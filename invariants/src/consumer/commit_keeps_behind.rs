@@ -1,4 +1,4 @@
-//! C2: a commit never passes what is still in flight.
+//! C2: an offset commit never skips a message that is still being processed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,22 +10,24 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::reused_place::{Cuts, Reach};
 use crate::world::{Recovery, SETTLE_MS, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct CommitKeepsBehind {
-    /// By group and queue, the messages that reached a member and that nobody has finished.
+    /// The messages that were delivered but not yet processed, by group and queue.
     open: BTreeMap<(String, MessageQueue), BTreeMap<QueueOffset, Open>>,
-    /// Where the open messages of a group stand: one that was handed back without an answer may stand
-    /// in its topic and among the retries.
+    /// The queue positions of each unprocessed message. If a send-back got no response, the message
+    /// can be in both its original topic and the retry topic.
     places: BTreeMap<(String, Identity), BTreeSet<(MessageQueue, QueueOffset)>>,
-    /// What a group has finished: it may come again, and need not be finished again.
+    /// The messages that each group has processed. A redelivered message does not have to be
+    /// processed again.
     done: BTreeSet<(String, Identity)>,
-    /// Where a broker took a message back from a group: it may come again from there to the next
-    /// member, and the last one's commit still passes it.
+    /// The positions of messages that were sent back for retry. The next owner of the queue may
+    /// receive such a message again while the previous owner commits past it.
     taken_back: BTreeSet<(String, MessageQueue, QueueOffset, Identity)>,
-    /// When an operator began to move a group, by queue, in ms.
+    /// When an operator last started to reset a group's offset, by group and queue, in ms.
     moved_ms: BTreeMap<(String, MessageQueue), u64>,
-    /// Groups whose members want different things: what one of them had, the next one may pass by.
+    /// Groups whose consumers have different subscriptions. One consumer may skip a message that
+    /// another consumer received.
     mixed: BTreeSet<String>,
     cuts: Cuts,
 }
@@ -36,7 +38,6 @@ struct Open {
     event: usize,
 }
 
-/// What C2 claims.
 const CLAIM: Claim = Claim {
     id: "C2",
     sentence: "A group's commit never passes a message that reached one of its members and that \
@@ -115,22 +116,24 @@ impl Invariant for CommitKeepsBehind {
     }
 }
 
-/// The first that must still be there: what was lost cannot be finished any more. Nor is a place
-/// meant that was another's before a loss: who stood behind it then passes it unawares.
+/// Returns the first guaranteed message in `below`. A lost message can no longer be processed, so
+/// it is skipped. So is a message at a reused offset, because a consumer that was already past that
+/// offset never receives it.
 fn first_owed<'a>(
     world: &World<'_>,
     queue: &MessageQueue,
     below: impl Iterator<Item = (&'a QueueOffset, &'a Open)>,
     cuts: &Cuts,
 ) -> Option<(&'a QueueOffset, &'a Open)> {
-    // Of the whole history, so only for who is in need of an excuse.
+    // `Reach` scans the whole history, so build it only when a message needs an excuse.
     let mut reach = None;
     let mut below = below;
     below.find(|(offset, open)| {
         let sent = world.history.sent(open.id).filter(|sent| world.owed(sent).is_must());
         sent.is_some_and(|sent| {
             let reach = reach.get_or_insert_with(|| Reach::of(world.history.events(), cuts));
-            // A delayed message gets its place long after it was sent.
+            // A delayed message gets its offset long after it was sent, so also check for reuse
+            // directly.
             reach.excuse(world, sent).is_none() && !reach.is_reused(queue, **offset)
         })
     })
@@ -152,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_up_to_what_is_in_flight_and_past_what_another_finished_are_fine() {
+    fn commit_up_to_the_first_unprocessed_message_passes() {
         let mut run = Run::new(CommitKeepsBehind::default(), Flush::Sync);
         let (a, b) = (run.send(0, 0), run.send(1, 1));
         run.deliver(seen(a, 0));
@@ -168,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_was_finished_as_another_messages_is_passed() {
+    fn commit_past_an_offset_processed_as_another_message_passes() {
         let mut run = Run::new(CommitKeepsBehind::default(), Flush::Async);
         let (a, b) = (run.send(0, 0), run.send(1, 1));
         run.deliver(seen(a, 0));
@@ -179,13 +182,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_finished_as_a_retry_is_finished_where_it_came_from() {
+    fn processing_a_retry_also_completes_the_original() {
         let mut run = Run::new(CommitKeepsBehind::default(), Flush::Sync);
         let (a, b) = (run.send(0, 0), run.send(1, 1));
         run.deliver(seen(a, 0));
         run.deliver(seen(b, 1));
         processed(&mut run, b);
-        // Its broker took it back, and the answer was lost.
+        // The broker accepted the send-back, but the response was lost.
         let retries = MessageQueue { topic: "%RETRY%g".into(), ..queue() };
         run.deliver(crate::history::Seen { queue: retries, ..seen(a, 7) });
         processed(&mut run, a);
@@ -194,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_taken_back_may_come_again_to_another_member_and_is_passed() {
+    fn commit_past_a_sent_back_message_passes() {
         let mut run = Run::new(CommitKeepsBehind::default(), Flush::Sync);
         let (a, b) = (run.send(0, 0), run.send(1, 1));
         run.deliver(seen(a, 0));
@@ -208,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_past_a_message_in_flight_is_caught() {
+    fn commit_past_an_unprocessed_message_fails() {
         let mut run = Run::new(CommitKeepsBehind::default(), Flush::Sync);
         let (a, b) = (run.send(0, 0), run.send(1, 1));
         let delivered = run.deliver(seen(a, 0));

@@ -1,4 +1,4 @@
-//! C1: what a group has committed, its next member begins at.
+//! C1: the next owner of a queue starts at the group's committed offset.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// A member asks where to begin, and says so when it knows: so old must a commit be that its
-/// question cannot have overtaken, in ms.
+/// The minimum age of a commit that a starting consumer must observe, in ms. A newer commit may
+/// have raced with the consumer's offset query.
 const ASKING_MS_MAX: u64 = 10_000;
 
-/// So long nothing must have struck before a commit, in ms: until then a member may take itself for
-/// the owner of a queue that another has, and its commits arrive without an answer.
+/// The fault-free time required before a commit, in ms. Until then a consumer may wrongly believe
+/// that it owns a queue, and its commits can be applied without a response.
 const VIEWS_MS_MAX: u64 = 60_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct CommitNeverFalls {
-    /// By group and queue, what was committed, oldest first.
+    /// The acknowledged commits by group and queue, oldest first.
     commits: BTreeMap<(String, MessageQueue), Vec<Commit>>,
 }
 
@@ -31,7 +31,6 @@ struct Commit {
     event: usize,
 }
 
-/// What C1 claims.
 const CLAIM: Claim = Claim {
     id: "C1",
     sentence: "While its broker lives, no member of a group begins a queue before the offset that \
@@ -70,7 +69,8 @@ impl Invariant for CommitNeverFalls {
                         && commit.at_ms + ASKING_MS_MAX < event.at_ms
                 };
                 let Some(due) = commits.iter().rposition(|commit| is_due(&commit)) else { return };
-                // What was committed since may be less, by a member that lost the queue unawares.
+                // A later commit can be lower, if its consumer did not know that it had lost the
+                // queue.
                 let least = commits[due..].iter().min_by_key(|commit| commit.offset);
                 let Some(least) = least else { return };
                 found.check(*to >= least.offset, [least.event, event.index], || {
@@ -82,8 +82,8 @@ impl Invariant for CommitNeverFalls {
     }
 }
 
-/// Since when the queue's broker lives, in ms of true time. `None` if its log may have lost its
-/// end: then offsets are lowered with it.
+/// Returns when the queue's broker last started or stopped, in ms of true time. Returns `None` if
+/// the log may have lost its tail, because the broker then lowers committed offsets.
 fn life(world: &World<'_>, queue: &MessageQueue) -> Option<u64> {
     let mut since_ms = 0;
     for entry in world.copies_of(queue).iter().flat_map(|copy| world.ledger.of(&copy.node)) {
@@ -105,7 +105,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, queue};
 
-    /// A run in which nothing has struck for long.
+    /// Returns a run that has been fault-free long enough for C1 to apply.
     fn calm() -> Run {
         let mut run = Run::new(CommitNeverFalls::default(), Flush::Sync);
         run.pass(VIEWS_MS_MAX);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn on_from_the_commit_and_back_after_a_crash_or_a_reset_are_fine() {
+    fn resuming_at_the_commit_or_after_a_crash_or_reset_passes() {
         let mut run = calm();
         commit(&mut run, 3);
         run.pass(ASKING_MS_MAX);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_last_owner_took_back_is_fine() {
+    fn lower_commit_from_the_previous_owner_passes() {
         let mut run = calm();
         commit(&mut run, 6);
         commit(&mut run, 5);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn back_before_an_old_commit_is_caught() {
+    fn resuming_before_an_old_commit_fails() {
         let mut run = calm();
         let commit = commit(&mut run, 5);
         run.pass(ASKING_MS_MAX);

@@ -1,4 +1,4 @@
-//! C11: a broker that starts again answers with the offsets that it had acknowledged.
+//! C11: a restarted broker returns the consumer offsets that it had acknowledged.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::World;
 
-/// The longest time until an offset is on the disk, in ms: `flushConsumerOffsetInterval`, and what
-/// the disk takes.
+/// The maximum time until a committed offset is on disk, in ms: `flushConsumerOffsetInterval` plus
+/// an allowance for disk latency.
 const PERSIST_MS_MAX: u64 = 5_000 + 5_000;
 
-/// So long nothing but starts and ends of processes must have happened before the commit, in ms: until
-/// then a member may take itself for the owner of a queue that another has.
+/// The time before a commit in which only process starts and exits may occur, in ms. After other
+/// faults, a consumer may wrongly believe for this long that it owns a queue.
 const VIEWS_MS_MAX: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -24,16 +24,16 @@ struct Commit {
     event: usize,
 }
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C11, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct CommitOutlivesARestart {
-    /// By group and queue, what was committed, oldest first.
+    /// The acknowledged commits by group and queue, oldest first.
     commits: BTreeMap<(String, MessageQueue), Vec<Commit>>,
-    /// By group and queue, the start (in the ledger) whose first answer was judged.
+    /// The fault log index of the last broker startup that was checked, by group and queue. Only
+    /// the first consumer after each startup is checked.
     judged: BTreeMap<(String, MessageQueue), usize>,
 }
 
-/// What C11 claims.
 const CLAIM: Claim = Claim {
     id: "C11",
     sentence: "The first member that begins a queue after its broker was killed or stopped begins at \
@@ -64,7 +64,7 @@ impl Invariant for CommitOutlivesARestart {
                     return;
                 }
                 let Some(commits) = self.commits.get(&key) else { return };
-                // The process that took a commit must have lived long enough to write it.
+                // The process that accepted a commit must have run long enough to persist it.
                 let is_due = |commit: &Commit| {
                     let end_ms = ends_ms.iter().find(|end_ms| **end_ms >= commit.at_ms);
                     end_ms.is_some_and(|end_ms| commit.at_ms + PERSIST_MS_MAX < *end_ms)
@@ -73,7 +73,8 @@ impl Invariant for CommitOutlivesARestart {
                 if !is_calm(world, commits[due].at_ms) {
                     return;
                 }
-                // A member that lost the queue unawares may have committed less since.
+                // A later commit can be lower, if its consumer did not know that it had lost the
+                // queue.
                 let least = commits[due..].iter().min_by_key(|commit| commit.offset);
                 let Some(least) = least else { return };
                 found.check(*to >= least.offset, [least.event, event.index], || {
@@ -86,8 +87,9 @@ impl Invariant for CommitOutlivesARestart {
     }
 }
 
-/// The last start of the queue's broker, as an entry of the ledger, and when each process before it
-/// ended. `None` when it was not a restart, or took more than the process.
+/// Returns the fault log index of the last startup of the queue's broker, and the exit time of each
+/// earlier process. Returns `None` unless a standalone broker without a buffer pool restarted after
+/// a kill or a graceful shutdown.
 fn restart(world: &World<'_>, queue: &MessageQueue) -> Option<(usize, Vec<u64>)> {
     let [copy] = world.copies_of(queue) else { return None };
     if copy.commit_ms.is_some() {
@@ -101,7 +103,8 @@ fn restart(world: &World<'_>, queue: &MessageQueue) -> Option<(usize, Vec<u64>)>
     only_process.then_some((entries[start].index, ends_ms))
 }
 
-/// Whether since a while before `at_ms` nothing happened but starts and ends of processes.
+/// Returns true if the only faults since `VIEWS_MS_MAX` before `at_ms` were process starts and
+/// exits.
 fn is_calm(world: &World<'_>, at_ms: u64) -> bool {
     let lasts_ms = |entry: &Entry| match entry.fault {
         Fault::Stall { for_ms } | Fault::Network { for_ms, .. } => for_ms,
@@ -129,7 +132,7 @@ mod tests {
         run.event(What::Rewound { group, consumer, queue: queue(), to })
     }
 
-    /// Commits 5, and 7 just before the broker is killed and started again.
+    /// Commits offset 5, then commits 7 just before the broker exits with `end` and restarts.
     fn restarted(end: Fault) -> (Run, usize) {
         let mut run = Run::new(CommitOutlivesARestart::default(), Flush::Sync);
         let old = commit(&mut run, 5);
@@ -141,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn on_from_what_was_written_is_fine_and_a_loss_of_power_is_not_judged() {
+    fn resuming_at_the_persisted_offset_passes_and_power_loss_is_skipped() {
         let (mut run, _) = restarted(Fault::ProcessKill);
         begin(&mut run, 5);
         begin(&mut run, 0);
@@ -151,9 +154,10 @@ mod tests {
         run.assert_no_violation();
     }
 
-    /// retention, seed 5103: nobody committed in the life between.
+    /// Regression test for scenario `retention`, seed 5103: nothing was committed between the two
+    /// restarts.
     #[test]
-    fn a_commit_that_its_own_process_had_no_time_to_write_is_not_owed_later() {
+    fn commit_just_before_a_kill_is_not_required_after_later_restarts() {
         let mut run = Run::new(CommitOutlivesARestart::default(), Flush::Sync);
         commit(&mut run, 5);
         for _ in 0..2 {
@@ -166,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_from_before_the_commit_is_caught() {
+    fn resuming_before_a_persisted_commit_fails() {
         let (mut run, old) = restarted(Fault::ProcessKill);
         let event = begin(&mut run, 4);
         run.assert_red(&[old, event]);

@@ -1,4 +1,4 @@
-//! C9: what a group had committed is deleted with it.
+//! C9: deleting a consumer group also deletes its committed offsets.
 
 use message::QueueOffset;
 
@@ -6,11 +6,10 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C9, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DeletedGroupBeginsAnew;
 
-/// What C9 claims.
 const CLAIM: Claim = Claim {
     id: "C9",
     sentence: "A group that was deleted with its offsets has committed nothing, whatever crashes follow.",
@@ -51,13 +50,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_and_the_first_offset_are_fine() {
+    fn missing_or_zero_offset_passes() {
         asked(None).0.assert_green();
         asked(Some(0)).0.assert_green();
     }
 
     #[test]
-    fn what_was_committed_before_is_caught() {
+    fn offset_that_survives_the_deletion_fails() {
         let (run, event) = asked(Some(1));
         run.assert_red(&[event]);
     }

@@ -1,4 +1,4 @@
-//! C4: nobody gets twice what it has finished, unless it was told to go back.
+//! C4: a consumer receives a processed message again only after its position was rewound.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +9,10 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The messages of one member: those that it finished, with the event, those that it has, and how
-/// many attempts end without a word about their place: it had them when it was told to begin anew, or
-/// has a message from two places, such as its own queue and that of retries.
+/// The delivery state of one consumer. `at` contains the positions of its in-flight messages, and
+/// `done` its processed messages with their event indexes. `untold` counts deliveries whose
+/// completion cannot be attributed to a position, because they were in flight during a rewind or
+/// the message arrived from two queues (such as its topic and the retry topic).
 #[derive(Debug, Default)]
 struct Member {
     at: BTreeMap<Identity, BTreeSet<Place>>,
@@ -21,15 +22,14 @@ struct Member {
 
 type Place = (MessageQueue, QueueOffset);
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DuplicatesAreExplained {
     members: BTreeMap<(String, String), Member>,
-    /// Groups that pop.
+    /// The groups that consume with pop, which R9 checks instead.
     popping: BTreeSet<String>,
 }
 
-/// What C4 claims.
 const CLAIM: Claim = Claim {
     id: "C4",
     sentence: "A member is not handed a message again that it has finished, unless it was told to \
@@ -74,7 +74,7 @@ impl Invariant for DuplicatesAreExplained {
                     member.done.insert(place, (*id, event.index));
                 }
             }
-            // The group has it again, from its queue of retries.
+            // The group receives the message again from its retry queue.
             What::HandedBack { group, queue, offset, id } => {
                 let place = (queue.clone(), *offset);
                 for ((of, _), member) in &mut self.members {
@@ -88,7 +88,7 @@ impl Invariant for DuplicatesAreExplained {
             What::Rewound { group, consumer, queue, .. } => {
                 let key = (group.clone(), consumer.clone());
                 let Some(member) = self.members.get_mut(&key) else { return };
-                // What is in its hands now may end behind the new beginning, and come again.
+                // An in-flight message may complete after the rewind and still be redelivered.
                 let Member { at, untold, .. } = member;
                 for (id, places) in at {
                     let before = places.len();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn again_after_a_failure_or_a_new_beginning_is_fine() {
+    fn redelivery_after_a_failure_or_rewind_passes() {
         let mut run = Run::new(DuplicatesAreExplained::default(), Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(seen(a, 0));
@@ -125,10 +125,10 @@ mod tests {
         run.assert_green();
     }
 
-    /// replaced_disk, seed 624561: the first attempt ended well while the second was under way,
-    /// which failed then and was tried once more.
+    /// Regression test for scenario `replaced_disk`, seed 624561: the first delivery succeeded
+    /// while the second was in flight. The second then failed and was retried.
     #[test]
-    fn an_attempt_from_before_a_new_beginning_finishes_no_later_one() {
+    fn delivery_from_before_a_rewind_does_not_complete_a_later_delivery() {
         let mut run = Run::new(DuplicatesAreExplained::default(), Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(seen(a, 0));
@@ -143,10 +143,10 @@ mod tests {
         run.assert_red(&[finished, again]);
     }
 
-    /// retry, seed 89: a message that failed came from its own queue and from that of retries, and ended
-    /// well from one of them.
+    /// Regression test for scenario `retry`, seed 89: a failed message arrived from both its
+    /// original queue and the retry queue, and one of the two deliveries succeeded.
     #[test]
-    fn one_of_two_copies_that_ends_well_may_be_either() {
+    fn success_of_one_of_two_deliveries_is_not_attributed() {
         let mut run = Run::new(DuplicatesAreExplained::default(), Flush::Sync);
         let a = run.send(0, 0);
         let mut retried = seen(a, 5);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn again_without_a_cause_is_caught() {
+    fn unexplained_redelivery_fails() {
         let mut run = Run::new(DuplicatesAreExplained::default(), Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(seen(a, 0));

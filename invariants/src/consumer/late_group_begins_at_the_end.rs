@@ -1,4 +1,4 @@
-//! C6: a new group begins where its members want it to.
+//! C6: a new group that consumes from the last offset starts at the end of each queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,16 +8,15 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct LateGroupBeginsAtTheEnd {
-    /// By group, when its first member joined, and that event.
+    /// The time and event index at which the first consumer joined, by group.
     joined: BTreeMap<String, (u64, usize)>,
-    /// Queues that a group has begun.
+    /// The queues that each group has started to consume.
     begun: BTreeSet<(String, MessageQueue)>,
 }
 
-/// What C6 claims.
 const CLAIM: Claim = Claim {
     id: "C6",
     sentence: "A new group that wants what comes from now on begins no queue at or before a message that \
@@ -62,7 +61,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, queue};
 
-    /// A group that joins behind two messages begins the queue here.
+    /// Returns a run in which a group joins after two messages and starts the queue at offset `at`.
     fn begins(at: u64) -> (Run, usize, usize) {
         let mut run = Run::new(LateGroupBeginsAtTheEnd::default(), Flush::Sync);
         run.send(0, 0);
@@ -77,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_what_was_there_is_fine_and_before_it_is_caught() {
+    fn starting_at_the_end_passes_and_starting_earlier_fails() {
         begins(2).0.assert_green();
         let (run, joined, event) = begins(1);
         run.assert_red(&[joined, event]);

@@ -1,4 +1,4 @@
-//! C10: members of one group that want different things.
+//! C10: each consumer receives only its own tags, even if its group has mixed subscriptions.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,13 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C10, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct MemberGetsWhatItWants {
-    /// By member, the tags and the event that said so.
+    /// The subscribed tags and the index of the join event, by consumer.
     wants: BTreeMap<String, (Option<Vec<String>>, usize)>,
 }
 
-/// What C10 claims.
 const CLAIM: Claim = Claim {
     id: "C10",
     sentence: "When the members of a group want different tags, none of them gets a message with a tag that \
@@ -56,7 +55,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, seen};
 
-    /// A member that wants these tags gets a message with tag `x`.
+    /// Returns a run in which a consumer that subscribes to `tag` receives a message with tag `x`.
     fn gets(tag: &str) -> (Run, usize, usize) {
         let mut run = Run::new(MemberGetsWhatItWants::default(), Flush::Sync);
         let joined = run.event(What::JoinedLate {
@@ -70,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn its_own_tag_is_fine_and_another_members_is_caught() {
+    fn subscribed_tag_passes_and_other_tag_fails() {
         gets("x").0.assert_green();
         let (run, joined, event) = gets("w");
         run.assert_red(&[joined, event]);

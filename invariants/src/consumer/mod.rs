@@ -1,4 +1,4 @@
-//! C: consumers get what they are owed.
+//! The C family: delivery to consumer groups, and their committed offsets.
 
 mod at_least_once;
 mod broadcast_goes_on;
@@ -13,7 +13,7 @@ mod reset_takes_effect;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<commit_never_falls::CommitNeverFalls>::default(),

@@ -1,4 +1,4 @@
-//! C7: where an operator moves a group, there it goes on.
+//! C7: after an offset reset, the group continues from the new offset.
 
 use message::{MessageQueue, QueueOffset};
 
@@ -7,11 +7,10 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{SETTLE_MS, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant C7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ResetTakesEffect;
 
-/// What C7 claims.
 const CLAIM: Claim = Claim {
     id: "C7",
     sentence: "Once brokers have told the members of a group that an operator moves it, whoever has \
@@ -39,7 +38,7 @@ impl Invariant for ResetTakesEffect {
             if !is_calm || until_ms > world.now_ms() || changes_hands(&around, group) {
                 continue;
             }
-            // Nobody has the queue while its group is away.
+            // The queue has no owner while the group has no running consumer.
             if !has_owner(&events[..at], group, queue) {
                 continue;
             }
@@ -55,7 +54,7 @@ fn changes_hands(around: &[&Event], group: &String) -> bool {
     around.iter().any(|it| matches!(&it.what, What::Rebalanced { group: of, .. } if of == group))
 }
 
-/// Whether the last word of some member was that the queue is its own.
+/// Returns true if the latest assignment of some consumer of `group` includes `queue`.
 fn has_owner(before: &[Event], group: &String, queue: &MessageQueue) -> bool {
     let mut told = std::collections::BTreeSet::new();
     before.iter().rev().any(|event| match &event.what {
@@ -80,7 +79,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, queue};
 
-    /// A group that had the queue for long is moved to offset 2.
+    /// Returns a run in which a group with a stable assignment is reset to offset 2.
     fn moved(disturbed: bool, begins: Option<u64>) -> (Run, usize) {
         let mut run = Run::new(ResetTakesEffect, Flush::Sync);
         let (group, consumer) = ("g".to_owned(), "c.0".to_owned());
@@ -104,13 +103,13 @@ mod tests {
     }
 
     #[test]
-    fn to_begin_where_one_was_moved_to_is_fine() {
+    fn restarting_at_the_reset_offset_passes() {
         moved(false, Some(2)).0.assert_green();
         moved(true, None).0.assert_no_violation();
     }
 
     #[test]
-    fn to_go_on_or_to_begin_elsewhere_is_caught() {
+    fn ignoring_the_reset_or_restarting_elsewhere_fails() {
         for begins in [None, Some(3)] {
             let (run, event) = moved(false, begins);
             run.assert_red(&[event]);

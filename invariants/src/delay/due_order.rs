@@ -1,4 +1,4 @@
-//! Y6: no delayed message waits behind one that is due later.
+//! Y6: delayed messages are delivered in the order of their due times.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,10 @@ use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DueOrder;
 
-/// What Y6 claims.
 const CLAIM: Claim = Claim {
     id: "Y6",
     sentence: "When a delayed message is delivered, nothing still waits that was stored before it \
@@ -67,7 +66,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// Two messages that are due at these times, delivered in this order.
+    /// Returns a run with two messages that are due at `dues_ms` and are delivered in `order`.
     fn delivered(dues_ms: [u64; 2], order: &[usize]) -> Run {
         let mut log = DelayedLog::default();
         let waiting = [0, 1].map(|op| log.put(Put::timer(op as u32, dues_ms[op], 1_000)));
@@ -81,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_the_times_is_fine_and_one_that_came_later_may_be_later() {
+    fn due_order_passes_and_a_message_stored_later_may_follow() {
         delivered([5_000, 4_000], &[1, 0]).assert_green();
         delivered([5_000, 4_000], &[0, 1]).assert_green();
         delivered([5_000, 6_000], &[0]).assert_green();
@@ -89,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_passed_is_caught() {
+    fn skipping_an_earlier_message_fails() {
         delivered([4_000, 5_000], &[1, 0]).assert_red(&[]);
         delivered([4_000, 5_000], &[1]).assert_red(&[]);
     }

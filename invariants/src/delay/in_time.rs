@@ -1,4 +1,4 @@
-//! Y2: a delayed message comes soon after it is due.
+//! Y2: a delayed message is delivered soon after it is due.
 
 use std::collections::BTreeSet;
 
@@ -7,14 +7,13 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::{SETTLE_MS, World};
 
-/// How late a message may be when nothing is in the way, in ms.
+/// The maximum delivery lateness in the absence of faults, in ms.
 const LATE_MS_MAX: u64 = 1_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct InTime;
 
-/// What Y2 claims.
 const CLAIM: Claim = Claim {
     id: "Y2",
     sentence: "A delayed message is delivered within a second of being due, or of the end of the \
@@ -43,7 +42,8 @@ impl Invariant for InTime {
                 if record.address >= reliable {
                     break;
                 }
-                // One that was due when it was stored, or that waits on in another record.
+                // A record can already be due when it is stored, for example when a pending message
+                // is rewritten.
                 let due_ms = due_ms.max(waiting.record.store_timestamp);
                 let free_ms = deliverable_ms(world, &disk.node, due_ms, at_ms);
                 found.check(at_ms <= free_ms.saturating_add(LATE_MS_MAX), [], || {
@@ -99,14 +99,16 @@ fn deliverable_ms(world: &World<'_>, node: &str, due_ms: u64, delivered_ms: u64)
     free_ms
 }
 
-/// Up to where the store times of a log are true, and its disk did not fail: to the first record that
-/// was stored after such a fault, or earlier than the one before it.
+/// Returns the log offset up to which store timestamps are reliable and the disk had no fault. That
+/// is the first record stored after a clock or disk fault, or with a timestamp below its
+/// predecessor's.
 fn reliable(world: &World<'_>, disk: &NodeDisk) -> u64 {
     let is_off = |entry: &&Entry| {
         let fault = &entry.fault;
         matches!(fault, Fault::Clock { .. }) || fault.is_disk_error() || fault.damage().is_some()
     };
-    // A clock that was set back writes times of before: of what is stored then, nothing else tells.
+    // A clock that was set back writes past timestamps, so distrust records from that earlier time
+    // on.
     let from_ms = |entry: &Entry| match entry.fault {
         Fault::Clock { off_by_ms } => entry.at_ms.saturating_add_signed(off_by_ms.min(0)),
         _ => entry.at_ms,
@@ -132,7 +134,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{HORIZON_MS, Run, deletion};
 
-    /// A run with this fault at 1,001 ms, and a message that was due at 2,000 and came at `at_ms`.
+    /// Returns a run with `fault` at 1,001 ms and a message that is due at 2,000 ms and delivered
+    /// at `at_ms`.
     fn delivered(at_ms: u64, fault: Option<Fault>) -> Run {
         let mut log = DelayedLog::default();
         let of = log.put(Put::timer(0, 2_000, 1_000));
@@ -144,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn a_second_is_fine_and_so_is_one_behind_a_fault() {
+    fn delivery_within_a_second_of_the_due_time_or_an_outage_passes() {
         delivered(3_000, None).assert_green();
         delivered(9_000, Some(Fault::Stall { for_ms: 7_000 })).assert_green();
         delivered(9_000, Some(Fault::Clock { off_by_ms: 1 })).assert_no_violation();
     }
 
     #[test]
-    fn what_is_stored_after_a_clock_was_set_back_is_not_timed_by_it() {
+    fn records_stored_after_a_backward_clock_jump_are_skipped() {
         let mut log = DelayedLog::default();
         let of = log.put(Put::timer(0, 2_000, 1_100));
         log.put(Put { made_of: Some(of), ..Put::plain(0, 5_000) });
@@ -200,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_one_is_caught() {
+    fn late_delivery_fails() {
         delivered(3_001, None).assert_red(&[]);
         delivered(9_002, Some(Fault::Stall { for_ms: 7_000 })).assert_red(&[]);
     }

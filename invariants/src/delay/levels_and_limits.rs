@@ -1,4 +1,4 @@
-//! Y4: every delay means what it says, and one that is too long is refused.
+//! Y4: the broker applies the requested delay exactly, and rejects a delay that is too long.
 
 use crate::disk::{Delayed, NodeDisk};
 use crate::due::{Delay, LEVEL_MAX, WAIT_MS_MAX, level_ms};
@@ -7,18 +7,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::{Recovery, World};
 
-/// MESSAGE_ILLEGAL.
+/// The response code `MESSAGE_ILLEGAL`.
 const ILLEGAL: i32 = 13;
-/// How far clocks of clients and brokers may be apart, in ms, where a limit is at stake.
+/// The clock difference between client and broker that the check of the maximum delay tolerates, in
+/// ms.
 const APART_MS_MAX: i64 = 366 * 24 * 3_600_000;
-/// How long a request may be under way until its message is stored, in ms.
+/// The maximum time from the start of a request until its message is stored, in ms.
 const UNDER_WAY_MS_MAX: u64 = 120_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct LevelsAndLimits;
 
-/// What Y4 claims.
 const CLAIM: Claim = Claim {
     id: "Y4",
     sentence: "A message waits as long as it was told to: a level above 18 counts as 18 and has its \
@@ -65,7 +65,8 @@ impl Invariant for LevelsAndLimits {
 fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     for waiting in Delayed::of(&disk.log).waiting.values() {
         let record = waiting.record;
-        // A message that waits on in another record, or again, is not judged by what was asked.
+        // Skip retries and rewritten records, because their due time does not come from the
+        // producer's request.
         if record.failures > 0 || record.made_of.is_some() {
             continue;
         }
@@ -78,7 +79,8 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
                 waiting.due_ms == stored_ms + level_ms(level) && record.queue_id == level - 1
             }
             Delay::After(ms) => {
-                // It counts from when the request was taken, shortly before it was stored.
+                // The delay counts from when the broker received the request, shortly before it
+                // stored the message.
                 let latest_ms = stored_ms.saturating_add_signed(ms);
                 (latest_ms.saturating_sub(UNDER_WAY_MS_MAX)..=latest_ms).contains(&waiting.due_ms)
             }
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_that_is_taken_as_it_was_meant_is_fine() {
+    fn requested_due_time_passes() {
         for (delay, put) in [
             (Delay::Level(99), Put::level(0, 18, 1_000)),
             (Delay::After(5_000), Put::timer(0, 5_999, 1_000)),
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn another_time_than_the_one_that_was_meant_is_caught() {
+    fn wrong_due_time_fails() {
         for (delay, put) in [
             (Delay::Level(99), Put::level(0, 17, 1_000)),
             (Delay::Level(18), Put { queue_id: 3, ..Put::level(0, 18, 1_000) }),
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_and_taken_or_short_and_refused_is_caught() {
+    fn accepting_an_excessive_delay_or_rejecting_a_valid_delay_fails() {
         for (delay, outcome) in [
             (Delay::After(i64::MAX), Outcome::Ok(placed(0))),
             (Delay::At(i64::MAX), Outcome::Weak(placed(0))),

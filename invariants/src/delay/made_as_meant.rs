@@ -1,14 +1,13 @@
-//! Y3: what is delivered is what was to be delivered, where it was meant for.
+//! Y3: a delayed message is delivered unchanged to its destination queue.
 
 use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct MadeAsMeant;
 
-/// What Y3 claims.
 const CLAIM: Claim = Claim {
     id: "Y3",
     sentence: "What is made of a delayed message has its body, its flag, its properties and its \
@@ -35,7 +34,7 @@ fn check(disk: &NodeDisk, found: &mut Found) {
     let delayed = Delayed::of(&disk.log);
     for (of, record) in &delayed.made {
         let Some(meant) = delayed.waiting.get(of) else { continue };
-        // One that waits on in another record still knows where it is meant for.
+        // A pending message that was rewritten to a new record must keep its destination.
         let (topic, queue_id) = match delayed.waiting.get(&record.address) {
             Some(on) => (on.topic, on.queue_id),
             None => (record.topic.as_str(), record.queue_id),
@@ -66,13 +65,13 @@ mod tests {
     }
 
     #[test]
-    fn the_same_message_in_its_topic_is_fine() {
+    fn unchanged_message_in_its_destination_passes() {
         made(Put::plain(0, 2_000)).assert_green();
         made(Put::timer(0, 9_000, 2_000)).assert_green();
     }
 
     #[test]
-    fn another_message_place_or_count_is_caught() {
+    fn changed_content_destination_or_retry_count_fails() {
         made(Put::plain(1, 2_000)).assert_red(&[]);
         made(Put { topic: "u".into(), ..Put::plain(0, 2_000) }).assert_red(&[]);
         made(Put { queue_id: 1, ..Put::plain(0, 2_000) }).assert_red(&[]);

@@ -1,4 +1,4 @@
-//! Y5: a delayed message is delivered once, whatever crashes there are.
+//! Y5: a delayed message is delivered at most once, even across crashes.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,10 @@ use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct MadeOnce;
 
-/// What Y5 claims.
 const CLAIM: Claim = Claim {
     id: "Y5",
     sentence: "Of a delayed message at most one record is made, behind the one that it was made of, \
@@ -35,7 +34,7 @@ impl Invariant for MadeOnce {
 }
 
 fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-    // What stands behind damage may have been delivered again.
+    // After corruption, the broker may deliver later messages again.
     if world.ledger.log_rot(&disk.node).is_some() {
         return;
     }
@@ -77,12 +76,12 @@ mod tests {
     }
 
     #[test]
-    fn one_record_of_one_message_is_fine() {
+    fn single_delivery_passes() {
         made_of(&[0]).assert_green();
     }
 
     #[test]
-    fn a_second_one_and_one_of_nothing_are_caught() {
+    fn duplicate_delivery_or_delivery_without_a_source_fails() {
         made_of(&[0, 0]).assert_red(&[]);
         made_of(&[7]).assert_red(&[]);
         made_of(&[60_000]).assert_red(&[]);

@@ -1,4 +1,4 @@
-//! Y: delayed messages come when they are due, once, and surely.
+//! The Y family: delayed messages are delivered on time and exactly once.
 
 mod due_order;
 mod in_time;
@@ -14,7 +14,7 @@ mod recalled_is_gone;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<never_early::NeverEarly>::default(),

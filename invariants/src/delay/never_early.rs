@@ -1,4 +1,4 @@
-//! Y1: no delayed message comes before its time.
+//! Y1: a delayed message is never delivered before it is due.
 
 use crate::disk::{Delayed, NodeDisk};
 use crate::due::Delay;
@@ -6,11 +6,10 @@ use crate::history::{Event, Kind};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NeverEarly;
 
-/// What Y1 claims.
 const CLAIM: Claim = Claim {
     id: "Y1",
     sentence: "A delayed message is not delivered before it is due by the clock of its broker, and \
@@ -54,7 +53,7 @@ fn check(disk: &NodeDisk, found: &mut Found) {
     let delayed = Delayed::of(&disk.log);
     for (of, record) in &delayed.made {
         let Some(waiting) = delayed.waiting.get(of) else { continue };
-        // What waits on, in another record, is not delivered.
+        // Rewriting a pending message to a new record is not a delivery.
         if delayed.waiting.contains_key(&record.address) {
             continue;
         }
@@ -75,7 +74,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, message, seen};
 
-    /// A message of level 1 that was seen so long after it was sent.
+    /// Returns a run in which a message with delay level 1 is received `ms` after it was sent.
     fn seen_after(ms: u64) -> (Run, [usize; 2]) {
         let mut run = Run::new(NeverEarly, Flush::Sync);
         let id = Identity::new(1, 0, 0);
@@ -86,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_when_it_is_due_is_fine() {
+    fn delivery_at_the_due_time_passes() {
         seen_after(1_000).0.assert_green();
         let mut log = DelayedLog::default();
         let of = log.put(Put::level(0, 2, 1_000));
@@ -97,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_a_millisecond_early_is_caught_in_the_log_and_by_clients() {
+    fn early_delivery_fails_in_the_log_and_at_the_client() {
         let (run, events) = seen_after(999);
         run.assert_red(&events);
         let mut log = DelayedLog::default();

@@ -1,19 +1,18 @@
-//! Y8: whatever is due is delivered in the end.
+//! Y8: every delayed message that is due is eventually delivered.
 
 use crate::disk::{Delayed, NodeDisk, Stop};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::World;
 
-/// How long a message may be due and not delivered, in ms by the node's clock: a broker learns
-/// within a minute that its clock was set forward.
+/// How long a due message may remain undelivered, in ms by the node's clock. A broker notices a
+/// forward clock jump within a minute.
 const LATE_MS_MAX: u64 = 65_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y8, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NoneForgotten;
 
-/// What Y8 claims.
 const CLAIM: Claim = Claim {
     id: "Y8",
     sentence: "When all is quiet, every delayed message in the log is delivered that was due a \
@@ -50,8 +49,8 @@ impl Invariant for NoneForgotten {
     }
 }
 
-/// How many messages may be unreadable, or what was made of them: one for each bit that turned over.
-/// `None` where nobody can say, and for a node that does not run.
+/// Returns how many pending or delivered records may be unreadable: one per flipped bit. Returns
+/// `None` if the number cannot be bounded or the node is down.
 fn damaged(world: &World<'_>, disk: &NodeDisk) -> Option<usize> {
     let is_misdirected = |entry: &Entry| matches!(entry.fault, Fault::Misdirected { .. });
     let of_node = || world.ledger.of(&disk.node);
@@ -67,7 +66,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// One message that was due at 2,000 and is delivered and one that is not, looked at then.
+    /// Returns a run that is checked at `clock_ms`, with one message delivered at 2,000 ms and one
+    /// still pending.
     fn looked_at(clock_ms: u64, fault: Option<Fault>) -> Run {
         let mut log = DelayedLog::default();
         let of = log.put(Put::level(0, 1, 1_000));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_not_due_may_wait_and_so_may_those_of_a_dead_node() {
+    fn message_that_is_not_overdue_or_on_a_stopped_node_passes() {
         looked_at(6_000 + LATE_MS_MAX, None).assert_green();
         looked_at(u64::MAX, Some(Fault::ProcessKill)).assert_no_violation();
         let path = "store/commitlog/00000000000000000000".to_owned();
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_still_waits_long_after_its_time_is_caught() {
+    fn overdue_message_fails() {
         looked_at(6_001 + LATE_MS_MAX, None).assert_red(&[]);
         looked_at(u64::MAX, Some(Fault::Clock { off_by_ms: 9 })).assert_red(&[]);
     }

@@ -1,4 +1,4 @@
-//! Y7: a message that waits outlives the file that it waits in.
+//! Y7: a pending delayed message survives the deletion of the segment that stored it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,15 @@ use crate::outcome::Class;
 use crate::taken::may_take;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OutlivesItsFile {
-    /// What somebody has asked for back: it may be gone.
+    /// The messages whose recall was requested. These may be missing.
     recalled: BTreeSet<Identity>,
-    /// By node, what its last start found and made durable.
+    /// The messages that each node's last recovery found and made durable.
     found: BTreeMap<String, BTreeSet<Identity>>,
 }
 
-/// What Y7 claims.
 const CLAIM: Claim = Claim {
     id: "Y7",
     sentence: "A delayed message that was OK is in the log, waiting or delivered, as long as nothing \
@@ -30,7 +29,7 @@ const CLAIM: Claim = Claim {
              message was sent. After a loss of power, of what an earlier start had found.",
 };
 
-/// When it is due at the earliest, by a clock that holds.
+/// Returns the earliest time at which the message is due, assuming correct clocks.
 fn due_ms(sent: &Sent) -> Option<u64> {
     match sent.kind {
         Kind::Delayed(Delay::At(ms)) => u64::try_from(ms).ok(),
@@ -112,8 +111,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, deletion, message, placed};
 
-    /// A message of level 2 was sent at 1,001 ms, and a file whose newest record is of `newest_ms` is
-    /// deleted.
+    /// Returns a run in which a message with delay level 2 is sent at 1,001 ms, and retention then
+    /// deletes a segment whose newest record was stored at `newest_ms`.
     fn deleted(newest_ms: u64, log: Option<Put>) -> (Run, [usize; 2]) {
         let mut run = Run::new(OutlivesItsFile::default(), Flush::Sync);
         let id = Identity::new(1, 0, 0);
@@ -132,13 +131,13 @@ mod tests {
     }
 
     #[test]
-    fn one_that_waits_again_or_expired_after_it_came_is_fine() {
+    fn rewritten_or_expired_message_passes() {
         deleted(5_000, Some(Put::timer(0, 6_001, 5_000))).0.assert_green();
         deleted(6_001, None).0.assert_no_violation();
     }
 
     #[test]
-    fn one_that_went_with_its_file_is_caught() {
+    fn message_deleted_with_its_segment_fails() {
         let (run, events) = deleted(6_000, None);
         run.assert_red(&events);
     }

@@ -1,4 +1,4 @@
-//! Y11: retries and delayed messages wait side by side, each at a place of its own.
+//! Y11: each pending retry or delayed message has a unique offset in the correct internal queue.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,10 @@ use crate::disk::{Delayed, NodeDisk, Waiting};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y11, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OwnPlace;
 
-/// What Y11 claims.
 const CLAIM: Claim = Claim {
     id: "Y11",
     sentence: "Whatever waits, a retry or a delayed message, stands in the queue of its level, or in \
@@ -34,7 +33,7 @@ impl Invariant for OwnPlace {
 }
 
 fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-    // What stands behind damage may have got the places of what was lost there.
+    // After corruption, later messages may reuse the offsets of lost messages.
     if world.ledger.log_rot(&disk.node).is_some() {
         return;
     }
@@ -70,18 +69,18 @@ mod tests {
         run
     }
 
-    /// A retry that waits at level 3.
+    /// Returns a retry that is pending at delay level 3.
     fn retry() -> Put {
         Put { failures: 1, ..Put::level(1, 3, 1_000).meant_for("%RETRY%g") }
     }
 
     #[test]
-    fn a_retry_beside_a_delayed_message_and_a_timer_is_fine() {
+    fn retry_delayed_message_and_timer_with_distinct_offsets_pass() {
         waiting(&[Put::level(0, 3, 1_000), retry(), Put::timer(2, 9_000, 1_000)]).assert_green();
     }
 
     #[test]
-    fn one_place_for_two_and_the_queue_of_another_level_are_caught() {
+    fn shared_offset_or_wrong_level_queue_fails() {
         let same = Put { place: Some(0), ..retry() };
         waiting(&[Put::level(0, 3, 1_000), same]).assert_red(&[]);
         waiting(&[Put { queue_id: 3, ..retry() }]).assert_red(&[]);

@@ -1,4 +1,4 @@
-//! Y10: what was delivered reaches every group.
+//! Y10: a delivered delayed message reaches every subscribed group.
 
 use std::collections::BTreeSet;
 
@@ -9,19 +9,19 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::taken::may_take;
 use crate::world::World;
 
-/// How long before all groups had everything a message must have been there, in ms: whoever looks
-/// asks one queue after the other.
+/// How long before the groups drained a message must have been in its queue, in ms. The drain check
+/// queries the queues one at a time, so it can miss a newer message.
 const BEFORE_MS: u64 = 60_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Y10, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ReachesGroups {
-    /// What a group finished, or failed on and wants again: that is R7's.
+    /// The messages that each group processed or failed on. R7 checks the retries of failed
+    /// messages.
     had: BTreeSet<(String, Identity)>,
     drained_ms: Option<u64>,
 }
 
-/// What Y10 claims.
 const CLAIM: Claim = Claim {
     id: "Y10",
     sentence: "When all is quiet, every group that was there when a delayed message was sent had it, \
@@ -110,13 +110,13 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_had_it_is_fine_and_a_loss_excuses() {
+    fn received_or_lost_message_passes() {
         drained(true, None).0.assert_green();
         drained(false, Some(Fault::DiskLost)).0.assert_no_violation();
     }
 
     #[test]
-    fn a_group_that_never_had_it_is_caught() {
+    fn message_that_a_group_never_received_fails() {
         let (run, events) = drained(false, None);
         run.assert_red(&events);
     }

@@ -1,4 +1,4 @@
-//! P9: what was taken back comes to nobody.
+//! P9: a recalled delayed message is never delivered.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::taken::may_take;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant P9, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct RecalledIsGone {
-    /// The event and the time, in ms, of each recall that was OK, and the first sight since.
+    /// For each successful recall: its event index, its time in ms, and the first later event that
+    /// saw the message.
     recalled: BTreeMap<Identity, (usize, u64, Option<usize>)>,
 }
 
-/// What P9 claims.
 const CLAIM: Claim = Claim {
     id: "P9",
     sentence: "A delayed message that its broker has taken back is seen by nobody afterwards.",
@@ -63,7 +63,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, seen};
 
-    /// A message that was taken back, or just asked for, and is seen, or not.
+    /// Returns a run with a confirmed (`is_ok`) or merely requested recall. The message is then
+    /// delivered if `comes` is true.
     fn recalled(is_ok: bool, comes: bool, fault: Option<Fault>) -> (Run, Vec<usize>) {
         let mut run = Run::new(RecalledIsGone::default(), Flush::Sync);
         let id = run.send(0, 0);
@@ -75,14 +76,14 @@ mod tests {
     }
 
     #[test]
-    fn one_that_stays_away_is_fine_and_one_that_was_asked_for_may_come() {
+    fn undelivered_message_or_unconfirmed_recall_passes() {
         recalled(true, false, None).0.assert_green();
         recalled(false, true, None).0.assert_no_violation();
         recalled(true, true, Some(Fault::DiskLost)).0.assert_no_violation();
     }
 
     #[test]
-    fn one_that_comes_although_it_was_taken_back_is_caught() {
+    fn delivery_after_a_confirmed_recall_fails() {
         let (run, events) = recalled(true, true, None);
         run.assert_red(&events);
     }

@@ -1,29 +1,30 @@
-//! The checkpoint page: RocketMQ's three times, and hotfire's mark behind them.
+//! Decodes the checkpoint file: RocketMQ's three timestamps, followed by hotfire's durability mark.
 
 use super::crc;
 use super::image::{DiskImage, number};
 
-/// Where the mark begins.
+/// The byte offset of the durability mark in the file.
 const MARK_AT: usize = 64;
-/// The mark's first bytes, without its version.
+/// The magic bytes of the durability mark, without the version digit.
 const MAGIC: &[u8] = b"hotfire";
 
-/// What a checkpoint file says.
+/// The decoded contents of a checkpoint file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The store time of the last record of the log that is vouched for, in ms.
+    /// The store timestamp of the last checkpointed CommitLog record, in ms.
     pub physic_ms: u64,
-    /// The same for the queues.
+    /// The store timestamp up to which the ConsumeQueues are checkpointed, in ms.
     pub logics_ms: u64,
-    /// The same for the index.
+    /// The store timestamp up to which the index is checkpointed, in ms.
     pub index_ms: u64,
-    /// Below this offset the log and its queues are vouched for; `None` without a mark.
+    /// The log offset below which the log and its queues are durable, or `None` without a valid
+    /// mark.
     pub durable_to: Option<u64>,
-    /// What is wrong with the mark, if something is.
+    /// A description of the corruption, if the mark is corrupt.
     pub damage: Option<String>,
 }
 
-/// The checkpoint of a disk; `None` without the file, or with an empty one.
+/// Decodes the checkpoint of a disk. Returns `None` if the file is missing or empty.
 pub(super) fn read(image: &DiskImage) -> Option<Checkpoint> {
     let is_it = |path: &&String| path.rsplit('/').next() == Some("checkpoint");
     let page = &image[image.keys().find(is_it)?];
@@ -34,7 +35,7 @@ pub(super) fn read(image: &DiskImage) -> Option<Checkpoint> {
         ..Checkpoint::default()
     };
     if page.get(MARK_AT..MARK_AT + MAGIC.len()) == Some(MAGIC) {
-        // The version says how long the mark is: the checksum covers everything before it.
+        // The version determines the length of the mark. The checksum covers all bytes before it.
         let crc_at = match page[MARK_AT + MAGIC.len()] {
             b'1' => MARK_AT + 24,
             _ => MARK_AT + 40,
@@ -53,7 +54,7 @@ pub(super) fn read(image: &DiskImage) -> Option<Checkpoint> {
 mod tests {
     use super::*;
 
-    /// A page with this mark and a checksum over everything before `crc_at`.
+    /// Returns a checkpoint page with the given magic and a checksum of the bytes before `crc_at`.
     fn page(magic: &[u8], crc_at: usize) -> Vec<u8> {
         let mut page = vec![0; 4096];
         page[..8].copy_from_slice(&7u64.to_be_bytes());
@@ -69,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn both_versions_are_read_and_a_page_of_rocketmq_vouches_for_nothing() {
+    fn both_versions_decode_and_a_rocketmq_page_has_no_mark() {
         for (magic, crc_at) in [(b"hotfire1", 88), (b"hotfire2", 104)] {
             let whole = read_page(page(magic, crc_at)).unwrap();
             assert_eq!((whole.physic_ms, whole.durable_to), (7, Some(99)));

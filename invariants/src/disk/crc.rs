@@ -1,9 +1,11 @@
-//! CRC-32 (the polynomial of zip and Java), written down again so that a broken one is noticed.
+//! An independent implementation of CRC-32 (the zip and Java polynomial), so that a bug in the
+//! product's checksum is detected.
 
-/// How many bytes are taken at once.
+/// The number of bytes processed per step.
 const WIDE: usize = 8;
 
-/// What a byte does to the checksum when so many bytes follow it.
+/// Slicing-by-8 tables. `TABLES[n][b]` is the contribution of byte `b` when `n` more bytes follow
+/// it.
 const TABLES: [[u32; 256]; WIDE] = {
     let mut tables = [[0u32; 256]; WIDE];
     let mut byte = 0;
@@ -30,12 +32,12 @@ const TABLES: [[u32; 256]; WIDE] = {
     tables
 };
 
-/// The checksum of a body in a record: without the highest bit.
+/// Returns the record checksum of a body: its CRC-32 without the highest bit.
 pub(super) fn of_body(body: &[u8]) -> u32 {
     of(body) & 0x7fff_ffff
 }
 
-/// The checksum of some bytes.
+/// Returns the CRC-32 of `bytes`.
 pub(super) fn of(bytes: &[u8]) -> u32 {
     let (wide, rest) = bytes.as_chunks::<WIDE>();
     let crc = wide.iter().fold(!0u32, |crc, bytes| {
@@ -53,14 +55,14 @@ pub(super) fn of(bytes: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn it_equals_the_checksums_a_4_9_broker_stored() {
+    fn checksums_match_a_4_9_broker() {
         assert_eq!(super::of_body(b"hello0"), 0x7036_e992);
         assert_eq!(super::of_body(b"hello"), 0x3610_a686);
         assert_eq!(super::of_body(b""), 0);
     }
 
     #[test]
-    fn eight_bytes_at_once_are_eight_bytes_one_by_one() {
+    fn table_driven_crc_matches_the_bitwise_crc() {
         let bytes: Vec<u8> = (0..100u32).map(|at| ((at * 151) >> 2) as u8).collect();
         let slowly = |bytes: &[u8]| {
             !bytes.iter().fold(!0u32, |crc, byte| {

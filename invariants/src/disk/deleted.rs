@@ -1,16 +1,17 @@
-//! `deleted.json`: which queues were deleted with their topics, and where they go on.
+//! Decodes `deleted.json`, which lists the queues of deleted topics and the offsets at which they
+//! resume.
 
 use std::collections::BTreeMap;
 
 use super::image::{DiskImage, QueueKey};
 
-/// For each such queue the first place that counts.
+/// Returns the first valid offset of each deleted queue.
 pub(super) fn read(image: &DiskImage) -> BTreeMap<QueueKey, u64> {
     let file = image.iter().find(|(path, _)| path.ends_with("deleted.json"));
     let text = file.map(|(_, bytes)| String::from_utf8_lossy(bytes)).unwrap_or_default();
     let topics = text.trim().strip_prefix("{\"topics\":{").unwrap_or_default();
     let mut places = BTreeMap::new();
-    // No topic holds a quote or a bracket.
+    // Splitting is safe because topic names contain no quotes or braces.
     for topic in topics.split("},") {
         let Some((name, queues)) = topic.split_once(":{") else { continue };
         for queue in queues.trim_end_matches('}').split(',') {
@@ -30,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_read_and_damage_is_none() {
+    fn offsets_are_decoded_and_a_corrupt_file_yields_none() {
         let image = |text: &str| {
             DiskImage::from([("store/deleted.json".to_owned(), text.as_bytes().to_vec().into())])
         };

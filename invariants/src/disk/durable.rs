@@ -1,11 +1,11 @@
-//! Whether the device holds what a checkpoint vouches for.
+//! Checks that the device contains all data that a checkpoint covers.
 
 use super::image::{DiskImage, segments};
 use super::node::NodeDisk;
 
-/// The first thing that `disk` shows below `durable_to` of its log, or in the queues for records
-/// below it, and that the device does not hold. Entries that are struck are not judged: one that
-/// was made anew need not be durable.
+/// Returns the first log segment or queue entry below `durable_to` that is visible in `disk` but
+/// differs on `device`. Entries for which `is_struck` returns true are skipped, because a rebuilt
+/// entry need not be durable.
 pub fn missing(
     disk: &NodeDisk,
     device: &DiskImage,
@@ -17,7 +17,7 @@ pub fn missing(
         let len = durable_to.saturating_sub(base).min(bytes.len() as u64) as usize;
         let path = format!("{}/{base:020}", parts.join("/"));
         let there = device.get(&path).and_then(|there| there.get(..len));
-        // A file that begins behind the mark need not be there.
+        // A segment that starts after the checkpoint does not have to exist on the device.
         (len > 0 && there != bytes.get(..len)).then_some(path)
     });
     log.or_else(|| missing_entry(disk, device, durable_to, is_struck))

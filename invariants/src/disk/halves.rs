@@ -1,31 +1,31 @@
-//! Half messages in a raw log: which there are, and what became of them.
+//! Finds the half messages in a raw log, and their commits and rollbacks.
 
 use std::collections::BTreeMap;
 
 use super::log::{LogScan, Record};
 
-/// Where half messages stand.
+/// The internal topic that stores half messages.
 pub const HALF: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
-/// Where it stands which of them are decided.
+/// The internal topic of op records, which mark half messages as resolved.
 pub const OP: &str = "RMQ_SYS_TRANS_OP_HALF_TOPIC";
-/// Where those stand that nobody decided.
+/// The internal topic of half messages that were discarded after too many transaction checks.
 const ASIDE: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
 
-/// All half messages of a log.
+/// The half messages of a log, and the records that resolve them.
 #[derive(Debug, Default)]
 pub struct Halves<'a> {
     /// The half messages, by their queue offset.
     pub halves: BTreeMap<u64, &'a Record>,
-    /// The committed messages, in the order of the log, with the address of the half message of each.
+    /// The committed messages in log order, each with the log offset of its half message.
     pub committed: Vec<(u64, &'a Record)>,
-    /// By the queue offset of a half message, the op records that say that it is decided.
+    /// The op records that resolve each half message, by the half message's queue offset.
     pub ops: BTreeMap<u64, Vec<&'a Record>>,
-    /// The half messages that were set aside, as they were stored again.
+    /// The records that store discarded half messages.
     pub aside: Vec<&'a Record>,
 }
 
 impl<'a> Halves<'a> {
-    /// Reads them from a log; records that are damaged are left out.
+    /// Collects the transaction records of `log`, skipping corrupt records.
     pub fn of(log: &'a LogScan) -> Self {
         let mut all = Self::default();
         for record in log.records.iter().filter(|record| record.is_sound()) {
@@ -46,7 +46,7 @@ impl<'a> Halves<'a> {
         all
     }
 
-    /// Those of which neither an op record nor a committed message says that they are decided.
+    /// Returns the pending half messages, which have neither an op record nor a committed message.
     pub fn undecided(&self) -> impl Iterator<Item = &'a Record> {
         let is_open = |(queue_offset, half): &(&u64, &&Record)| {
             let is_committed = self.committed.iter().any(|(of, _)| *of == half.address);
@@ -56,7 +56,7 @@ impl<'a> Halves<'a> {
     }
 }
 
-/// The queue offsets that an op record names, each with a comma behind it or alone.
+/// Returns the half message queue offsets in the comma-separated body of an op record.
 fn named(record: &Record) -> Vec<u64> {
     let text = std::str::from_utf8(record.body()).unwrap_or_default();
     text.split(',').filter_map(|number| number.parse().ok()).collect()
@@ -68,7 +68,7 @@ mod tests {
     use crate::half_log::HalfLog;
 
     #[test]
-    fn what_became_of_each_is_read_from_the_records_behind_it() {
+    fn later_records_determine_the_state_of_each_half_message() {
         let mut log = HalfLog::default();
         let [first, second, third] = [0, 1, 2].map(|op| log.half(op, 1_000));
         log.commit(first, 2_000);

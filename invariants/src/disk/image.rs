@@ -1,16 +1,17 @@
-//! The files of a disk, and how to find one's way among them.
+//! An in-memory image of a disk, with helpers to find segment files and read numbers.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-/// The files of a node: path → content. Directories are not in it.
+/// The files of a node, as a map from path to contents. Directories have no entries.
 pub type DiskImage = BTreeMap<String, Bytes>;
 
-/// One queue of a topic, on a disk.
+/// The topic and queue id that identify a queue on a disk.
 pub type QueueKey = (String, u32);
 
-/// The numbered files whose directory's path satisfies `wanted`, by number.
+/// Returns the segment files in the directories for which `wanted` returns true, ordered by base
+/// offset within each directory.
 pub(super) fn segments<'a>(
     image: &'a DiskImage,
     wanted: impl Fn(&[&str]) -> bool + 'a,
@@ -24,7 +25,7 @@ pub(super) fn segments<'a>(
     })
 }
 
-/// A big-endian number of `N` bytes at `at`, if it is there.
+/// Reads a big-endian number of `N` bytes at `at`. Returns `None` if the range is out of bounds.
 pub(super) fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
     let digits = bytes.get(at..at.checked_add(N)?)?;
     Some(digits.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))

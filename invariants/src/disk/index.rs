@@ -1,70 +1,71 @@
-//! The IndexFiles: entries by key, in files that follow each other in the order of the log.
+//! Decodes the IndexFiles, which map message keys to log offsets. The files are in log order.
 
 use std::collections::BTreeMap;
 
 use super::image::{DiskImage, number};
 
-/// The sizes that a file may have, as (slots, entries); both cannot be told from its length.
+/// The supported file layouts, as (slots, entries). The file length alone does not determine both
+/// numbers.
 const SHAPES: [(u64, u64); 3] = [(16, 20), (160, 200), (5_000_000, 20_000_000)];
-/// The length of a header.
+/// The length of the file header in bytes.
 const HEADER_LEN: u64 = 40;
-/// The length of an entry.
+/// The length of an index entry in bytes.
 const ENTRY_LEN: u64 = 20;
 
-/// One entry.
+/// One entry of an IndexFile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry {
     /// The hash of the key.
     pub hash: u64,
-    /// Where the record stands in the log.
+    /// The log offset of the record.
     pub address: u64,
-    /// Seconds between the file's begin time and the record's.
+    /// The record's store time, in seconds since the file's begin timestamp.
     pub seconds: u64,
-    /// The entry before it in its slot.
+    /// The number of the previous entry in the same hash slot.
     pub previous: u64,
 }
 
-/// One file.
+/// A decoded IndexFile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndexFile {
-    /// Its name, as a number.
+    /// The file name, parsed as a number.
     pub name: u64,
-    /// When the first entry's record was stored, as it says.
+    /// The store timestamp of the first entry's record, according to the header.
     pub begin_timestamp: u64,
-    /// How many slots it says have a chain.
+    /// The number of non-empty hash slots, according to the header.
     pub slots_used: u64,
-    /// The number of the next entry, as it says.
+    /// The number of the next entry to write, according to the header.
     pub count: u64,
-    /// Its slots.
+    /// The hash slots. Each contains the number of the newest entry in its chain.
     pub slots: Vec<u64>,
-    /// All its entries, written or not; the first is never used.
+    /// All entries, including unwritten entries. Entry 0 is never used.
     pub entries: Vec<IndexEntry>,
 }
 
-/// How much of the index a checkpoint vouches for.
+/// The part of the index that a checkpoint covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexVouched {
-    /// Records before it are indexed.
+    /// All records below this log offset are indexed.
     pub durable_to: u64,
-    /// The newest file that it speaks of; 0 for none.
+    /// The name of the newest checkpointed file, or 0 if there is none.
     pub file: u64,
-    /// The number of the first entry there that it does not speak of.
+    /// The number of the first entry in that file that is not checkpointed.
     pub count: u64,
 }
 
-/// What an index holds.
+/// The decoded index of a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndexScan {
     /// The files, oldest first.
     pub files: Vec<IndexFile>,
-    /// Files that cannot be read, by path.
+    /// The paths of the files that could not be decoded.
     pub damage: Vec<String>,
-    /// What the checkpoint says, if it is one that does.
+    /// The checkpointed part of the index, if the checkpoint records it.
     pub vouched: Option<IndexVouched>,
 }
 
 impl IndexScan {
-    /// Reads the index of a disk.
+    /// Decodes the index of a disk.
     pub fn of(image: &DiskImage) -> Self {
         let (mut files, mut damage) = (BTreeMap::new(), Vec::new());
         for (path, bytes) in image {
@@ -84,19 +85,19 @@ impl IndexScan {
 }
 
 impl IndexFile {
-    /// The slot of a hash.
+    /// Returns the index of the hash slot for `hash`.
     pub fn slot_of(&self, hash: u64) -> usize {
         (hash % self.slots.len() as u64) as usize
     }
 }
 
-/// What is kept of a key: Java's hash of `topic#key` without its sign.
+/// Returns the index hash of a key: the absolute value of Java's hash code of `topic#key`.
 pub fn key_hash(topic: &str, key: &[u8]) -> u64 {
     let mix = |hash: i32, unit: u16| {
         hash.wrapping_shl(5).wrapping_sub(hash).wrapping_add(i32::from(unit))
     };
     let fold = |hash, part: &[u8]| match part.is_ascii() {
-        // As good as all of them, and every key of a disk is hashed again and again.
+        // Fast path: nearly all keys are ASCII, and every key on a disk is hashed many times.
         true => part.iter().fold(hash, |hash, byte| mix(hash, u16::from(*byte))),
         false => String::from_utf8_lossy(part).encode_utf16().fold(hash, mix),
     };
@@ -128,7 +129,8 @@ fn read(name: u64, bytes: &[u8]) -> Option<IndexFile> {
     })
 }
 
-/// The mark in the checkpoint. Its checksum is not looked at: the file is replaced whole.
+/// Reads the index position from the checkpoint. The checksum is not verified, because the file is
+/// replaced atomically.
 fn vouched(image: &DiskImage) -> Option<IndexVouched> {
     let is_it = |path: &str| path.rsplit('/').next() == Some("checkpoint");
     let (_, page) = image.iter().find(|(path, _)| is_it(path))?;
@@ -148,16 +150,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_is_the_one_a_4_9_broker_stored() {
+    fn key_hash_matches_a_4_9_broker() {
         assert_eq!(key_hash("TopicA", b"k0"), 1_903_240_650);
-        // Units of UTF-16, not bytes; what is no UTF-8 is one unit, U+FFFD.
+        // The hash uses UTF-16 code units, not bytes. Invalid UTF-8 becomes the single unit U+FFFD.
         let units = |key: u64| (0x74 * 31 + 0x23) * 31 + key;
         assert_eq!(key_hash("t", "é".as_bytes()), units(0xe9));
         assert_eq!(key_hash("t", &[0xff]), units(0xfffd));
     }
 
     #[test]
-    fn what_has_no_known_length_is_damage() {
+    fn file_of_unknown_length_is_corrupt() {
         let mut image = DiskImage::new();
         image.insert("store/index/20260101000000000".into(), vec![0; 504].into());
         image.insert("store/index/20260101000000001".into(), vec![0; 503].into());

@@ -1,4 +1,4 @@
-//! The CommitLog: records one behind the other through files that follow each other.
+//! Decodes the CommitLog: consecutive records in consecutive segment files.
 
 use bytes::Bytes;
 use message::PhysicalOffset;
@@ -13,140 +13,142 @@ const MAGIC_V1: u64 = 0xDAA3_20A7;
 const MAGIC_V2: u64 = 0xDAA3_20AB;
 const MAGIC_BLANK: u64 = 0xCBD4_3194;
 
-/// One record of the log.
+/// A decoded CommitLog record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Where it stands.
+    /// The log offset at which the record was found.
     pub address: u64,
-    /// Where it says that it stands.
+    /// The log offset that is stored in the record's header.
     pub stated_address: u64,
-    /// All its bytes.
+    /// The raw bytes of the whole record.
     pub bytes: Bytes,
-    /// Whether its body has the checksum that it says.
+    /// Whether the body matches the stored checksum. An empty body always matches.
     pub crc_holds: bool,
-    /// Whether the checksum that it says is its body's, also when the body is empty.
+    /// Whether the body matches the stored checksum, with no exception for an empty body.
     pub crc_is_exact: bool,
-    /// Whether no byte of its properties is zero; one that is was never written.
+    /// Whether the properties contain no zero byte. A zero byte indicates an incomplete write.
     pub properties_whole: bool,
     /// The topic.
     pub topic: String,
-    /// The queue of the topic.
+    /// The queue id within the topic.
     pub queue_id: u32,
-    /// Its place in the queue, as it says.
+    /// The queue offset that is stored in the record's header.
     pub queue_offset: u64,
-    /// The system's flags.
+    /// The system flags.
     pub sys_flag: u32,
-    /// When it was stored, by the node's clock.
+    /// The store timestamp by the node's clock, in ms.
     pub store_timestamp: u64,
-    /// Who it is; `None` for what the system itself wrote.
+    /// The message identity, or `None` for a record that the broker wrote for itself.
     pub id: Option<Identity>,
-    /// What it holds; `None` when the body is compressed.
+    /// The digest of the content, or `None` if the body is compressed.
     pub digest: Option<Digest>,
-    /// What its queue entry must hold as its tag's code.
+    /// The tag hash that the record's queue entry must contain.
     pub tags_code: i64,
-    /// The keys by which it is to be found; a rolled-back record has none.
+    /// The keys under which the record must be indexed. A rolled-back record has none.
     pub keys: Vec<Vec<u8>>,
-    /// How often consumers had failed on it when it was stored.
+    /// The number of failed deliveries before this record was stored.
     pub failures: u32,
-    /// Where the record stands, or stood, that this one was made of: a delayed message names the one
-    /// that waited. The first of a log is named by a number that no log reaches.
+    /// The log offset of the pending record from which this delayed message was delivered. On disk,
+    /// offset 0 is encoded as `u64::MAX`.
     pub made_of: Option<u64>,
-    /// Where the half message stands, or stood, that this one is the commit of.
+    /// The log offset of the half message that this record commits.
     pub commits: Option<u64>,
-    /// Where its properties are.
+    /// The byte range of the properties within `bytes`.
     properties: std::ops::Range<usize>,
 }
 
 impl Record {
-    /// The record that these bytes are and nothing more, at `address`.
+    /// Decodes `bytes` as exactly one record at log offset `address`.
     pub(super) fn of(bytes: &Bytes, address: u64) -> Option<Self> {
         let magic = number::<4>(bytes, 4)?;
         read_record(bytes, bytes.len() as u64, magic, address).ok()
     }
 
-    /// The length of the record.
+    /// Returns the length of the record in bytes.
     pub fn size(&self) -> u64 {
         self.bytes.len() as u64
     }
 
-    /// The bytes of the log that it takes.
+    /// Returns the range of log offsets that the record occupies.
     pub fn span(&self) -> std::ops::Range<u64> {
         self.address..self.address + self.size()
     }
 
-    /// The length of its body, if its hosts are of four bytes, as all are in a simulation.
+    /// Returns the length of the body. Assumes IPv4 hosts, which all simulated records have.
     pub fn body_len(&self) -> u64 {
         let len = self.bytes.get(84..).and_then(|rest| rest.first_chunk());
         len.map_or(0, |len| u64::from(u32::from_be_bytes(*len)))
     }
 
-    /// The value of one of its properties, if it is text.
+    /// Returns the value of property `name`, if it is present and valid UTF-8.
     pub fn property(&self, name: &str) -> Option<&str> {
         let properties = &self.bytes[self.properties.clone()];
         value(properties, name).and_then(|value| std::str::from_utf8(value).ok())
     }
 
-    /// Its body.
+    /// Returns the message body.
     pub fn body(&self) -> &[u8] {
         let from = 88.min(self.bytes.len());
         self.bytes.get(from..from + self.body_len() as usize).unwrap_or_default()
     }
 
-    /// Whether it belongs into its queue: prepared and rolled-back records do not.
+    /// Returns true if the record needs a ConsumeQueue entry. Prepared and rolled-back records do
+    /// not.
     pub fn is_queued(&self) -> bool {
         !matches!(self.sys_flag & 0xc, 0x4 | 0xc)
     }
 
-    /// Whether its body and its address are what it says and its properties were all written.
+    /// Returns true if the checksum and the stored log offset are correct and the properties are
+    /// complete.
     pub fn is_sound(&self) -> bool {
         self.crc_holds && self.properties_whole && self.stated_address == self.address
     }
 }
 
-/// Why the scan ended.
+/// The reason why a log scan stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// At zeros, or where the files end.
+    /// The scan reached zeros or the end of the last segment.
     Clean,
-    /// At bytes that are neither a record nor zeros.
+    /// The scan reached bytes that are neither a record nor zeros.
     Damaged {
-        /// What is wrong.
+        /// A description of the corruption.
         why: String,
     },
 }
 
-/// What fills the end of a file that the log went on behind.
+/// The end-of-segment marker (blank record) that fills the rest of a full segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blank {
-    /// Where it begins.
+    /// The log offset of the marker.
     pub address: u64,
-    /// The length that it says it has.
+    /// The length that is stored in the marker's header.
     pub stated: u64,
-    /// The bytes from there to the file's end.
+    /// The actual number of bytes from the marker to the end of the segment.
     pub left: u64,
-    /// Whether only zeros stand behind its head.
+    /// Whether only zeros follow the marker's header.
     pub is_clean: bool,
 }
 
-/// What a CommitLog holds.
+/// The decoded CommitLog of a disk.
 #[derive(Clone, Debug)]
 pub struct LogScan {
-    /// Where the first file starts.
+    /// The base offset of the first segment.
     pub start: u64,
-    /// Where the next record would go.
+    /// The log offset at which the next record would be appended.
     pub end: u64,
-    /// The records, by address.
+    /// The records in log order.
     pub records: Vec<Record>,
-    /// What ends its files.
+    /// The end-of-segment markers.
     pub blanks: Vec<Blank>,
-    /// Why the scan ended at `end`.
+    /// The reason why the scan stopped at `end`.
     pub stop: Stop,
-    /// Where the first byte behind `end` stands that is not zero.
+    /// The log offset of the first nonzero byte after `end`, if there is one.
     pub residue: Option<u64>,
 }
 
 impl LogScan {
-    /// Reads the log of a disk. No log at all is an empty one that starts at 0.
+    /// Decodes the log of a disk. A missing log is treated as an empty log that starts at 0.
     pub fn of(image: &DiskImage) -> Self {
         let mut files: Vec<(u64, &Bytes)> =
             segments(image, |parts| parts.last() == Some(&"commitlog"))
@@ -172,19 +174,20 @@ impl LogScan {
         scan
     }
 
-    /// The records up to the first that is not sound: what a recovery can rely on.
+    /// Returns the records before the first corrupt record. Recovery can rely on these.
     pub fn sound_prefix(&self) -> &[Record] {
         let sound = self.records.iter().take_while(|record| record.is_sound()).count();
         &self.records[..sound]
     }
 
-    /// The record that stands at `address`.
+    /// Returns the record that starts at log offset `address`.
     pub fn at(&self, address: u64) -> Option<&Record> {
         let found = self.records.binary_search_by_key(&address, |record| record.address);
         found.ok().map(|at| &self.records[at])
     }
 
-    /// The record of a message: at `address` if that is known, else wherever it stands.
+    /// Returns the record of message `id`. Looks only at `address` if it is given, and otherwise
+    /// searches the log.
     pub fn record_of(&self, id: Identity, address: Option<PhysicalOffset>) -> Option<&Record> {
         match address {
             Some(address) => self.at(address.0).filter(|record| record.id == Some(id)),
@@ -192,7 +195,7 @@ impl LogScan {
         }
     }
 
-    /// Reads one file; false when the log ends in it.
+    /// Decodes one segment. Returns false if the log ends in this segment.
     fn read_file(&mut self, base: u64, file: &Bytes) -> bool {
         let mut at = 0;
         while at < file.len() {
@@ -244,7 +247,8 @@ fn read_record(rest: &Bytes, size: u64, magic: u64, address: u64) -> Result<Reco
     fields(bytes, topic_len_len, address).ok_or_else(|| format!("lengths within {size} disagree"))
 }
 
-/// The fields of a record whose bytes are exactly `bytes`; `None` when lengths disagree.
+/// Decodes a record that occupies exactly `bytes`. Returns `None` if its length fields are
+/// inconsistent.
 fn fields(bytes: Bytes, topic_len_len: usize, address: u64) -> Option<Record> {
     let sys_flag = number::<4>(&bytes, 36)? as u32;
     let host = |bit: u32| if sys_flag & bit == 0 { 8 } else { 20 };
@@ -285,7 +289,7 @@ fn fields(bytes: Bytes, topic_len_len: usize, address: u64) -> Option<Record> {
         keys: if sys_flag & 0xc == 0xc { Vec::new() } else { keys(properties) },
         failures: number::<4>(&bytes, body_len_at - 12)? as u32,
         made_of: match number::<8>(&bytes, body_len_at - 8)? {
-            // Of a transaction it names the half message.
+            // In a transactional record, this field refers to the half message instead.
             _ if sys_flag & 0xc != 0 => None,
             0 => None,
             u64::MAX => Some(0),

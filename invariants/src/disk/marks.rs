@@ -1,15 +1,16 @@
-//! Identities in raw bytes: a message that must not be anywhere must not be there in pieces.
+//! Searches raw log bytes for message identities, to find even fragments of a message that must not
+//! be stored.
 
 use std::collections::BTreeSet;
 
 use super::image::{DiskImage, segments};
 use crate::identity::{Identity, PROPERTY};
 
-/// The longest text of an identity: three numbers, two dots, the end mark.
+/// The maximum length of a formatted identity: three numbers, two dots and the terminator.
 const IDENTITY_LEN_MAX: usize = 33;
 
-/// Every identity whose property stands somewhere in a CommitLog file, whether within a record that
-/// can be read, behind the log's end or in a blank.
+/// Returns every identity that appears anywhere in a CommitLog segment: in a valid record, after
+/// the end of the log, or inside an end-of-segment marker.
 pub fn identities(image: &DiskImage) -> BTreeSet<Identity> {
     let mut found = BTreeSet::new();
     let name: Vec<u8> = [PROPERTY.as_bytes(), b"\x01"].concat();
@@ -28,7 +29,7 @@ pub fn identities(image: &DiskImage) -> BTreeSet<Identity> {
     found
 }
 
-/// Where the byte stands first. Most of a log is something else, so many bytes are asked at once.
+/// Returns the index of the first `wanted` byte. Matches are rare, so it tests whole chunks first.
 fn position(bytes: &[u8], wanted: u8) -> Option<usize> {
     const AT_ONCE: usize = 64;
     let (chunks, _) = bytes.as_chunks::<AT_ONCE>();

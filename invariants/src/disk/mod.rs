@@ -1,9 +1,10 @@
-//! The raw bytes of a node's disk, read by a decoder that shares no code with the product.
+//! Decodes the raw bytes of a node's disk without using any of the product's decoding code.
 //!
-//! A store that reads its own files back with its own code agrees with its own mistakes. What
-//! stands here was written from the format's description alone: it uses neither
-//! `message::record` nor the store, only the nouns' names. It reads files of any length, finds them
-//! by the last parts of their paths, and never fails: what it cannot read it reports as damage.
+//! A store that reads its files back with its own code cannot detect its own format bugs. This
+//! decoder was written from the format specification alone. It uses neither `message::record` nor
+//! the store, only shared type names. It accepts files of any length and finds them by the last
+//! components of their paths. It never fails: bytes that it cannot decode are reported as
+//! corruption.
 
 mod checkpoint;
 mod crc;

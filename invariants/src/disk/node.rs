@@ -1,4 +1,4 @@
-//! A whole disk, decoded once for all properties.
+//! A node's whole disk, decoded once and shared by all invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,53 +14,54 @@ use super::marks::identities;
 use super::queue::{QueueScan, scan_all};
 use crate::identity::Identity;
 
-/// How much room a node has, and when it makes some.
+/// A node's disk usage and retention settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
-    /// Bytes in use.
+    /// The used disk space in bytes.
     pub used: u64,
-    /// Bytes in all.
+    /// The disk capacity in bytes.
     pub capacity: u64,
-    /// So long the node keeps records, in ms.
+    /// The retention time in ms.
     pub kept_ms: u64,
-    /// Above this part of its disk, in percent, it deletes whatever the age.
+    /// The disk usage, in percent, above which the node deletes segments regardless of their age.
     pub forcible_percent: u64,
 }
 
-/// A disk, decoded.
+/// The decoded disk of one node.
 #[derive(Clone, Debug)]
 pub struct NodeDisk {
-    /// The node it is of.
+    /// The name of the node.
     pub node: String,
-    /// The files.
+    /// The raw files.
     pub image: DiskImage,
     /// The CommitLog.
     pub log: LogScan,
     /// The ConsumeQueues.
     pub queues: BTreeMap<QueueKey, QueueScan>,
-    /// Queues that were deleted with their topics, and the first place of each that counts. What the
-    /// files say of places before is left out of `queues`.
+    /// The first valid offset of each queue whose topic was deleted. Entries below that offset are
+    /// omitted from `queues`.
     pub deleted: BTreeMap<QueueKey, u64>,
     /// The IndexFiles.
     pub index: IndexScan,
-    /// Every identity whose mark stands anywhere in a CommitLog file, read or not.
+    /// Every identity that appears anywhere in a CommitLog segment, even outside a valid record.
     pub marks: BTreeSet<Identity>,
-    /// The checkpoint.
+    /// The checkpoint, if the file exists and is not empty.
     pub checkpoint: Option<Checkpoint>,
-    /// Whether the file is there that stands while a store runs.
+    /// Whether the `abort` file exists. A store keeps this file while it is running.
     pub abort: bool,
-    /// What the device surely holds, where somebody asked it: the least that a power loss leaves.
+    /// The data that is certainly on the device and would survive a power loss, if the caller
+    /// captured it.
     pub device: Option<DiskImage>,
-    /// How much room there is, where somebody asked.
+    /// The disk usage and retention settings, if the caller captured them.
     pub room: Option<Room>,
-    /// What the node's wall clock shows in ms, where somebody asked.
+    /// The node's wall clock in ms when the disk was captured, if the caller recorded it.
     pub clock_ms: Option<u64>,
-    /// The true time then, which may be long after the last event.
+    /// The true time at which the disk was captured. It can be long after the last event.
     pub looked_ms: Option<u64>,
 }
 
 impl NodeDisk {
-    /// Decodes a disk.
+    /// Decodes the disk image of `node`.
     pub fn new(node: impl Into<String>, image: DiskImage) -> Self {
         let (deleted, mut queues) = (deleted::read(&image), scan_all(&image));
         for (key, first) in &deleted {
@@ -85,30 +86,31 @@ impl NodeDisk {
         }
     }
 
-    /// The same disk with what its device surely holds.
+    /// Attaches the image of the data that is certainly on the device.
     #[must_use]
     pub fn on_device(self, device: DiskImage) -> Self {
         Self { device: Some(device), ..self }
     }
 
-    /// The same disk with how much room there is.
+    /// Attaches the disk usage and retention settings.
     #[must_use]
     pub fn with_room(self, room: Room) -> Self {
         Self { room: Some(room), ..self }
     }
 
-    /// The same disk with what the node's wall clock shows, in ms.
+    /// Attaches the node's wall clock reading, in ms.
     #[must_use]
     pub fn at_ms(self, clock_ms: u64) -> Self {
         Self { clock_ms: Some(clock_ms), ..self }
     }
 
-    /// The same, looked at when the true time was `true_ms`.
+    /// Attaches the true time at which the disk was captured.
     pub fn looked_at(self, true_ms: u64) -> Self {
         Self { looked_ms: Some(true_ms), ..self }
     }
 
-    /// These bytes of the CommitLog, whatever stands before them; `None` when they lie in no file.
+    /// Returns a byte range of the CommitLog, even if earlier records are corrupt. Returns `None`
+    /// unless a single segment contains the range.
     pub fn log_bytes(&self, range: Range<u64>) -> Option<Bytes> {
         let mut files = segments(&self.image, |parts| parts.last() == Some(&"commitlog"));
         let holds = |base: u64, len: u64| base <= range.start && range.end <= base + len;
@@ -116,13 +118,13 @@ impl NodeDisk {
         Some(bytes.slice((range.start - base) as usize..(range.end - base) as usize))
     }
 
-    /// What a reader finds who looks at that place of the CommitLog, whatever stands before it.
+    /// Decodes the record at log offset `address` directly, even if earlier records are corrupt.
     pub fn record_at(&self, address: u64) -> Option<Record> {
         let size = number::<4>(&self.log_bytes(address..address + 4)?, 0)?;
         Record::of(&self.log_bytes(address..address + size)?, address)
     }
 
-    /// Where the files of the CommitLog begin.
+    /// Returns the base offsets of the CommitLog segments in ascending order.
     pub fn log_files(&self) -> Vec<u64> {
         let files = segments(&self.image, |parts| parts.last() == Some(&"commitlog"));
         let mut bases: Vec<u64> = files.map(|(_, base, _)| base).collect();
@@ -130,8 +132,8 @@ impl NodeDisk {
         bases
     }
 
-    /// Whether the device surely holds the file that stands while a store runs; where nobody asked
-    /// the device, whether the disk shows it.
+    /// Returns true if the `abort` file is on the device. Uses the visible files if no device image
+    /// was captured.
     pub fn abort_is_durable(&self) -> bool {
         self.device.as_ref().map_or(self.abort, has_abort)
     }

@@ -1,5 +1,5 @@
-//! `consumerOffset.json`: how far each group is. Its inner keys are numbers without quotes, which
-//! no strict JSON parser reads.
+//! Parses `consumerOffset.json`, which stores the committed offsets of each group. Its inner keys
+//! are unquoted numbers, so a strict JSON parser cannot read it.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +8,20 @@ use super::image::DiskImage;
 /// (topic, group) → queue → offset.
 pub type GroupOffsets = BTreeMap<(String, String), BTreeMap<u32, u64>>;
 
-/// Why the file could not be read.
+/// A parse error in `consumerOffset.json`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("consumerOffset.json is not what it should be at byte {at}: {why}")]
 pub struct OffsetsError {
-    /// Where.
+    /// The byte offset of the error.
     pub at: usize,
-    /// What was expected.
+    /// The syntax element that was expected.
     pub why: &'static str,
 }
 
-/// The groups' offsets on a disk; `None` without the file.
+/// Returns the committed offsets that are stored on a disk, or `None` if the file does not exist.
 ///
 /// # Errors
-/// Where the file cannot be read.
+/// Returns an error if the file is malformed.
 pub fn consumer_offsets(image: &DiskImage) -> Result<Option<GroupOffsets>, OffsetsError> {
     let is_it =
         |path: &str| path == FILE || path.strip_suffix(FILE).is_some_and(|p| p.ends_with('/'));
@@ -43,7 +43,7 @@ pub fn consumer_offsets(image: &DiskImage) -> Result<Option<GroupOffsets>, Offse
     Ok(Some(offsets))
 }
 
-/// Whether a text is one object whose brackets match, with nothing behind it.
+/// Returns true if `text` is exactly one JSON object with balanced brackets.
 pub fn is_whole_json(text: &[u8]) -> bool {
     let mut json = Json { text, at: 0 };
     json.peek() == Some(b'{') && json.skip().is_ok() && json.peek().is_none()
@@ -51,7 +51,7 @@ pub fn is_whole_json(text: &[u8]) -> bool {
 
 const FILE: &str = "config/consumerOffset.json";
 
-/// How deep values that are skipped may be nested.
+/// The maximum nesting depth of a skipped value.
 const DEPTH_MAX: usize = 32;
 
 struct Json<'a> {
@@ -64,7 +64,7 @@ impl Json<'_> {
         OffsetsError { at: self.at, why }
     }
 
-    /// The next byte that is no white space.
+    /// Skips white space and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
         while self.text.get(self.at).is_some_and(u8::is_ascii_whitespace) {
             self.at += 1;
@@ -97,7 +97,7 @@ impl Json<'_> {
         Ok(())
     }
 
-    /// A key: text in quotes, or a bare number.
+    /// Parses an object key, which is a quoted string or an unquoted number.
     fn word(&mut self) -> Result<String, OffsetsError> {
         if self.peek() != Some(b'"') {
             return Ok(self.number()?.to_string());
@@ -119,7 +119,7 @@ impl Json<'_> {
         number.ok_or(self.wrong("a number that is not negative"))
     }
 
-    /// Any value; its brackets must match.
+    /// Skips one value of any type. Its brackets must be balanced.
     fn skip(&mut self) -> Result<(), OffsetsError> {
         let mut open = 0usize;
         loop {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_without_quotes_are_read_as_a_4_9_broker_writes_them() {
+    fn unquoted_keys_of_a_4_9_broker_are_parsed() {
         let text = "{\n\t\"offsetTable\":{\n\t\t\"TopicA@cg\":{0:7,1:4,2:3,3:1\n\t\t},\
             \"%RETRY%g@g\":{\"0\":12}\n\t},\"dataVersion\":{\"counter\":1,\"a\":[1,{\"b\":null}]}}";
         let offsets = read(text).unwrap().unwrap();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_torn_is_refused_wherever_it_is_torn() {
+    fn every_truncated_file_is_rejected() {
         let whole = "{\"offsetTable\":{\"t@g\":{0:7,1:4}}}";
         for end in 0..whole.len() {
             assert!(read(&whole[..end]).is_err(), "{}", &whole[..end]);
@@ -179,7 +179,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn reading_is_total(text in "[{}\\[\\]:,\"@a-c0-9 -]{0,60}") {
+        fn parsing_never_panics(text in "[{}\\[\\]:,\"@a-c0-9 -]{0,60}") {
             let _ = read(&text);
             let _ = read(&format!("{{\"x\":{text}"));
         }

@@ -1,6 +1,6 @@
-//! The properties string, read from the back for lookups.
+//! Decodes the properties string of a record.
 
-/// The pairs of a properties string; what has no name or no value is none.
+/// Returns the name and value of each property, skipping pairs with an empty name or value.
 pub(super) fn pairs(raw: &[u8]) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> {
     raw.split(|byte| *byte == 2).filter_map(|pair| {
         let mut halves = pair.splitn(2, |byte| *byte == 1);
@@ -9,12 +9,12 @@ pub(super) fn pairs(raw: &[u8]) -> impl DoubleEndedIterator<Item = (&[u8], &[u8]
     })
 }
 
-/// The value of a property; the last one wins.
+/// Returns the value of property `name`. If it appears more than once, the last value wins.
 pub(super) fn value<'a>(raw: &'a [u8], name: &str) -> Option<&'a [u8]> {
     pairs(raw).rev().find(|(found, _)| *found == name.as_bytes()).map(|(_, value)| value)
 }
 
-/// Java's hash of a tag, sign-extended; 0 for none.
+/// Returns Java's hash code of the tag, sign-extended, or 0 if there is no tag.
 pub(super) fn tags_code(raw: &[u8]) -> i64 {
     let tags = value(raw, "TAGS").map(String::from_utf8_lossy).unwrap_or_default();
     let hash = tags.encode_utf16().fold(0i32, |hash, unit| {
@@ -23,7 +23,7 @@ pub(super) fn tags_code(raw: &[u8]) -> i64 {
     i64::from(hash)
 }
 
-/// What a message is found by: its unique key and each word of its keys.
+/// Returns the index keys of a message: its unique key and each word of `KEYS`.
 pub(super) fn keys(raw: &[u8]) -> Vec<Vec<u8>> {
     let words = value(raw, "KEYS").unwrap_or_default().split(|byte| *byte == b' ');
     let all = value(raw, "UNIQ_KEY").into_iter().chain(words);
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn properties_are_read_as_the_format_says() {
+    fn properties_are_decoded_as_specified() {
         let raw = b"TAGS\x01x\x02\x02a\x01\x02TAGS\x01TagA\x02";
         assert_eq!(value(raw, "TAGS"), Some(&b"TagA"[..]));
         assert_eq!(value(raw, "a"), None);

@@ -1,60 +1,62 @@
-//! ConsumeQueues: entries of twenty bytes.
+//! Decodes the ConsumeQueues, which are arrays of 20-byte entries.
 
 use std::collections::BTreeMap;
 
 use super::image::{DiskImage, QueueKey, number, segments};
 
 const ENTRY_LEN: u64 = 20;
-/// The size in an entry that only fills a place: of a file's front up to the first real one, or one
-/// whose message is gone.
+/// The size field of a filler entry. Fillers pad a file before its first real entry, or replace the
+/// entry of a lost message.
 const FILLER_SIZE: u64 = 0x7fff_ffff;
 
-/// One entry.
+/// One entry of a ConsumeQueue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueEntry {
-    /// Its place in the queue.
+    /// The queue offset of the entry.
     pub offset: u64,
-    /// Where the record stands in the log.
+    /// The log offset of the record.
     pub address: u64,
     /// The record's length.
     pub size: u64,
-    /// The code of the record's tag.
+    /// The hash of the record's tag.
     pub tags_code: i64,
 }
 
 impl QueueEntry {
-    /// The offset of the log behind its record. Saturates, as its bits may have turned.
+    /// Returns the log offset just after the record. The sum saturates, because the entry may be
+    /// corrupt.
     pub fn end(&self) -> u64 {
         self.address.saturating_add(self.size)
     }
 
-    /// Whether it says that no message stands there.
+    /// Returns true if this is a filler entry, which refers to no message.
     pub fn is_filler(&self) -> bool {
         self.address == 0 && self.size == FILLER_SIZE
     }
 }
 
-/// What a ConsumeQueue holds.
+/// A decoded ConsumeQueue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueScan {
-    /// The entries, from the lowest offset on, without a gap.
+    /// The consecutive entries, starting at the lowest offset.
     pub entries: Vec<QueueEntry>,
-    /// What stands where the next entry should, if that is not zeros.
+    /// A description of the corruption that ended the scan, if any.
     pub damage: Option<String>,
-    /// The byte behind the last entry that is not zero, in the queue's bytes.
+    /// The byte position in the queue of the first nonzero byte after the last entry, if there is
+    /// one.
     pub residue: Option<u64>,
     /// The number of entries that fit in one file, or 0 if the queue has no file.
     pub file_entries: u64,
 }
 
 impl QueueScan {
-    /// One more than the highest offset.
+    /// Returns the offset after the last entry, or 0 if the queue is empty.
     pub fn max(&self) -> u64 {
         self.entries.last().map_or(0, |entry| entry.offset + 1)
     }
 }
 
-/// Every queue of a disk.
+/// Decodes every queue on a disk.
 pub(super) fn scan_all(image: &DiskImage) -> BTreeMap<QueueKey, QueueScan> {
     let mut files: BTreeMap<QueueKey, BTreeMap<u64, &[u8]>> = BTreeMap::new();
     let is_queue = |parts: &[&str]| parts.len() >= 3 && parts[parts.len() - 3] == "consumequeue";
@@ -91,7 +93,7 @@ fn scan(files: &BTreeMap<u64, &[u8]>) -> QueueScan {
     queue
 }
 
-/// Reads one file; how many entries it holds before the queue ends in it.
+/// Decodes one queue file and returns the number of written entries in it.
 fn read_file(queue: &mut QueueScan, base: u64, bytes: &[u8]) -> u64 {
     let mut count = 0;
     for (at, entry) in bytes.chunks(ENTRY_LEN as usize).enumerate() {

@@ -1,32 +1,33 @@
-//! Delayed messages in a raw log: which wait and until when, and what was made of them.
+//! Finds the delayed messages in a raw log, with their due times, deliveries and recalls.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::log::{LogScan, Record};
 use crate::due::level_ms;
 
-/// Where messages with a delay level wait, a queue for each level.
+/// The internal topic of messages with a delay level. It has one queue per level.
 const SCHEDULE: &str = "SCHEDULE_TOPIC_XXXX";
-/// Where messages with a time of their own wait.
+/// The internal topic of messages with an arbitrary delivery time.
 const TIMER: &str = "rmq_sys_wheel_timer";
 
-/// A record that waits, or has waited, for its time.
+/// A record that stores a delayed message until it is due. It may already have been delivered.
 #[derive(Clone, Copy, Debug)]
 pub struct Waiting<'a> {
-    /// The record.
+    /// The record in the internal topic.
     pub record: &'a Record,
-    /// When it is due, in ms by the node's clock.
+    /// The due time in ms by the node's clock.
     pub due_ms: u64,
-    /// Its delay level, if it has one.
+    /// The delay level, or `None` for a timer message.
     pub level: Option<u32>,
-    /// The topic that it is meant for.
+    /// The destination topic.
     pub topic: &'a str,
-    /// The queue there.
+    /// The destination queue id.
     pub queue_id: u32,
 }
 
 impl<'a> Waiting<'a> {
-    /// What waits in this record; `None` when it is no delayed message, or names no destination.
+    /// Interprets `record` as a delayed message. Returns `None` if it is not one or has no
+    /// destination.
     pub fn of(record: &'a Record) -> Option<Self> {
         let level = match record.topic.as_str() {
             SCHEDULE => Some(record.property("DELAY")?.parse().ok()?),
@@ -42,19 +43,20 @@ impl<'a> Waiting<'a> {
     }
 }
 
-/// All delayed messages of a log.
+/// The delayed messages of a log, with their deliveries and recalls.
 #[derive(Debug, Default)]
 pub struct Delayed<'a> {
-    /// Those that wait or have waited, by the address of their record.
+    /// All delayed messages, whether pending or delivered, by log offset.
     pub waiting: BTreeMap<u64, Waiting<'a>>,
-    /// What was made of one that waited, in the order of the log, with the address of that one.
+    /// The records that deliver or rewrite a delayed message, in log order, each with the log
+    /// offset of its source record.
     pub made: Vec<(u64, &'a Record)>,
-    /// The addresses of those that somebody took back before they were due.
+    /// The log offsets of the delayed messages that were recalled before they were due.
     pub recalled: BTreeSet<u64>,
 }
 
 impl<'a> Delayed<'a> {
-    /// Reads them from a log; records that are damaged are left out.
+    /// Collects the delayed messages of `log`, skipping corrupt records.
     pub fn of(log: &'a LogScan) -> Self {
         let mut delayed = Self::default();
         for record in log.records.iter().filter(|record| record.is_sound()) {
@@ -68,7 +70,7 @@ impl<'a> Delayed<'a> {
         delayed
     }
 
-    /// Those of which nothing was made yet.
+    /// Returns the delayed messages that have not been delivered, rewritten or recalled.
     pub fn undelivered(&self) -> impl Iterator<Item = &Waiting<'a>> {
         let made = self.made.iter().map(|(of, _)| *of);
         let done: BTreeSet<u64> = made.chain(self.recalled.iter().copied()).collect();
@@ -82,7 +84,7 @@ mod tests {
     use crate::delayed_log::{DelayedLog, Put};
 
     #[test]
-    fn what_waits_is_read_with_its_time_and_what_was_made_of_it_names_it() {
+    fn due_times_deliveries_and_recalls_are_decoded() {
         let mut log = DelayedLog::default();
         let first = log.put(Put::level(0, 3, 1_000));
         let second = log.put(Put::timer(1, 70_000, 1_000));

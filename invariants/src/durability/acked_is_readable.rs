@@ -1,4 +1,4 @@
-//! D1: an acknowledged message is there at the end.
+//! D1: every acknowledged message is readable at the end of the run.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,10 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AckedIsReadable;
 
-/// What D1 claims.
 const CLAIM: Claim = Claim {
     id: "D1",
     sentence: "Every OK message that is owed is readable at its queue offset, with equal payload.",
@@ -76,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_and_is_there_is_fine() {
+    fn readable_acknowledged_messages_pass() {
         let (mut run, a, b) = two_sent(Flush::Sync);
         run.fault(Fault::PowerLoss);
         run.event(What::ReadBack { queue: queue(), seen: vec![seen(a, 0), seen(b, 1)] });
@@ -85,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_and_is_gone_is_caught() {
+    fn missing_acknowledged_message_fails() {
         let (mut run, a, _) = two_sent(Flush::Sync);
         run.fault(Fault::PowerLoss);
         run.quiet(&[disk(&[a])]);
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_record_and_one_that_a_reader_does_not_get_are_caught() {
+    fn corrupt_or_unreadable_record_fails() {
         let (mut run, a, b) = two_sent(Flush::Sync);
         run.quiet(&[changed(image(&[a, b]), LOG, |bytes| bytes[88] ^= 1)]);
         run.assert_red(&[0, 1]);
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kill_excuses_what_a_pool_had_just_taken_and_nothing_older() {
+    fn kill_excuses_only_messages_still_in_the_buffer_pool() {
         let mut run = Run::pooled(AckedIsReadable);
         let a = run.send(0, 0);
         run.pass(crate::testing::COMMIT_MS);
@@ -122,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_that_the_ledger_excuses_is_none() {
+    fn loss_excused_by_the_fault_log_passes() {
         let (mut run, a, _) = two_sent(Flush::Async);
         run.fault(Fault::PowerLoss);
         let refused = run.begin(2);

@@ -1,4 +1,4 @@
-//! D12: a topic or group whose creation was answered outlives every crash.
+//! D12: a topic or group whose creation was acknowledged survives every crash.
 
 use crate::disk::NodeDisk;
 use crate::history::{Event, Table, What};
@@ -6,7 +6,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D12, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct CreatedIsKept {
     created: Vec<Created>,
@@ -20,7 +20,6 @@ struct Created {
     name: String,
 }
 
-/// What D12 claims.
 const CLAIM: Claim = Claim {
     id: "D12",
     sentence: "A topic or group whose creation was answered with success stands in its broker's \
@@ -68,7 +67,7 @@ impl Invariant for CreatedIsKept {
     }
 }
 
-/// A table's text, or that of the version before where it is missing.
+/// Returns the contents of a metadata table, or of its `.bak` file if the table is missing.
 fn text_of(disk: &NodeDisk, name: &str) -> String {
     let find = |end: &str| disk.image.iter().find(|(path, _)| path.ends_with(end));
     let text = find(&format!("/config/{name}")).or_else(|| find(&format!("/config/{name}.bak")));
@@ -86,7 +85,7 @@ mod tests {
         run.event(What::Created { broker_name, table, name })
     }
 
-    /// A disk with this text in both tables.
+    /// Returns a disk whose topic table and group table both contain `text`.
     fn with(text: &str) -> NodeDisk {
         let mut disk = disk(&[]);
         for name in ["topics.json", "subscriptionGroup.json.bak"] {
@@ -96,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_in_its_table_or_was_lost_with_its_disk_is_fine() {
+    fn persisted_creation_or_lost_disk_passes() {
         let mut run = Run::new(CreatedIsKept::default(), Flush::Sync);
         run.fault(Fault::Started);
         create(&mut run, Table::Topics, "new");
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_is_caught() {
+    fn lost_creation_fails() {
         for table in [Table::Topics, Table::Groups] {
             let mut run = Run::new(CreatedIsKept::default(), Flush::Sync);
             run.fault(Fault::Started);

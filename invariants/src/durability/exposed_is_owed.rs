@@ -1,4 +1,4 @@
-//! D6: what a consumer has seen stays.
+//! D6: a message that a consumer has seen is as durable as an acknowledged message.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,11 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ExposedIsOwed {
-    /// When a client first saw a message at a place of a log, until a start loses it.
+    /// The first observation of each message, by node and log offset. An entry is removed when a
+    /// recovery loses the message.
     exposed: BTreeMap<(String, u64, Identity), Exposed>,
 }
 
@@ -21,7 +22,6 @@ struct Exposed {
     seen: Seen,
 }
 
-/// What D6 claims.
 const CLAIM: Claim = Claim {
     id: "D6",
     sentence: "No consumer sees a message before the promise for it holds: once seen, it is owed.",
@@ -57,7 +57,8 @@ impl Invariant for ExposedIsOwed {
             if node != recovery.node() {
                 return true;
             }
-            // A slave showed it while this one was down, which takes it back only after its recovery.
+            // A slave served the message while this node was down. The node fetches it only after
+            // its recovery.
             let has_copies = world
                 .cluster
                 .get(&exposed.seen.queue.broker_name)
@@ -84,7 +85,7 @@ mod tests {
     use crate::testing::{HORIZON_MS, Run, disk, seen};
 
     #[test]
-    fn what_was_seen_and_stays_is_fine() {
+    fn observed_message_that_survives_passes() {
         let mut run = Run::new(ExposedIsOwed::default(), Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(seen(a, 0));
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn under_async_flush_what_was_just_seen_may_go_once() {
+    fn async_flush_may_lose_a_recently_observed_message() {
         let mut run = Run::new(ExposedIsOwed::default(), Flush::Async);
         let a = run.send(0, 0);
         run.deliver(seen(a, 0));
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sight_on_its_way_when_the_power_failed_is_fine() {
+    fn response_in_flight_during_a_power_loss_passes() {
         let mut run = Run::new(ExposedIsOwed::default(), Flush::Async);
         let a = run.send(0, 0);
         run.restart(Fault::PowerLoss, disk(&[]), disk(&[]));
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_pool_showed_may_not_go_with_the_process() {
+    fn kill_must_not_lose_an_observed_message_from_the_pool() {
         let mut run = Run::pooled(ExposedIsOwed::default());
         let (a, b) = (run.send(0, 0), run.send(1, 1));
         run.deliver(seen(a, 0));
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_seen_before_it_was_flushed_is_caught_although_it_was_never_acknowledged() {
+    fn losing_an_observed_but_unacknowledged_message_fails() {
         let mut run = Run::new(ExposedIsOwed::default(), Flush::Sync);
         let a = run.begin(0);
         let event = run.deliver(seen(a, 0));

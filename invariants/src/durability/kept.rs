@@ -1,11 +1,11 @@
-//! What must be on a node's disk, and whether it is: shared by the properties of what is owed.
+//! Helpers shared by D1 and D2: which messages a node's disk must contain, and whether it does.
 
 use crate::disk::NodeDisk;
 use crate::history::{Placed, Sent};
 use crate::outcome::Class;
 use crate::world::World;
 
-/// The messages of that class that must be on a node, because it serves their queue.
+/// Returns the guaranteed messages of outcome `class` in the queues that `node` serves.
 pub(super) fn owed_on<'a>(
     world: &'a World<'_>,
     node: &'a str,
@@ -15,15 +15,16 @@ pub(super) fn owed_on<'a>(
     world.served_on(node).filter(move |(sent, _)| is_owed(sent))
 }
 
-/// A place in words.
+/// Formats a message location for a violation report.
 pub(super) fn at(placed: &Placed) -> String {
     format!("{} offset {}", placed.queue, placed.offset)
 }
 
-/// Whether the log holds the message, whole, at its place; yes where the log cannot be read.
+/// Checks that the log contains the intact message at its reported location. Passes if that part of
+/// the log cannot be decoded.
 ///
 /// # Errors
-/// What is wrong instead.
+/// Returns a description of the mismatch.
 pub(super) fn on_disk(
     world: &World<'_>,
     disk: &NodeDisk,

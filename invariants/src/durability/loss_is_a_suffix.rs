@@ -1,4 +1,4 @@
-//! D5: what is lost is the log's end, without holes.
+//! D5: a log loses only its tail, never a range in the middle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +10,15 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct LossIsASuffix {
-    /// What earlier starts lost: its place may be another message's by now.
+    /// The messages that earlier recoveries lost. Their log offsets may have been reused.
     lost: BTreeSet<Identity>,
-    /// How long the history was at each start of each node.
+    /// The length of the history at each startup, by node.
     starts: BTreeMap<String, Vec<usize>>,
 }
 
-/// What D5 claims.
 const CLAIM: Claim = Claim {
     id: "D5",
     sentence: "If a message is lost on a log, everything physically behind it is lost, too.",
@@ -45,7 +44,8 @@ impl Invariant for LossIsASuffix {
         };
         let deleted = world.ledger.deletions(recovery.node()).map(|deletion| deletion.end);
         let kept_from = deleted.max().unwrap_or(0);
-        // A log on another disk is another log, and so is one that follows another copy's from then on.
+        // Ignore messages from before the log was replaced, either by a new disk or by another
+        // leader's log.
         let copies = world.copies_with(recovery.node());
         let is_swap = |entry: &&Entry| match entry.fault {
             Fault::DiskLost => entry.node == recovery.node(),
@@ -61,13 +61,13 @@ impl Invariant for LossIsASuffix {
             .filter(|(sent, _)| Some(sent.started_ms) > swapped_ms)
             .filter(|(sent, _)| !self.lost.contains(&sent.id) && !spans(sent))
             .filter_map(|(sent, placed)| Some((placed.address()?, sent)))
-            // The head that retention deleted is no loss.
+            // Messages that retention deleted are not lost.
             .filter(|(address, _)| address.0 >= kept_from)
             .collect();
         let is_there = |address: PhysicalOffset, sent: &Sent| {
             recovery.after.log.record_of(sent.id, Some(address)).is_some()
         };
-        // Of two in one place the one that is there comes first.
+        // If two messages had the same log offset, sort the surviving message first.
         stored.sort_by_key(|(address, sent)| (*address, !is_there(*address, sent)));
         starts.push(world.history.events().len());
         let is_damaged = |address: PhysicalOffset| {
@@ -83,8 +83,8 @@ impl Invariant for LossIsASuffix {
             }
             if !is_there {
                 self.lost.insert(sent.id);
-                // What came later stands before it: the log was cut there in between, by a start
-                // that nobody looked at, and went on.
+                // If a newer message precedes this one, an unobserved recovery truncated the log in
+                // between. That is not a hole.
                 if sent.ended.as_ref().is_none_or(|ended| ended.index >= newest) {
                     first_lost = first_lost.or(Some(sent));
                 }
@@ -109,7 +109,7 @@ mod tests {
     use crate::testing::{LOG, Run, address, disk, placed};
 
     #[test]
-    fn a_lost_tail_is_fine_also_when_its_place_is_used_again() {
+    fn lost_tail_passes_even_if_its_offsets_are_reused() {
         let mut run = Run::new(LossIsASuffix::default(), Flush::Async);
         let a = run.send(0, 0);
         run.send(1, 1);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_comes_after_the_start_that_lost_its_message_is_fine() {
+    fn response_that_arrives_after_the_loss_passes() {
         let mut run = Run::new(LossIsASuffix::default(), Flush::Async);
         let (a, b) = (run.send(0, 0), run.begin(1));
         run.restart(Fault::PowerLoss, disk(&[a]), disk(&[a]));
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_log_on_another_disk_is_fine() {
+    fn new_log_on_a_replaced_disk_passes() {
         let mut run = Run::new(LossIsASuffix::default(), Flush::Sync);
         run.send(0, 1);
         run.fault(Fault::DiskLost);
@@ -144,9 +144,10 @@ mod tests {
         run.assert_green();
     }
 
-    /// misdirected_write, seed 659060: the sync of one start damaged what the next one cut.
+    /// Regression test for scenario `misdirected_write`, seed 659060: an fsync during one recovery
+    /// corrupted data that the next recovery truncated.
     #[test]
-    fn a_log_that_was_cut_unseen_and_went_on_is_fine() {
+    fn unobserved_truncation_followed_by_appends_passes() {
         let mut run = Run::new(LossIsASuffix::default(), Flush::Async);
         let a = run.send(0, 0);
         run.send(1, 1);
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_is_caught() {
+    fn hole_in_the_log_fails() {
         let mut run = Run::new(LossIsASuffix::default(), Flush::Async);
         let (a, _, c) = (run.send(0, 0), run.send(1, 1), run.send(2, 2));
         let other = Identity::new(9, 9, 9);
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_damaged_where_it_stands_is_no_hole() {
+    fn corrupt_record_is_not_a_hole() {
         let mut run = Run::new(LossIsASuffix::default(), Flush::Async);
         let (a, _, c) = (run.send(0, 0), run.send(1, 1), run.send(2, 2));
         let other = disk(&[a, Identity::new(9, 9, 9), c]);

@@ -1,4 +1,4 @@
-//! D4: a restart loses only what was not durable, and of that only what is young.
+//! D4: a restart loses only recent messages that were not yet durable.
 
 use crate::disk::{NodeDisk, Record};
 use crate::history::{Placed, Sent};
@@ -6,11 +6,10 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct LossIsBounded;
 
-/// What D4 claims.
 const CLAIM: Claim = Claim {
     id: "D4",
     sentence: "A restart loses no byte below the last durable point, and no OK message older than \
@@ -31,15 +30,14 @@ impl Invariant for LossIsBounded {
         if recovery.end != RecoveryEnd::Started {
             return;
         }
-        // The head that the cleaner deleted while this start was under way; E1 says whether it
-        // might.
+        // Skip the segments that retention deleted during this startup. E1 checks those deletions.
         let deletions = world.ledger.deletions_since_end(recovery.node());
         let kept_from = deletions.map(|deletion| deletion.end).max().unwrap_or(0);
         for (record, sent) in whole(world, &recovery.before) {
             if record.address < kept_from {
                 continue;
             }
-            // Byte for byte: damage in front of it hides a record from who reads the log through.
+            // Compare raw bytes, because earlier corruption hides a record from a sequential scan.
             let kept = recovery.after.log_bytes(record.span());
             let is_kept = kept.as_ref() == Some(&record.bytes)
                 || world.ledger.is_struck_since_end(recovery.node(), &record.span());
@@ -56,7 +54,7 @@ impl Invariant for LossIsBounded {
             }
             let is_there = holds(world, &recovery.after, sent, placed);
             let stood = holds(world, &recovery.before, sent, placed);
-            // What stood there and was removed is told above.
+            // The loop above already reports records that the recovery removed.
             found.check(is_there || stood, sent.indices(), || {
                 format!("{} was OK, no fault excuses its loss, and it is not there", sent.id)
             });
@@ -64,8 +62,8 @@ impl Invariant for LossIsBounded {
     }
 }
 
-/// Whether a log holds a message; of one that rotted, whether it stands at its place, because
-/// damage in front of it hides it from who reads the log through.
+/// Returns true if the log contains the message. In a corrupt log it reads the record directly at
+/// its offset, because earlier corruption hides the record from a sequential scan.
 fn holds(world: &World<'_>, disk: &NodeDisk, sent: &Sent, placed: &Placed) -> bool {
     if disk.log.record_of(sent.id, placed.address()).is_some() {
         return true;
@@ -77,7 +75,7 @@ fn holds(world: &World<'_>, disk: &NodeDisk, sent: &Sent, placed: &Placed) -> bo
     disk.record_at(address.0).is_some_and(|record| record.is_sound() && record.id == Some(sent.id))
 }
 
-/// The records that a recovery finds whole before it meets anything that is not.
+/// Returns the records before the first corrupt record whose content matches what was sent.
 fn whole<'a>(
     world: &'a World<'_>,
     disk: &'a NodeDisk,
@@ -96,7 +94,7 @@ mod tests {
     use crate::testing::{HORIZON_MS, LOG, Run, address, changed, deletion, disk, image};
 
     #[test]
-    fn losing_nothing_is_fine_and_so_is_losing_what_is_young() {
+    fn losing_only_unflushed_messages_passes() {
         let mut run = Run::new(LossIsBounded, Flush::Async);
         let a = run.send(0, 0);
         run.pass(HORIZON_MS);
@@ -106,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_tail_may_be_cut() {
+    fn torn_tail_may_be_truncated() {
         let mut run = Run::new(LossIsBounded, Flush::Async);
         let (a, b) = (run.send(0, 0), run.send(1, 1));
         let torn = changed(image(&[a, b]), LOG, |bytes| bytes[address(1) as usize + 88] ^= 1);
@@ -115,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_message_that_is_gone_is_caught() {
+    fn losing_a_flushed_message_fails() {
         let mut run = Run::new(LossIsBounded, Flush::Async);
         run.send(0, 0);
         run.pass(HORIZON_MS);
@@ -124,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_that_cuts_whole_records_is_caught_even_if_nobody_was_told_of_them() {
+    fn truncating_intact_unacknowledged_records_fails() {
         let mut run = Run::new(LossIsBounded, Flush::Async);
         let a = run.begin(0);
         run.restart(Fault::PowerLoss, disk(&[a]), disk(&[]));
@@ -132,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_retention_deleted_during_the_start_is_no_loss_and_a_deletion_before_it_no_excuse() {
+    fn only_retention_during_startup_excuses_a_removed_record() {
         let run_of = |first: Fault, then: Fault| {
             let mut run = Run::new(LossIsBounded, Flush::Async);
             let a = run.begin(0);
@@ -153,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_hides_what_stands_behind_it_and_excuses_what_it_met_and_nothing_else() {
+    fn corruption_excuses_only_the_records_that_it_hit() {
         let struck = |n| Fault::Misdirected { path: LOG.into(), offset: address(n), len: 50 };
         let run_of = |fault: Fault, then: Fault, cut: bool| {
             let mut run = Run::new(LossIsBounded, Flush::Sync);
@@ -169,9 +167,9 @@ mod tests {
             run
         };
         run_of(Fault::ProcessKill, struck(0), false).assert_green();
-        // The first is hit while the node starts; the second one's bytes were taken away.
+        // The first record is corrupted during startup, and the recovery erases the second.
         run_of(Fault::ProcessKill, struck(0), true).assert_red(&[2, 3]);
-        // The first was there when the node started, whatever struck it before.
+        // The first record was intact at startup, so an earlier fault does not excuse its loss.
         run_of(struck(0), Fault::ProcessKill, false).assert_red(&[0, 1]);
     }
 }

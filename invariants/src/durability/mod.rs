@@ -1,4 +1,4 @@
-//! D: what is promised stays.
+//! The D family: acknowledged data is durable.
 
 mod acked_is_readable;
 mod created_is_kept;
@@ -16,7 +16,7 @@ use crate::invariant::Invariant;
 
 pub(crate) use progress_is_kept::{PERSIST_MS_MAX, table};
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<acked_is_readable::AckedIsReadable>::default(),

@@ -1,4 +1,4 @@
-//! D7: a failed sync is final until the node starts anew.
+//! D7: after a failed fsync, a node acknowledges no new message until it restarts.
 
 use message::PhysicalOffset;
 
@@ -9,11 +9,10 @@ use crate::outcome::Class;
 use crate::promise::{Broker, Flush, Replica};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NoAckAfterFailedSync;
 
-/// What D7 claims.
 const CLAIM: Claim = Claim {
     id: "D7",
     sentence: "After a failed sync of its log a node acknowledges nothing that began later, until \
@@ -35,15 +34,17 @@ impl Invariant for NoAckAfterFailedSync {
         let What::SendEnded { id, outcome } = &event.what else { return };
         let Some(sent) = world.history.sent(*id) else { return };
         let Some((copy, address)) = answered_by(world, event, outcome) else { return };
-        // What stands at or behind the file whose sync failed depends on it.
+        // A failed fsync affects the messages in that segment and in all later segments.
         let is_it = |failed: &&&Entry| {
             let base = failed.fault.failed_log_sync_base();
             base.is_some_and(|base| address.is_none_or(|address| base <= address.0))
         };
-        // Only what failed is worth a check: without it there is nothing to be wrong.
+        // Count a check only after an fsync has failed, because the invariant is trivially true
+        // otherwise.
         let since = world.ledger.since_start(&copy.node, event.at_ms);
         let Some(failed) = since.iter().find(is_it) else { return };
-        // A new leader answers before its start returns and the fault log says that it leads.
+        // A new leader responds before its startup returns and the fault log records its
+        // leadership.
         let was_dead = |entry: &&Entry| {
             matches!(entry.fault, Fault::ProcessKill | Fault::PowerLoss)
                 && entry.at_ms <= sent.started_ms
@@ -65,8 +66,9 @@ impl Invariant for NoAckAfterFailedSync {
     }
 }
 
-/// The copy that answered, and where it says that it stored; without a place when it did not say
-/// `OK`. A refusal does not name its broker: it is known where there is only one.
+/// Returns the replica that responded and, for an `OK` response, the message's log offset. A
+/// rejection does not name its broker, so the replica is known only if the cluster has a single
+/// broker.
 fn answered_by<'a>(
     world: &World<'a>,
     event: &Event,
@@ -83,8 +85,8 @@ fn answered_by<'a>(
     }
 }
 
-/// How long after the failure an answer may still be given that promises nothing about the flush:
-/// as long as the program may not have heard of it.
+/// Returns how long after the failure the broker may still send responses that do not wait for the
+/// flush. That is the time the broker may need to notice the failure.
 fn grace_ms(copy: &Replica, sent: &Sent, since: &[&Entry]) -> u64 {
     if copy.flush == Flush::Sync && sent.waits {
         return 0;
@@ -106,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_on_its_way_and_answers_after_a_restart_are_fine() {
+    fn in_flight_response_and_responses_after_a_restart_pass() {
         let mut run = Run::new(NoAckAfterFailedSync, Flush::Sync);
         let a = run.begin(0);
         run.fault(failed());
@@ -120,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn under_async_flush_answers_are_fine_until_the_failure_must_have_been_heard() {
+    fn async_flush_may_acknowledge_until_it_must_have_noticed_the_failure() {
         let mut run = Run::new(NoAckAfterFailedSync, Flush::Async);
         run.fault(failed());
         run.send(0, 0);
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_trusts_a_second_sync_is_caught() {
+    fn acknowledgement_after_a_retried_fsync_fails() {
         let mut run = Run::new(NoAckAfterFailedSync, Flush::Sync);
         run.send(0, 0);
         run.fault(failed());

@@ -1,4 +1,4 @@
-//! D8: a full disk takes a batch or leaves it, and never ends a node for good.
+//! D8: on a full disk, a batch is stored atomically and the broker keeps running.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +9,12 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D8, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NoSpaceIsAllOrNothing {
-    /// The requests, in the order of their beginning.
+    /// The send requests in start order.
     batches: Vec<Batch>,
-    /// The last attempt that began, and its event.
+    /// The event index and identity of the most recently started send attempt.
     last: Option<(usize, Identity)>,
 }
 
@@ -25,7 +25,6 @@ struct Batch {
     ids: Vec<Identity>,
 }
 
-/// What D8 claims.
 const CLAIM: Claim = Claim {
     id: "D8",
     sentence: "On a node whose disk was full every batch stands in the log whole or not at all, \
@@ -93,7 +92,8 @@ impl NoSpaceIsAllOrNothing {
     }
 }
 
-/// No life of a node in which the disk was full, and nothing else was wrong with it, was given up.
+/// Checks that the node never exited with a fatal error when its only disk fault was a lack of
+/// space.
 fn check_lives(world: &World<'_>, node: &str, found: &mut Found) {
     for entry in world.ledger.of(node).filter(|entry| entry.fault == Fault::GaveUp) {
         let since = world.ledger.since_start(node, entry.at_ms);
@@ -112,7 +112,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, disk, message};
 
-    /// A batch of three that began in one moment.
+    /// Starts sending a batch of three messages.
     fn batch(run: &mut Run) -> Vec<Identity> {
         let ids: Vec<Identity> = (0..3).map(|op| Identity::new(1, op, 0)).collect();
         let all = ids.iter().map(|id| What::send_started(&message(*id), Kind::Plain));
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_batches_none_and_what_power_may_have_cut_are_fine() {
+    fn complete_or_absent_batch_and_power_loss_pass() {
         for stored in [0, 3] {
             let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
             run.fault(Fault::NoSpace);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_batch_is_caught() {
+    fn partial_batch_fails() {
         let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
         run.fault(Fault::NoSpace);
         let ids = batch(&mut run);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_gives_up_for_want_of_space_is_caught() {
+    fn fatal_exit_caused_only_by_a_full_disk_fails() {
         let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
         run.fault(Fault::Started);
         run.fault(Fault::NoSpace);

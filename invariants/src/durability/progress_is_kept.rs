@@ -1,4 +1,4 @@
-//! D11: a committed offset outlives a crash if it is old enough, and a topic in any case.
+//! D11: topics, and committed offsets that are old enough, survive a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,28 +11,27 @@ use crate::ledger::{Entry, Fault};
 use crate::outcome::Class;
 use crate::world::{Recovery, World};
 
-/// The longest time until an offset is on the disk, in ms: `flushConsumerOffsetInterval`, and what
-/// the disk takes.
+/// The maximum time until a committed offset is on disk, in ms: `flushConsumerOffsetInterval` plus
+/// an allowance for disk latency.
 pub(crate) const PERSIST_MS_MAX: u64 = 5_000 + 5_000;
 
-/// A commit that was acknowledged.
+/// An acknowledged offset commit, or an offset reset.
 #[derive(Clone, Copy, Debug)]
 struct Commit {
     at_ms: u64,
     offset: u64,
     event: usize,
-    /// Whether an operator set it, which may have no effect yet.
+    /// Whether this is an operator's reset, which may not have taken effect yet.
     is_reset: bool,
 }
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D11, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ProgressIsKept {
     /// The commits of each group and queue since the node last started, oldest first.
     commits: BTreeMap<(String, MessageQueue), Vec<Commit>>,
 }
 
-/// What D11 claims.
 const CLAIM: Claim = Claim {
     id: "D11",
     sentence: "After any crash a group's offset is not behind what it was 10 s before, and every \
@@ -74,7 +73,7 @@ impl Invariant for ProgressIsKept {
 impl ProgressIsKept {
     fn check_offsets(&self, world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         let image = table(disk, "consumerOffset.json");
-        // What cannot be read is S14's.
+        // S14 reports a file that cannot be parsed.
         let Ok(known) = consumer_offsets(&image) else { return };
         let known = known.unwrap_or_default();
         let entries: Vec<&Entry> = world.ledger.of(&disk.node).collect();
@@ -90,7 +89,7 @@ impl ProgressIsKept {
             let stored = known
                 .get(&(queue.topic.clone(), group.clone()))
                 .and_then(|queues| queues.get(&queue.queue_id));
-            // A group may have gone back since.
+            // A later commit or reset may have lowered the offset.
             let least = commits[due..].iter().map(|commit| commit.offset).min().unwrap_or(0);
             let holds = stored.is_some_and(|stored| *stored >= least);
             found.check(holds, [commits[due].event], || {
@@ -100,20 +99,20 @@ impl ProgressIsKept {
     }
 }
 
-/// Whether that disk's node serves the queue, so that commits go there.
+/// Returns true if the disk's node serves the queue and therefore receives its offset commits.
 fn is_on(world: &World<'_>, queue: &MessageQueue, disk: &NodeDisk) -> bool {
     world.served_by(queue, u64::MAX).is_some_and(|copy| copy.node == disk.node)
 }
 
-/// Whether every copy must have heard of a commit at `at_ms`: there is one, or nothing kept them
-/// apart.
+/// Returns true if every replica must have received a commit made at `at_ms`, because there is only
+/// one replica or no fault occurred around that time.
 fn is_known(world: &World<'_>, queue: &MessageQueue, at_ms: u64) -> bool {
     world.copies_of(queue).len() == 1
         || world.undisturbed_since(at_ms + PERSIST_MS_MAX) + PERSIST_MS_MAX <= at_ms
 }
 
-/// Whether this commit must be on the disk: so long ago was the end of its process, and nothing
-/// kept the file from being written.
+/// Returns true if the commit must be on disk: the process ran long enough after it, and no fault
+/// prevented the write.
 fn is_due(commit: &Commit, entries: &[&Entry]) -> bool {
     let mut later = entries.iter().filter(|entry| entry.at_ms >= commit.at_ms);
     let ends = |fault: &Fault| {
@@ -128,7 +127,7 @@ fn is_due(commit: &Commit, entries: &[&Entry]) -> bool {
     !commit.is_reset && !is_hindered && commit.at_ms + PERSIST_MS_MAX < end.at_ms
 }
 
-/// Every topic that holds a message which is owed stands in the table.
+/// Checks that `topics.json` lists every topic that contains a guaranteed message.
 fn check_topics(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     let image = table(disk, "topics.json");
     let text = image.values().next().map(|text| String::from_utf8_lossy(text).into_owned());
@@ -145,7 +144,8 @@ fn check_topics(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     }
 }
 
-/// That table under its own name: the version before where it is missing.
+/// Returns an image that contains only the metadata table `name`. If the table is missing, its
+/// `.bak` file is returned under the table's name.
 pub(crate) fn table(disk: &NodeDisk, name: &str) -> DiskImage {
     let find = |end: &str| disk.image.iter().find(|(path, _)| path.ends_with(end));
     let (main, backup) = (format!("/config/{name}"), format!("/config/{name}.bak"));
@@ -169,7 +169,7 @@ mod tests {
         run.event(What::Committed { group, queue: queue(), offset })
     }
 
-    /// A disk with these tables.
+    /// Returns a disk that contains the given metadata tables.
     fn with(tables: &[(&str, &str)]) -> NodeDisk {
         let mut disk = disk(&[]);
         for (name, text) in tables {
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_young_or_could_not_be_written_is_fine() {
+    fn persisted_recent_or_unwritable_commit_passes() {
         let mut run = Run::new(ProgressIsKept::default(), Flush::Sync);
         run.fault(Fault::Started);
         commit(&mut run, 7);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_may_have_moved_the_group_back_since() {
+    fn offset_lowered_by_a_later_reset_passes() {
         let mut run = Run::new(ProgressIsKept::default(), Flush::Sync);
         run.fault(Fault::Started);
         commit(&mut run, 7);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_commit_that_is_gone_is_caught() {
+    fn losing_an_old_commit_fails() {
         for tables in [&[("consumerOffset.json", &*offsets(6))][..], &[]] {
             let mut run = Run::new(ProgressIsKept::default(), Flush::Sync);
             run.fault(Fault::Started);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_forgotten_is_caught() {
+    fn losing_a_topic_fails() {
         let mut run = Run::new(ProgressIsKept::default(), Flush::Sync);
         run.send(0, 0);
         let known = with(&[("topics.json", "{\"topicConfigTable\":{\"t\":{}}}")]);

@@ -1,15 +1,14 @@
-//! D3: what was refused was not stored.
+//! D3: a rejected message is never written to the log.
 
 use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedLeavesNoByte;
 
-/// What D3 claims.
 const CLAIM: Claim = Claim {
     id: "D3",
     sentence: "A REJECTED message has no byte in any log, ever.",
@@ -53,7 +52,7 @@ mod tests {
     use crate::testing::{LOG, Run, address, changed, disk, image, record};
 
     #[test]
-    fn a_refused_message_that_is_nowhere_is_fine() {
+    fn absent_rejected_message_passes() {
         let mut run = Run::new(RefusedLeavesNoByte, Flush::Sync);
         let stored = run.send(0, 0);
         let refused = run.begin(1);
@@ -67,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_message_in_the_log_is_caught() {
+    fn rejected_message_in_the_log_fails() {
         let mut run = Run::new(RefusedLeavesNoByte, Flush::Sync);
         let refused = run.begin(1);
         run.end(refused, Outcome::Rejected { code: 14 });
@@ -76,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_message_behind_the_logs_end_is_caught() {
+    fn rejected_message_after_the_log_end_fails() {
         let mut run = Run::new(RefusedLeavesNoByte, Flush::Sync);
         let refused = run.begin(1);
         run.end(refused, Outcome::Rejected { code: 14 });

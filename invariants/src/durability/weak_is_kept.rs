@@ -1,4 +1,4 @@
-//! D2: what was stored with less than the promise is owed what its local append owes.
+//! D2: a message with a `WEAK` outcome is as durable as an unflushed local append.
 
 use super::kept::{at, on_disk, owed_on};
 use crate::disk::NodeDisk;
@@ -6,11 +6,10 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct WeakIsKept;
 
-/// What D2 claims.
 const CLAIM: Claim = Claim {
     id: "D2",
     sentence: "Every WEAK message survives what its local append owes: anything but a power loss.",
@@ -66,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_kill_leaves_and_a_power_loss_takes_is_fine() {
+    fn surviving_a_kill_and_loss_in_a_power_failure_pass() {
         let (mut run, weak) = one_weak();
         run.restart(Fault::ProcessKill, disk(&[weak]), disk(&[weak]));
         run.restart(Fault::PowerLoss, disk(&[]), disk(&[]));
@@ -75,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_kill_takes_is_caught() {
+    fn loss_without_a_power_failure_fails() {
         let (mut run, _) = one_weak();
         run.restart(Fault::ProcessKill, disk(&[]), disk(&[]));
         run.assert_red(&[0, 1]);

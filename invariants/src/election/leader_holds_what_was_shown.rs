@@ -1,4 +1,4 @@
-//! L4: what one member has shown, every later leader holds.
+//! L4: every later leader contains all data that any replica has made visible.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,13 @@ use crate::ledger::Fault;
 use crate::promise::{Flush, Replica};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant L4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderHoldsWhatWasShown {
-    /// By broker name, with their events.
+    /// The observed replica states with their event indexes, by broker name.
     seen: BTreeMap<String, Vec<(Standing, usize)>>,
 }
 
-/// What L4 claims.
 const CLAIM: Claim = Claim {
     id: "L4",
     sentence: "The epoch of an elected leader begins behind all that any member has shown in an \
@@ -37,7 +36,7 @@ impl Invariant for LeaderHoldsWhatWasShown {
             return;
         }
         let seen = self.seen.entry(broker.clone()).or_default();
-        // One that was cut off may be seen late.
+        // A partitioned replica may report an older term after a newer term was observed.
         for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {
             let (earlier, later) =
                 if other.round < standing.round { (other, standing) } else { (standing, other) };
@@ -82,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_leader_that_shows_its_unconfirmed_tail_is_caught() {
+    fn old_leader_that_exposes_its_uncommitted_tail_fails() {
         let mut run = Run::elected(LeaderHoldsWhatWasShown::default());
         let old = Standing { round: 1, shown: 100, held: 200, ..Standing::default() };
         run.event(stands("n", old));

@@ -1,4 +1,4 @@
-//! L10: nobody looks for a leader who has one.
+//! L10: a replica group does not replace a healthy leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,21 +8,21 @@ use crate::ledger::Entry;
 use crate::promise::Replication;
 use crate::world::World;
 
-/// So long nothing must have struck, in ms: longer than any lease, silence or hand-over.
+/// The required fault-free time, in ms. It exceeds every lease, election timeout and leadership
+/// transfer.
 const CALM_MS: u64 = 60_000;
-/// What the change of a leader itself leaves in the ledger is not older, in ms.
+/// The maximum age of the fault log entries that a leader change itself produces, in ms.
 const CHANGE_MS_MAX: u64 = 10_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant L10, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderStays {
-    /// By broker name, the last event in which somebody began to lead.
+    /// The index of the last event in which a replica became leader, by broker name.
     last: BTreeMap<String, usize>,
     /// Preferred leaders that were last seen as followers.
     waiting: BTreeSet<String>,
 }
 
-/// What L10 claims.
 const CLAIM: Claim = Claim {
     id: "L10",
     sentence: "Brokers that elect their leader keep it as long as nothing strikes: a minute after the last \
@@ -71,7 +71,7 @@ mod tests {
     use crate::testing::{Run, led};
 
     #[test]
-    fn a_leader_that_dies_is_replaced_and_one_that_is_well_stays() {
+    fn replacing_a_dead_leader_passes_and_replacing_a_healthy_leader_fails() {
         let mut run = Run::elected(LeaderStays::default());
         run.event(led("n", 1));
         run.pass(2 * CALM_MS);

@@ -1,4 +1,4 @@
-//! L: brokers that elect their leader.
+//! The L family: leader election in replica groups.
 
 mod leader_holds_what_was_shown;
 mod leader_stays;
@@ -9,7 +9,7 @@ mod stalled_leader_is_replaced;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<one_leader_a_round::OneLeaderARound>::default(),

@@ -1,4 +1,4 @@
-//! L1: a round has one leader.
+//! L1: each term has at most one leader.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,13 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::promise::Replication;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant L1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OneLeaderARound {
-    /// Who led, by broker name and round, with the event that said so.
+    /// The leader's node and event index, by broker name and term.
     led: BTreeMap<(String, u64), (String, usize)>,
 }
 
-/// What L1 claims.
 const CLAIM: Claim = Claim {
     id: "L1",
     sentence: "Of the brokers that elect their leader no two lead in one round, nor one of them twice after \
@@ -49,7 +48,7 @@ mod tests {
     use crate::testing::{Run, led};
 
     #[test]
-    fn a_later_round_is_another_one_and_the_same_again_is_caught() {
+    fn new_term_passes_and_a_second_leader_in_a_term_fails() {
         let mut run = Run::elected(OneLeaderARound::default());
         let first = run.event(led("n", 3));
         run.event(led("slave", 5));

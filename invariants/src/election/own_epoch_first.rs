@@ -1,4 +1,4 @@
-//! L6: what earlier leaders wrote is not agreed by counting its copies.
+//! L6: a leader does not commit data from earlier epochs merely by counting its replicas.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,13 @@ use crate::history::{Event, Standing, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant L6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OwnEpochFirst {
-    /// By node, with its event.
+    /// The last observed state and its event index, by node.
     last: BTreeMap<String, (Standing, usize)>,
 }
 
-/// What L6 claims.
 const CLAIM: Claim = Claim {
     id: "L6",
     sentence: "When an elected leader first shows more than it began with, it shows all that was \
@@ -63,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_was_written_before_is_fine_and_a_part_of_it_is_caught() {
+    fn committing_up_to_the_epoch_start_passes_and_committing_less_fails() {
         first_shows(300).assert_green();
         first_shows(200).assert_red(&[0, 1]);
     }

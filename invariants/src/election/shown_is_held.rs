@@ -1,14 +1,13 @@
-//! L8: what is agreed never lies beyond a member's own log.
+//! L8: a replica's commit point never exceeds the end of its own log.
 
 use crate::history::{Event, Standing, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant L8, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ShownIsHeld;
 
-/// What L8 claims.
 const CLAIM: Claim = Claim {
     id: "L8",
     sentence: "No broker that elects shows more of the log than it holds.",
@@ -37,7 +36,7 @@ mod tests {
     use crate::testing::{Run, stands};
 
     #[test]
-    fn a_follower_that_takes_its_leaders_end_for_its_own_is_caught() {
+    fn commit_point_beyond_the_local_log_fails() {
         let mut run = Run::elected(ShownIsHeld);
         let whole = Standing { shown: 100, held: 100, ..Standing::default() };
         run.event(stands("slave", whole));

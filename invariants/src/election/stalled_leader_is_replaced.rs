@@ -1,4 +1,4 @@
-//! L13: a leader that stands still, or whose disk does, is replaced.
+//! L13: a leader whose process or disk stalls is replaced.
 
 use crate::disk::NodeDisk;
 use crate::history::{Event, Sent, What};
@@ -8,14 +8,13 @@ use crate::outcome::Class;
 use crate::promise::Replication;
 use crate::world::World;
 
-/// How long a send may have failed before another member leads, in ms.
+/// The maximum time from the start of a failed send until another replica leads, in ms.
 const REPLACED_MS_MAX: u64 = 25_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant L13, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct StalledLeaderIsReplaced;
 
-/// What L13 claims.
 const CLAIM: Claim = Claim {
     id: "L13",
     sentence: "When an elected leader or its disk stands still and no send is OK any more, another \
@@ -53,7 +52,7 @@ impl Invariant for StalledLeaderIsReplaced {
         }
         let is_served = |sent: &Sent| sent.class() == Class::Ok && sent.started_ms <= due_ms;
         let mut leaders = after.iter().take_while(|it| it.at_ms <= due_ms).filter_map(leader);
-        // The heal ends a stall before its time.
+        // Healing can end a stall early, so require that sends still fail after the deadline.
         let still_fails = |sent: &Sent| {
             sent.class() != Class::Ok && (due_ms..alone_to_ms).contains(&sent.started_ms)
         };
@@ -89,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_replaced_in_time_is_fine_and_one_that_stays_is_caught() {
+    fn timely_replacement_passes_and_late_replacement_fails() {
         replaced_after(REPLACED_MS_MAX / 2).assert_green();
         replaced_after(REPLACED_MS_MAX + 1).assert_red(&[1]);
     }

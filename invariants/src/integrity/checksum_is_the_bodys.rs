@@ -1,14 +1,13 @@
-//! I6: the stored checksum is that of the stored body, and the body is the one that was sent.
+//! I6: each stored checksum matches the stored body, and the body matches what was sent.
 
 use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant I6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ChecksumIsTheBodys;
 
-/// What I6 claims.
 const CLAIM: Claim = Claim {
     id: "I6",
     sentence: "Each record's stored CRC equals the CRC of its body, 0 included, and body, flag and \
@@ -70,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_is_fine_and_rot_is_not_the_stores_fault() {
+    fn intact_record_passes_and_injected_corruption_is_skipped() {
         let mut run = Run::new(ChecksumIsTheBodys, Flush::Sync);
         let a = run.send(0, 0);
         run.restart(Fault::ProcessKill, disk(&[a]), disk(&[a]));
@@ -80,19 +79,19 @@ mod tests {
     }
 
     #[test]
-    fn a_checksum_that_does_not_hold_is_caught() {
+    fn wrong_checksum_fails() {
         let mut run = Run::new(ChecksumIsTheBodys, Flush::Sync);
         run.quiet(&[changed(image(&[id()]), LOG, |bytes| bytes[11] ^= 1)]);
         run.assert_red(&[]);
     }
 
     #[test]
-    fn a_record_with_another_body_and_its_checksum_is_caught() {
+    fn wrong_body_with_a_valid_checksum_fails() {
         let mut run = Run::new(ChecksumIsTheBodys, Flush::Sync);
         let (a, other) = (run.send(0, 0), Identity::new(1, 1, 0));
         let swapped = changed(image(&[a]), LOG, |bytes| {
             let (of_a, mut of_other) = (record(a, 0, 0), record(other, 0, 0));
-            // The identity says that it is a.
+            // Give the other record the identity of `a`.
             let at = of_a.windows(6).position(|six| six == a.to_string().as_bytes()).unwrap();
             of_other[at..at + 6].copy_from_slice(&of_a[at..at + 6]);
             bytes[..of_other.len()].copy_from_slice(&of_other);

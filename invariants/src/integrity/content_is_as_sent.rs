@@ -1,4 +1,4 @@
-//! I1: a message arrives as it was sent.
+//! I1: a message is received with the content that was sent.
 
 use message::topic;
 
@@ -6,11 +6,10 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant I1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ContentIsAsSent;
 
-/// What I1 claims.
 const CLAIM: Claim = Claim {
     id: "I1",
     sentence: "Body, flag, tag, keys, the user's properties and the topic are equal to what was \
@@ -57,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn an_equal_message_is_fine_also_from_the_retry_topic() {
+    fn unchanged_message_passes_also_from_the_retry_topic() {
         let mut run = Run::new(ContentIsAsSent, Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(seen(a, 0));
@@ -66,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn another_content_and_another_topic_are_caught() {
+    fn changed_content_or_topic_fails() {
         let mut run = Run::new(ContentIsAsSent, Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(Seen { digest: Digest(1), ..seen(a, 0) });

@@ -1,4 +1,4 @@
-//! D9: a record that rotted is reported, and never delivered.
+//! D9: a corrupt record is reported and never delivered.
 
 use std::collections::BTreeSet;
 
@@ -10,14 +10,13 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{World, key_of};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant D9, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DamageIsReported {
-    /// The queues that somebody read from end to end at the end.
+    /// The queues that the final read covered completely, each with the node that served it.
     read_back: BTreeSet<(String, QueueKey)>,
 }
 
-/// What D9 claims.
 const CLAIM: Claim = Claim {
     id: "D9",
     sentence: "A record whose body rotted is never delivered; once a reader has come to it, the \
@@ -76,7 +75,7 @@ impl Invariant for DamageIsReported {
     }
 }
 
-/// The ranges that the node's quarantine.json names.
+/// Returns the log ranges that are listed in the node's `quarantine.json`.
 fn reported(disk: &NodeDisk) -> Vec<(u64, u64)> {
     let file = disk.image.iter().find(|(path, _)| path.ends_with("quarantine.json"));
     let text = file.map(|(_, bytes)| String::from_utf8_lossy(bytes)).unwrap_or_default();
@@ -106,7 +105,7 @@ mod tests {
         (run, a)
     }
 
-    /// A disk with the damaged message, and what its list says.
+    /// Returns a disk on which message `a` is corrupt and `quarantine.json` contains `list`.
     fn left(a: Identity, list: &str) -> NodeDisk {
         let mut files = image(&[a]);
         files.insert("store/quarantine.json".into(), list.to_owned().into());
@@ -114,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_that_is_on_record_and_skipped_is_fine() {
+    fn quarantined_and_skipped_corruption_passes() {
         let (mut run, a) = struck();
         run.event(What::ReadBack { queue: queue(), seen: vec![] });
         run.quiet(&[left(a, r#"{"ranges": [{"from": 0, "to": 300, "cause": "rot"}]}"#)]);
@@ -122,14 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn damage_that_nobody_met_need_not_be_known() {
+    fn unread_corruption_need_not_be_reported() {
         let (mut run, a) = struck();
         run.quiet(&[left(a, "")]);
         run.assert_no_violation();
     }
 
     #[test]
-    fn damage_that_was_passed_over_in_silence_is_caught() {
+    fn silently_skipped_corruption_fails() {
         for list in ["", r#"{"ranges": [{"from": 999, "to": 1300, "cause": "rot"}]}"#] {
             let (mut run, a) = struck();
             run.event(What::ReadBack { queue: queue(), seen: vec![] });
@@ -139,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_that_is_handed_out_is_caught() {
+    fn delivered_corruption_fails() {
         let (mut run, a) = struck();
         run.deliver(Seen { digest: Digest(1), ..seen(a, 0) });
         run.assert_red(&[0, 2]);

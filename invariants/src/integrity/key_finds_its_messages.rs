@@ -1,4 +1,4 @@
-//! I19: whoever asks by key finds what has the key, and nothing else.
+//! I19: a query by key returns exactly the messages that have the key.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,10 @@ use crate::outcome::Class;
 use crate::queue_log::VISIBLE_MS_MAX;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant I19, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct KeyFindsItsMessages;
 
-/// What I19 claims.
 const CLAIM: Claim = Claim {
     id: "I19",
     sentence: "A query by key that begins long enough after a message with that key was OK finds \
@@ -57,7 +56,8 @@ fn has_key(sent: &Sent, queried: &Queried) -> bool {
     sent.topic == queried.topic && sent.keys.contains(&queried.key)
 }
 
-/// A message that is owed and was not found; `None` outside when nothing can be owed now.
+/// Returns a guaranteed message that the response should have contained, if there is one. The outer
+/// `None` means that completeness cannot be checked for this query.
 fn missing<'a>(world: &World<'a>, queried: &Queried) -> Option<Option<&'a Sent>> {
     let rots = |fault: &Fault| matches!(fault, Fault::BitRot { .. });
     let since_ms = queried.started_ms.checked_sub(VISIBLE_MS_MAX + 1)?;
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn young_ones_those_beyond_the_count_and_an_excused_loss_may_be_missing() {
+    fn recent_excess_and_excused_messages_may_be_missing() {
         let mut run = Run::new(KeyFindsItsMessages, Flush::Async);
         let ids: Vec<Identity> = (0..3).map(|op| send(&mut run, op, "k other")).collect();
         ask(&mut run, "k", &[], 0);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_its_key_does_not_find_is_caught() {
+    fn missing_message_fails() {
         let mut run = Run::new(KeyFindsItsMessages, Flush::Sync);
         send(&mut run, 0, "k");
         run.pass(2 * VISIBLE_MS_MAX);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_young_one_is_owed_once_the_answer_says_that_it_is_indexed() {
+    fn recent_message_is_required_once_it_is_reported_as_indexed() {
         for indexed in [0, 1] {
             let mut run = Run::new(KeyFindsItsMessages, Flush::Sync);
             let old = send(&mut run, 0, "k");
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_another_key_are_caught_whoever_leaves_them_out() {
+    fn message_with_another_key_fails() {
         let mut run = Run::new(KeyFindsItsMessages, Flush::Sync);
         let other = send(&mut run, 0, "BB");
         ask(&mut run, "Aa", &[other], 0);

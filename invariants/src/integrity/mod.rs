@@ -1,4 +1,4 @@
-//! I: what is read is what was written.
+//! The I family: data is read exactly as it was written.
 
 mod checksum_is_the_bodys;
 mod content_is_as_sent;
@@ -9,7 +9,7 @@ mod store_time_rises;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<content_is_as_sent::ContentIsAsSent>::default(),

@@ -1,4 +1,4 @@
-//! I2: one place of a queue is one message, for everybody and every time.
+//! I2: every read of a queue offset returns the same message.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,13 @@ use crate::history::{Event, Seen};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant I2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct PlaceReadsTheSame {
-    /// What was first seen at a place of each queue, and when.
+    /// The first observation at each offset of each queue, with its event index and time.
     first: BTreeMap<MessageQueue, BTreeMap<QueueOffset, (usize, u64, Seen)>>,
 }
 
-/// What I2 claims.
 const CLAIM: Claim = Claim {
     id: "I2",
     sentence: "Every read of a queue's offset gives the same message, stored at the same place and \
@@ -33,7 +32,7 @@ impl Invariant for PlaceReadsTheSame {
     fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
         for seen in event.what.seen() {
             let now = || (event.index, event.at_ms, seen.clone());
-            // Nearly all that is seen was seen before: nothing is copied for a look.
+            // Most messages have been seen before, so avoid cloning the key for the lookup.
             let Some(places) = self.first.get_mut(&seen.queue) else {
                 self.first.insert(seen.queue.clone(), BTreeMap::from([(seen.offset, now())]));
                 continue;
@@ -44,7 +43,7 @@ impl Invariant for PlaceReadsTheSame {
             };
             let is_same = is_same(first, seen);
             let is_lost = |seen, at_ms| !is_same && !world.owed_to_reader(seen, at_ms).is_must();
-            // A sight may come late: either of the two may be the lost.
+            // A response can arrive late, so either observation may be of the lost message.
             let (first_is_lost, this_is_lost) =
                 (is_lost(first, *at_ms), is_lost(seen, event.at_ms));
             let is_excused = first_is_lost || this_is_lost;
@@ -59,7 +58,8 @@ impl Invariant for PlaceReadsTheSame {
     }
 }
 
-/// Whether both are one record; how often a group failed on it its client may have counted itself.
+/// Returns true if both observations are of the same record. The failure count is ignored, because
+/// the client may have incremented it locally.
 fn is_same(one: &Seen, other: &Seen) -> bool {
     let record = |seen: &Seen| (seen.id, seen.digest, seen.store_timestamp, seen.address);
     record(one) == record(other)
@@ -73,7 +73,7 @@ mod tests {
     use crate::testing::{Run, seen};
 
     #[test]
-    fn the_same_again_is_fine_and_so_is_another_after_an_excused_loss() {
+    fn same_message_or_reuse_after_an_excused_loss_passes() {
         let mut run = Run::new(PlaceReadsTheSame::default(), Flush::Async);
         let (a, b) = (run.begin(0), run.begin(1));
         run.deliver(seen(a, 0));
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sight_that_comes_after_its_place_was_given_away_is_fine() {
+    fn late_response_for_a_reused_offset_passes() {
         let mut run = Run::new(PlaceReadsTheSame::default(), Flush::Async);
         let a = run.begin(0);
         run.fault(Fault::PowerLoss);
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn another_message_at_the_place_and_another_time_are_caught() {
+    fn different_message_or_store_time_fails() {
         let mut run = Run::new(PlaceReadsTheSame::default(), Flush::Sync);
         let (a, b) = (run.begin(0), run.begin(1));
         run.deliver(seen(a, 0));

@@ -1,15 +1,14 @@
-//! I3: in one log, store times do not fall.
+//! I3: store timestamps never decrease within a log.
 
 use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant I3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct StoreTimeRises;
 
-/// What I3 claims.
 const CLAIM: Claim = Claim {
     id: "I3",
     sentence: "Store times in one log do not fall from record to record, also across restarts, \
@@ -22,7 +21,8 @@ const CLAIM: Claim = Claim {
 impl StoreTimeRises {
     fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         let is_clock = |fault: &Fault| matches!(fault, Fault::Clock { .. });
-        // Whoever led when a record was stored has put its time into it.
+        // A record's timestamp comes from the replica that was the leader at the time, so check all
+        // their clocks.
         let copies = world.copies_with(&disk.node).iter().map(|copy| copy.node.as_str());
         let mut nodes = copies.chain([disk.node.as_str()]);
         if nodes.any(|node| world.ledger.of(node).any(|entry| is_clock(&entry.fault))) {
@@ -71,13 +71,13 @@ mod tests {
         [Identity::new(1, 0, 0), Identity::new(1, 1, 0)]
     }
 
-    /// The second record was stored a millisecond before the first.
+    /// Returns a disk whose second record has a store timestamp 1 ms before the first record's.
     fn fallen() -> NodeDisk {
         changed(image(&ids()), LOG, |bytes| bytes[address(1) as usize + 63] = 6)
     }
 
     #[test]
-    fn equal_times_are_fine_and_a_clock_that_jumped_excuses() {
+    fn equal_timestamps_and_clock_jumps_pass() {
         let mut run = Run::new(StoreTimeRises, Flush::Sync);
         run.restart(Fault::ProcessKill, disk(&ids()), disk(&ids()));
         run.fault(Fault::Clock { off_by_ms: -1 });
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_falls_is_caught() {
+    fn decreasing_timestamp_fails() {
         let mut run = Run::new(StoreTimeRises, Flush::Sync);
         run.quiet(&[fallen()]);
         run.assert_red(&[]);

@@ -1,17 +1,16 @@
-//! LV1: after the heal a send succeeds soon.
+//! LV1: sends succeed again soon after all faults are healed.
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// How long it may take until a send is `OK`, in ms of true time.
+/// The maximum time until a send returns `OK`, in ms of true time.
 const SERVED_MS_MAX: u64 = 60_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant LV1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ServesAfterTheHeal;
 
-/// What LV1 claims.
 const CLAIM: Claim = Claim {
     id: "LV1",
     sentence: "After the heal a send to each topic, and later to each queue of each, is OK within \
@@ -51,14 +50,14 @@ mod tests {
     }
 
     #[test]
-    fn a_send_that_succeeds_in_time_is_fine() {
+    fn timely_send_passes() {
         let mut run = Run::new(ServesAfterTheHeal, Flush::Sync);
         probe(&mut run, 5_000, true);
         run.assert_green();
     }
 
     #[test]
-    fn a_late_one_and_one_that_was_given_up_are_caught() {
+    fn late_or_abandoned_send_fails() {
         for (took_ms, served) in [(SERVED_MS_MAX, true), (0, false)] {
             let mut run = Run::new(ServesAfterTheHeal, Flush::Sync);
             let event = probe(&mut run, took_ms, served);

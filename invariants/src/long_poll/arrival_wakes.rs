@@ -1,4 +1,4 @@
-//! LP1: a message that arrives wakes the pull that waits for it.
+//! LP1: a new message wakes the suspended pull that waits for it.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,17 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::World;
 
-/// From the answer to a send to the answer of the pull that waited for it, in ms: RocketMQ looks
-/// again every 5 s at the latest; and the way of both answers, on slow links.
+/// The maximum time from a send's acknowledgement to the response of the suspended pull, in ms.
+/// RocketMQ rechecks at least every 5 s, and the rest allows for both responses on slow links.
 pub(crate) const WAKE_MS_MAX: u64 = 6_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant LP1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ArrivalWakes {
-    /// By queue, the acknowledged messages, in order of their answers.
+    /// The acknowledged messages of each queue, in acknowledgement order.
     acked: BTreeMap<MessageQueue, Vec<(u64, QueueOffset, Identity)>>,
 }
 
-/// What LP1 claims.
 const CLAIM: Claim = Claim {
     id: "LP1",
     sentence: "A pull that waits at or before the offset of a message is answered within 6 s of \
@@ -75,7 +74,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, pull};
 
-    /// A pull at offset 0 begins, a message is stored there, and the pull ends so much later.
+    /// Starts a pull at offset 0, stores a message at that offset, and completes the pull `ms`
+    /// later.
     fn wakes_after(run: &mut Run, ms: u64) -> usize {
         let started_ms = run.now_ms() + 1;
         run.pass(1);
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn soon_and_in_a_storm_are_fine() {
+    fn prompt_wakeup_and_late_wakeup_during_a_fault_pass() {
         let mut run = Run::new(ArrivalWakes::default(), Flush::Sync);
         run.pass(WAKE_MS_MAX);
         wakes_after(&mut run, 100);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pull_that_sleeps_on_is_caught() {
+    fn late_wakeup_fails() {
         let mut run = Run::new(ArrivalWakes::default(), Flush::Sync);
         run.pass(WAKE_MS_MAX);
         let pulled = wakes_after(&mut run, 9_000);

@@ -1,26 +1,27 @@
-//! LP2 and LP4: a pull that finds nothing is held as long as it asked for, and no longer.
+//! LP2 and LP4: a pull that finds no messages is suspended for the requested time, and no longer.
 
 use crate::disk::NodeDisk;
 use crate::history::{Event, PullStatus, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// By how much an answer may come too late: RocketMQ looks every 5 s, and the answer has its way.
+/// The tolerance for a late response, in ms. RocketMQ rechecks every 5 s, and the network adds
+/// latency.
 const LATE_MS_MAX: u64 = 6_000;
-/// By how much it may come too early.
+/// The tolerance for an early response, in ms.
 const EARLY_MS_MAX: u64 = 100;
-/// How long a stop may take that answers what was held.
+/// The maximum duration of a graceful shutdown, which completes suspended pulls early, in ms.
 const STOP_MS_MAX: u64 = 10_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant LP2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct HeldInBounds {
-    /// Answers that came too early, with the time and what is to be said: a broker that is asked
-    /// to stop answers everything, and the ledger knows of the stop only when it is done.
+    /// The early responses that are not checked yet: event index, time and violation message. A
+    /// broker that shuts down completes all suspended pulls, but the fault log records the shutdown
+    /// only when it ends.
     early: Vec<(usize, u64, String)>,
 }
 
-/// What LP2 claims.
 const CLAIM: Claim = Claim {
     id: "LP2",
     sentence: "A pull that finds nothing is answered when the time is over for which it may be \
@@ -58,7 +59,8 @@ impl Invariant for HeldInBounds {
 }
 
 impl HeldInBounds {
-    /// Judges what came too early and so long ago that a stop would be known.
+    /// Checks the early responses that are old enough for a shutdown to have appeared in the fault
+    /// log.
     fn judge_early(&mut self, world: &World<'_>, now_ms: u64, found: &mut Found) {
         let is_due = |at_ms: u64| at_ms.saturating_add(STOP_MS_MAX) < now_ms;
         let due = self.early.iter().take_while(|(_, at_ms, _)| is_due(*at_ms)).count();
@@ -84,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn as_long_as_asked_for_and_anything_in_a_storm_are_fine() {
+    fn requested_duration_and_any_duration_during_a_fault_pass() {
         let mut run = Run::new(HeldInBounds::default(), Flush::Sync);
         run.pass(LATE_MS_MAX);
         held(&mut run, 3_000);
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn too_early_and_too_late_are_caught() {
+    fn early_or_late_response_fails() {
         for ms in [20, 3_000 + LATE_MS_MAX + 1] {
             let mut run = Run::new(HeldInBounds::default(), Flush::Sync);
             run.pass(LATE_MS_MAX);
@@ -107,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn early_because_the_broker_stops_is_fine() {
+    fn early_response_during_a_shutdown_passes() {
         let mut run = Run::new(HeldInBounds::default(), Flush::Sync);
         run.pass(LATE_MS_MAX);
         held(&mut run, 20);

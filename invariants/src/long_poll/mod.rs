@@ -1,11 +1,11 @@
-//! LP: pulls that wait are woken, and answered in time.
+//! The LP family: suspended pulls (long polling) are woken and completed on time.
 
 mod arrival_wakes;
 mod held_in_bounds;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<arrival_wakes::ArrivalWakes>::default(),

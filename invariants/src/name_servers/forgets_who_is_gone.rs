@@ -1,4 +1,4 @@
-//! N1 and N3: a name server leads nobody to a broker that is gone.
+//! N1 and N3: a name server stops listing a broker that is down.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,14 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::promise::Replica;
 use crate::world::World;
 
-/// A name server waits for 120 s for a broker that says nothing, and looks every 10 s; what was on its way
-/// when the broker went may arrive after that. In ms.
+/// The maximum time for which a name server lists a dead broker, in ms: the 120 s expiry, the 10 s
+/// scan interval, and 10 s for a registration that was still in flight.
 const SILENCE_MS_MAX: u64 = 120_000 + 10_000 + 10_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant N3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ForgetsWhoIsGone;
 
-/// What N3 claims.
 const CLAIM: Claim = Claim {
     id: "N3",
     sentence: "A name server lists no copy of a broker that has been down for 140 s.",
@@ -55,7 +54,8 @@ mod tests {
     use crate::ledger::Fault;
     use crate::testing::{Run, says};
 
-    /// A pair whose master has been down for so long, and what a name server says of it.
+    /// Returns a run in which the master of a pair has been down for `for_ms` and a name server
+    /// lists `addresses` replicas.
     fn listed(for_ms: u64, addresses: usize) -> (Run, usize) {
         let mut run = Run::pair(ForgetsWhoIsGone);
         run.fault(Fault::PowerLoss);
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_is_listed_for_a_while_only() {
+    fn dead_broker_is_listed_only_until_it_expires() {
         listed(SILENCE_MS_MAX, 1).0.assert_green();
         listed(SILENCE_MS_MAX / 2, 2).0.assert_no_violation();
         let (run, event) = listed(SILENCE_MS_MAX, 2);

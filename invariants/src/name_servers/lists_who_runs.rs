@@ -1,4 +1,4 @@
-//! N2 and N7: a name server knows the brokers that are there, also after a restart of either.
+//! N2 and N7: a name server lists every running broker, including after either of them restarts.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// Brokers register every 30 s: so long a name server may lack one after anything has struck, in ms.
+/// The time after a fault for which a name server may lack a broker, in ms. Brokers register every
+/// 30 s.
 const REGISTER_MS_MAX: u64 = 30_000 + 30_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant N2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ListsWhoRuns;
 
-/// What N2 claims.
 const CLAIM: Claim = Claim {
     id: "N2",
     sentence: "A name server that has run beside a broker for a minute lists it, with each of its copies \
@@ -48,7 +48,8 @@ mod tests {
     use crate::ledger::Fault;
     use crate::testing::{Run, says};
 
-    /// A pair that has run for so long, and what a name server says of it.
+    /// Returns a run in which a pair has been up for `for_ms` and a name server lists `addresses`
+    /// replicas.
     fn listed(for_ms: u64, addresses: usize) -> (Run, usize) {
         let mut run = Run::pair(ListsWhoRuns);
         run.fault(Fault::Started);
@@ -58,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn both_copies_are_listed_after_a_minute() {
+    fn both_replicas_are_listed_after_a_minute() {
         listed(REGISTER_MS_MAX, 2).0.assert_green();
         listed(REGISTER_MS_MAX / 2, 0).0.assert_no_violation();
         let (run, event) = listed(REGISTER_MS_MAX, 1);

@@ -1,4 +1,4 @@
-//! N: what name servers say.
+//! The N family: name servers report correct routes.
 
 mod forgets_who_is_gone;
 mod lists_who_runs;
@@ -6,7 +6,7 @@ mod names_the_master;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<lists_who_runs::ListsWhoRuns>::default(),

@@ -1,4 +1,4 @@
-//! N4 and N8: a name server leads producers to the copy that takes messages, and all of them to the same.
+//! N4 and N8: every name server routes producers to the replica that accepts sends.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,18 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{SETTLE_MS, World};
 
-/// Brokers register every 30 s, and at once when they begin to lead; an election may follow what struck. In ms.
+/// The time after a fault for which a route may be stale, in ms. A fault can cause an election, and
+/// brokers register every 30 s and immediately when they become leader.
 const REGISTER_MS_MAX: u64 = 30_000 + 30_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant N4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NamesTheMaster {
-    /// By broker, the address that its last message names, when it was answered, and that event.
+    /// For each broker name, the address in the id of its last acknowledged message, with the
+    /// response's time and event index.
     takes: BTreeMap<String, (String, u64, usize)>,
 }
 
-/// What N4 claims.
 const CLAIM: Claim = Claim {
     id: "N4",
     sentence: "A minute after anything has struck, every name server names as the master of a broker the \
@@ -72,7 +73,8 @@ mod tests {
     use crate::ledger::Fault;
     use crate::testing::{Run, placed, says};
 
-    /// A pair that has begun so long ago, whose first copy takes a message, and who is said to be master.
+    /// Returns a run in which a pair has been up for `for_ms`, its first replica accepts a message,
+    /// and a name server lists `master` as the master.
     fn named(for_ms: u64, master: &str) -> (Run, usize, usize) {
         let mut run = Run::pair(NamesTheMaster::default());
         run.fault(Fault::Started);
@@ -86,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_that_takes_messages_is_named() {
+    fn listed_master_must_be_the_replica_that_accepts_sends() {
         named(REGISTER_MS_MAX, "10.0.0.1:10911").0.assert_green();
         named(REGISTER_MS_MAX / 2, "10.0.0.2:10911").0.assert_no_violation();
         let (run, sent, event) = named(REGISTER_MS_MAX, "10.0.0.2:10911");

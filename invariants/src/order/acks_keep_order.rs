@@ -1,4 +1,4 @@
-//! O2: a producer's messages stand in the order of its answers.
+//! O2: the sequential sends of one producer are stored in send order.
 
 use message::MessageQueue;
 
@@ -7,11 +7,10 @@ use crate::history::{Event, Sent};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant O2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AcksKeepOrder(Answered<(u32, MessageQueue)>);
 
-/// What O2 claims.
 const CLAIM: Claim = Claim {
     id: "O2",
     sentence: "If a producer was answered for a before it began to send b to the same queue, a \
@@ -41,7 +40,7 @@ mod tests {
     use crate::testing::{Run, placed};
 
     #[test]
-    fn rising_offsets_are_fine_and_sends_that_overlap_may_stand_either_way() {
+    fn increasing_offsets_and_concurrent_sends_in_any_order_pass() {
         let mut run = Run::new(AcksKeepOrder::default(), Flush::Sync);
         run.send(0, 0);
         let (a, b) = (run.begin(1), run.begin(2));
@@ -51,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_was_lost_with_an_excuse_may_be_given_again() {
+    fn offset_reuse_after_an_excused_loss_passes() {
         let mut run = Run::new(AcksKeepOrder::default(), Flush::Async);
         run.send(0, 3);
         run.fault(Fault::PowerLoss);
@@ -61,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_send_with_a_lower_offset_is_caught() {
+    fn later_send_without_a_higher_offset_fails() {
         let mut run = Run::new(AcksKeepOrder::default(), Flush::Sync);
         run.send(0, 5);
         run.send(1, 6);

@@ -1,4 +1,5 @@
-//! The sweep that O2 and O3 share: whoever was answered before another began stands before it.
+//! The check shared by O2 and O3: a message that was acknowledged before another send started has
+//! the lower offset.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,10 @@ use crate::identity::Identity;
 use crate::invariant::Found;
 use crate::world::World;
 
-/// Plain messages that were answered with a place, by what is to be in order.
+/// The plain messages whose responses contained an offset, grouped by an ordering key.
 #[derive(Debug)]
 pub(super) struct Answered<K> {
-    /// In the order the answers came.
+    /// The responses for each key, in arrival order.
     by: BTreeMap<K, Vec<Answer>>,
 }
 
@@ -21,7 +22,7 @@ struct Answer {
     event: usize,
     offset: QueueOffset,
     id: Identity,
-    /// The highest offset of this answer and all before it.
+    /// The highest offset among this response and all earlier responses.
     highest: QueueOffset,
 }
 
@@ -32,10 +33,11 @@ impl<K> Default for Answered<K> {
 }
 
 impl<K: Ord> Answered<K> {
-    /// Takes the end of a send in, and checks that its message stands behind those that were
-    /// answered with the same key before it began, as far as they are still owed.
+    /// Handles a completed send. Checks that its offset is higher than that of every still
+    /// guaranteed message with the same key that was acknowledged before the send started.
     ///
-    /// `key` says with whom a message is to be in order, `counts` which pairs, the later first.
+    /// `key` returns the ordering key of a message. `counts` selects the pairs to compare, and
+    /// receives the later message first.
     pub(super) fn take(
         &mut self,
         (world, event, found): (&World<'_>, &Event, &mut Found),
@@ -53,7 +55,7 @@ impl<K: Ord> Answered<K> {
             let is_behind = |answer: &&Answer| answer.offset >= placed.offset;
             let behind = before.iter().filter(is_behind).filter(|answer| counts(id, answer.id));
             let mut behind = behind.filter_map(|answer| world.history.sent(answer.id));
-            // Most come behind everything.
+            // Skip the search in the common case that the new offset is the highest so far.
             let wrong = (last.highest >= placed.offset)
                 .then(|| behind.find(|sent| world.owed(sent).is_must()))
                 .flatten();

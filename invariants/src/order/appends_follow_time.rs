@@ -1,4 +1,4 @@
-//! O3: whoever is answered before another begins stands before it.
+//! O3: sends from different producers that do not overlap in time are stored in real-time order.
 
 use message::MessageQueue;
 
@@ -7,11 +7,10 @@ use crate::history::{Event, Sent};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant O3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AppendsFollowTime(Answered<MessageQueue>);
 
-/// What O3 claims.
 const CLAIM: Claim = Claim {
     id: "O3",
     sentence: "If any producer was answered for a before another began to send b to the same \
@@ -41,7 +40,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, message, placed};
 
-    /// A producer of that number sends and is answered with this offset.
+    /// Records a send by `producer` that is acknowledged with `offset`.
     fn send(run: &mut Run, producer: u32, offset: u64) {
         let id = begin(run, producer, offset);
         run.end(id, Outcome::Ok(placed(offset)));
@@ -54,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_at_the_same_time_and_after_an_excused_loss_are_fine() {
+    fn later_concurrent_and_excused_offsets_pass() {
         let mut run = Run::new(AppendsFollowTime::default(), Flush::Async);
         send(&mut run, 1, 0);
         let slow = begin(&mut run, 2, 1);
@@ -67,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn before_what_was_answered_already_is_caught() {
+    fn offset_below_an_earlier_acknowledgement_fails() {
         let mut run = Run::new(AppendsFollowTime::default(), Flush::Sync);
         send(&mut run, 1, 5);
         send(&mut run, 2, 4);

@@ -1,4 +1,4 @@
-//! O: what came first stands first.
+//! The O family: messages are stored and delivered in order.
 
 mod acks_keep_order;
 mod answered;
@@ -8,7 +8,7 @@ mod one_at_a_time;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<offsets_rise::OffsetsRise>::default(),

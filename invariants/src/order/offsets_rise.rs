@@ -1,4 +1,4 @@
-//! O1: a consumer goes forward.
+//! O1: a consumer receives the messages of a queue in increasing offset order.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,16 @@ use crate::history::{Event, Seen, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// Group, consumer, queue.
+/// The group, consumer and queue that identify an ordered stream of deliveries.
 type Reader = (String, String, MessageQueue);
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant O1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetsRise {
-    /// The last message that a reader saw: the event, when, what.
+    /// The last delivery of each stream, with its event index and time.
     last: BTreeMap<Reader, (usize, u64, Seen)>,
 }
 
-/// What O1 claims.
 const CLAIM: Claim = Claim {
     id: "O1",
     sentence: "Within one queue a consumer sees strictly rising offsets, between rewinds that it \
@@ -77,7 +76,7 @@ impl Invariant for OffsetsRise {
     }
 }
 
-/// The lowest offset that may follow a message.
+/// Returns the lowest offset that may follow the message.
 fn after(seen: &Seen) -> QueueOffset {
     QueueOffset(seen.offset.0 + 1)
 }
@@ -100,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn forward_with_gaps_and_back_after_being_told_are_fine() {
+    fn gaps_and_recorded_rewinds_pass() {
         let mut run = Run::new(OffsetsRise::default(), Flush::Sync);
         run.deliver(seen(id(0), 0));
         run.deliver(seen(id(5), 5));
@@ -114,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn again_after_a_failure_is_fine() {
+    fn redelivery_after_a_failure_passes() {
         let mut run = Run::new(OffsetsRise::default(), Flush::Sync);
         run.deliver(seen(id(5), 5));
         let (group, consumer) = ("g".to_owned(), "c".to_owned());
@@ -125,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn back_after_an_excused_loss_is_fine() {
+    fn lower_offset_after_an_excused_loss_passes() {
         let mut run = Run::new(OffsetsRise::default(), Flush::Async);
         run.deliver(seen(id(5), 5));
         run.fault(Fault::PowerLoss);
@@ -148,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pull_that_gives_what_was_not_asked_for_is_caught() {
+    fn pull_with_out_of_order_offsets_fails() {
         for (offsets, next, is_wrong) in [
             (&[3, 4, 7][..], 8, false),
             (&[], 0, false),
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn back_and_twice_are_caught() {
+    fn lower_or_repeated_offset_fails() {
         for to in [3, 5] {
             let mut run = Run::new(OffsetsRise::default(), Flush::Sync);
             run.deliver(seen(id(5), 5));

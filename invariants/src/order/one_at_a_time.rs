@@ -1,4 +1,4 @@
-//! O5 and O7: who consumes in order has one message of a queue at a time, and skips none.
+//! O5 and O7: an orderly group processes one message per queue at a time and skips none.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{SETTLE_MS, World};
 
-/// How long a broker keeps the lock of a queue for a member, in ms, and the lock is what parts them.
+/// How long a broker keeps a consumer's queue lock, in ms. Only this lock excludes other consumers.
 const LOCK_MS: u64 = 60_000;
 
-/// A message that a member has and nobody has finished.
+/// A message that was delivered to a consumer but has not been processed successfully.
 #[derive(Clone, Debug)]
 struct Open {
     consumer: String,
@@ -21,19 +21,18 @@ struct Open {
     offset: QueueOffset,
     event: usize,
     at_ms: u64,
-    /// Whether the member's call still runs; otherwise it failed.
+    /// True while the listener call is running, false after it has failed.
     is_running: bool,
 }
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant O5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OneAtATime {
     open: BTreeMap<(String, MessageQueue), Open>,
-    /// When an operator moved a group, by queue, in ms.
+    /// When an operator last reset a group's offset, by group and queue, in ms.
     moved_ms: BTreeMap<(String, MessageQueue), u64>,
 }
 
-/// What O5 claims.
 const CLAIM: Claim = Claim {
     id: "O5",
     sentence: "Of a queue that a group consumes in order, no member has a message while another one \
@@ -61,7 +60,7 @@ impl Invariant for OneAtATime {
                 if moved_ms.is_some_and(|moved_ms| at_ms < moved_ms + SETTLE_MS) {
                     return;
                 }
-                // One that was finished, or the first.
+                // The previous message was processed, or this is the first delivery.
                 let Some(before) = before else { return found.check(true, [], String::new) };
                 let consumer = &self.open[&key].consumer;
                 if is_disturbed(world, &seen.queue, [consumer, &before.consumer], before.at_ms) {
@@ -94,8 +93,8 @@ impl Invariant for OneAtATime {
     }
 }
 
-/// Whether something struck one of these members or the queue's broker since a lock's time before
-/// `at_ms`.
+/// Returns true if a fault affected one of `consumers` or the queue's broker, at any time since one
+/// lock lifetime before `at_ms`.
 fn is_disturbed(
     world: &World<'_>,
     queue: &MessageQueue,
@@ -139,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn one_after_the_other_and_the_same_again_after_a_failure_are_fine() {
+    fn sequential_processing_and_redelivery_after_a_failure_pass() {
         let mut run = start();
         deliver(&mut run, "a.0", 0);
         end(&mut run, "a.0", 0, true);
@@ -154,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn two_at_once_and_one_skipped_are_caught() {
+    fn concurrent_processing_or_a_skipped_message_fails() {
         let mut run = start();
         let first = deliver(&mut run, "a.0", 0);
         let second = deliver(&mut run, "b.0", 0);
@@ -167,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_is_gone_with_its_broker_and_a_member_with_its_node() {
+    fn broker_restart_releases_the_queue_lock() {
         let mut run = start();
         deliver(&mut run, "a.0", 0);
         run.fault(Fault::ProcessKill);

@@ -1,14 +1,13 @@
-//! P7: what was deleted with its topic does not come back.
+//! P7: the messages of a deleted topic never reappear.
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant P7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DeletedStaysGone;
 
-/// What P7 claims.
 const CLAIM: Claim = Claim {
     id: "P7",
     sentence: "Messages of a deleted topic never appear in a topic of the same name that is made \
@@ -50,13 +49,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_later_is_fine() {
+    fn messages_sent_after_the_deletion_pass() {
         read(&[3, 4]).0.assert_green();
         read(&[]).0.assert_green();
     }
 
     #[test]
-    fn what_comes_back_is_caught() {
+    fn reappearing_message_fails() {
         let (run, event) = read(&[3, 2]);
         run.assert_red(&[event]);
     }

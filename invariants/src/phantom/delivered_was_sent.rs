@@ -1,14 +1,13 @@
-//! P1: whatever a client sees, somebody sent.
+//! P1: every message that a client reads was sent by a producer.
 
 use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant P1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DeliveredWasSent;
 
-/// What P1 claims.
 const CLAIM: Claim = Claim {
     id: "P1",
     sentence: "Every message that a client sees is one that a producer began to send before.",
@@ -50,7 +49,7 @@ mod tests {
     use crate::testing::{LOG, Run, address, seen};
 
     #[test]
-    fn what_was_sent_may_be_seen_even_before_it_is_answered() {
+    fn message_may_be_read_before_it_is_acknowledged() {
         let mut run = Run::new(DeliveredWasSent, Flush::Sync);
         let a = run.begin(0);
         run.deliver(seen(a, 0));
@@ -58,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_sent_is_caught() {
+    fn message_that_was_never_sent_fails() {
         let mut run = Run::new(DeliveredWasSent, Flush::Sync);
         let event = run.deliver(seen(Identity::new(1, 5, 0), 0));
         run.assert_red(&[event]);
@@ -69,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_met_the_name_of_a_message_makes_it_a_stranger() {
+    fn misdirected_write_may_erase_an_identity() {
         let run_of = |offset| {
             let mut run = Run::new(DeliveredWasSent, Flush::Sync);
             let a = run.send(0, 0);

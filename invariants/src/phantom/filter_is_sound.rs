@@ -1,4 +1,4 @@
-//! P5 and P6: a group gets what it asked for, and nothing else.
+//! P5 and P6: a group receives only messages that match its subscription.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,19 +8,18 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// What a group wants of a topic; `None` is all of it.
+/// The tags that a group subscribes to in a topic, or `None` for all tags.
 type Wanted = Option<Vec<String>>;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant P5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct FilterIsSound {
-    /// By group and topic.
+    /// The subscriptions, by group and topic.
     subscribed: BTreeMap<(String, String), Wanted>,
-    /// Groups whose members want different things: C10's.
+    /// Groups whose consumers have different subscriptions. C10 checks these instead.
     mixed: BTreeSet<String>,
 }
 
-/// What P5 claims.
 const CLAIM: Claim = Claim {
     id: "P5",
     sentence: "A group gets messages of the topics that it subscribed to, with the tags that it \
@@ -43,14 +42,14 @@ impl Invariant for FilterIsSound {
                 self.mixed.insert(group.clone());
             }
             What::Delivered { group, seen, .. } if !self.mixed.contains(group) => {
-                // A stranger is P1's.
+                // P1 reports messages that were never sent.
                 let Some(sent) = seen.id.and_then(|id| world.history.sent(id)) else { return };
                 let wanted = self.subscribed.get(&(group.clone(), sent.topic.clone()));
                 let tag = sent.tag.as_ref();
                 let is_wanted = wanted.is_some_and(|tags| {
                     tags.as_ref().is_none_or(|tags| tag.is_some_and(|tag| tags.contains(tag)))
                 });
-                // Whose retries they are is R5's.
+                // R5 checks that a retry topic belongs to this group.
                 let topic = &seen.queue.topic;
                 let is_there = *topic == sent.topic || topic::is_retry(topic);
                 found.check(is_wanted && is_there, [sent.started, event.index], || {
@@ -72,7 +71,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, seen};
 
-    /// A run in which the group wants these tags of topic `t`; messages of it have tag `x`.
+    /// Returns a run in which the group subscribes to `tags` of topic `t`. All test messages have
+    /// tag `x`.
     fn subscribed(tags: Option<&[&str]>) -> Run {
         let mut run = Run::new(FilterIsSound::default(), Flush::Sync);
         let tags = tags.map(|tags| tags.iter().map(|&tag| tag.to_owned()).collect());
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wanted_is_fine() {
+    fn matching_message_passes() {
         for tags in [None, Some(&["w", "x"][..])] {
             let mut run = subscribed(tags);
             let a = run.send(0, 0);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn another_tag_another_topic_and_no_subscription_are_caught() {
+    fn wrong_tag_wrong_topic_or_missing_subscription_fails() {
         let mut run = subscribed(Some(&["w"]));
         let a = run.send(0, 0);
         let event = run.deliver(seen(a, 0));

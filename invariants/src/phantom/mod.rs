@@ -1,4 +1,4 @@
-//! P: nothing appears that was not sent.
+//! The P family: clients never receive a message that should not exist.
 
 mod deleted_stays_gone;
 mod delivered_was_sent;
@@ -7,7 +7,7 @@ mod refused_is_not_delivered;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<delivered_was_sent::DeliveredWasSent>::default(),

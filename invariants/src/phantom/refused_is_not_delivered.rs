@@ -1,4 +1,4 @@
-//! P2: what was refused is never seen.
+//! P2: a rejected message is never delivered.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,13 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant P2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedIsNotDelivered {
-    /// The event in which a message was first seen.
+    /// The index of the event in which each message was first read.
     first_seen: BTreeMap<Identity, usize>,
 }
 
-/// What P2 claims.
 const CLAIM: Claim = Claim {
     id: "P2",
     sentence: "A REJECTED message is never delivered, neither after nor before the refusal.",
@@ -55,7 +54,7 @@ mod tests {
     use crate::testing::{Run, seen};
 
     #[test]
-    fn an_unknown_message_may_be_seen_and_a_refused_one_is_not() {
+    fn message_with_an_unknown_outcome_may_be_delivered() {
         let mut run = Run::new(RefusedIsNotDelivered::default(), Flush::Sync);
         let (a, b) = (run.begin(0), run.begin(1));
         run.end(a, Outcome::Unknown);
@@ -65,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_message_that_is_seen_is_caught_in_either_order() {
+    fn delivery_before_or_after_a_rejection_fails() {
         let mut run = Run::new(RefusedIsNotDelivered::default(), Flush::Sync);
         let a = run.begin(0);
         run.end(a, Outcome::Rejected { code: 2 });

@@ -1,4 +1,4 @@
-//! R9: what a group has acknowledged does not come again.
+//! R9: an acknowledged popped message is not redelivered to its group.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,20 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// Group, queue and offset.
+/// The group, queue and offset that identify a popped message.
 type Place = (String, MessageQueue, QueueOffset);
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant R9, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DoneIsDone {
-    /// Who has a message, and since when and until when, in ms, at least.
+    /// The current lease on each message: the consumer, the request time, and the earliest expiry,
+    /// in ms.
     leases: BTreeMap<Place, (String, u64, u64)>,
-    /// The acknowledgements that came in time, with their events and times in ms.
+    /// The acknowledgements that arrived before their lease expired, with their event indexes and
+    /// times in ms.
     done: BTreeMap<Place, (usize, u64)>,
 }
 
-/// What R9 claims.
 const CLAIM: Claim = Claim {
     id: "R9",
     sentence: "A popped message that was acknowledged in its time is given to nobody of the group any \
@@ -52,7 +53,7 @@ impl Invariant for DoneIsDone {
             }
             What::Acknowledged { group, consumer, queue, offset } => {
                 let place = (group.clone(), queue.clone(), *offset);
-                // One that comes late has no effect, and is answered alike.
+                // A late acknowledgement has no effect, but gets the same response as a timely one.
                 let is_in_time =
                     self.leases.get(&place).is_some_and(|(who, since_ms, until_ms)| {
                         who == consumer
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn again_after_a_late_acknowledgement_or_a_crash_is_fine() {
+    fn redelivery_after_a_late_acknowledgement_or_a_crash_passes() {
         let mut run = Run::new(DoneIsDone::default(), Flush::Sync);
         pop(&mut run);
         run.pass(5_000);
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn again_without_a_cause_is_caught() {
+    fn redelivery_after_a_timely_acknowledgement_fails() {
         let mut run = Run::new(DoneIsDone::default(), Flush::Sync);
         pop(&mut run);
         let acknowledged = acknowledge(&mut run);

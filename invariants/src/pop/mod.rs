@@ -1,4 +1,5 @@
-//! R8 and R9: a popped message belongs to one member for a time, until it is done with.
+//! R8 and R9: a popped message is leased to one consumer until it is acknowledged or the lease
+//! expires.
 
 mod done_is_done;
 mod one_member_has_it;
@@ -9,7 +10,7 @@ use crate::invariant::Invariant;
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<one_member_has_it::OneMemberHasIt>::default(),
@@ -17,7 +18,8 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     ]
 }
 
-/// Whether the queue's broker remembers what was popped at `since_ms`: it keeps that in memory.
+/// Returns true if the queue's broker still has the pop state from `since_ms`. The state is kept
+/// only in memory.
 fn remembers(world: &World<'_>, queue: &MessageQueue, since_ms: u64) -> bool {
     let forgets = |fault: &Fault| {
         fault.ends() || matches!(fault, Fault::Leads { .. } | Fault::SteppedDown { .. })

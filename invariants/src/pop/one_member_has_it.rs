@@ -1,4 +1,4 @@
-//! R8: while a member has a message that it popped, no other one gets it.
+//! R8: a popped message is invisible to the rest of its group until its lease expires.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// Group, queue and offset.
+/// The group, queue and offset that identify a popped message.
 type Place = (String, MessageQueue, QueueOffset);
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant R8, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OneMemberHasIt {
-    /// Who has a message, with the event, since when and until when at least, in ms.
+    /// The current lease on each message: the consumer, the event index, and the request time and
+    /// earliest expiry in ms.
     leases: BTreeMap<Place, (String, usize, u64, u64)>,
 }
 
-/// What R8 claims.
 const CLAIM: Claim = Claim {
     id: "R8",
     sentence: "While a member has a message that it popped, nobody of its group gets it, unless it gave \
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn another_gets_it_when_the_time_is_over_or_it_was_given_back_or_the_broker_died() {
+    fn redelivery_after_expiry_release_or_a_crash_passes() {
         let mut run = Run::new(OneMemberHasIt::default(), Flush::Sync);
         pop(&mut run, "a");
         run.pass(5_000);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn two_that_have_it_are_caught() {
+    fn overlapping_leases_fail() {
         let mut run = Run::new(OneMemberHasIt::default(), Flush::Sync);
         let first = pop(&mut run, "a");
         run.pass(4_000);

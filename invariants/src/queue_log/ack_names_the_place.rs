@@ -1,4 +1,4 @@
-//! Q5: a message is found where its answer said, and only there.
+//! Q5: a message is stored exactly once, at the location that its send response reports.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,16 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// A place that a message was seen at, and the event.
+/// The event index, queue and offset of an observation of a message.
 type Sighting = (usize, MessageQueue, QueueOffset);
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Q5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AckNamesThePlace {
-    /// Where each message was first seen in its own topic.
+    /// The first observation of each message in its original topic.
     first_seen: BTreeMap<Identity, Sighting>,
 }
 
-/// What Q5 claims.
 const CLAIM: Claim = Claim {
     id: "Q5",
     sentence: "An attempt is stored at one place of its topic, and that is the place its answer \
@@ -108,7 +107,7 @@ mod tests {
     use crate::testing::{Run, disk, placed, seen};
 
     #[test]
-    fn a_message_at_its_place_is_fine_and_so_is_a_retry_elsewhere() {
+    fn message_at_its_reported_offset_and_retry_elsewhere_pass() {
         let mut run = Run::new(AckNamesThePlace::default(), Flush::Sync);
         let a = run.begin(0);
         run.deliver(seen(a, 0));
@@ -121,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_at_another_place_is_caught_before_and_after_its_answer() {
+    fn message_at_another_offset_fails_before_and_after_the_response() {
         let mut run = Run::new(AckNamesThePlace::default(), Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(seen(a, 1));
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_is_stored_twice_is_caught() {
+    fn attempt_stored_twice_fails() {
         let mut run = Run::new(AckNamesThePlace::default(), Flush::Sync);
         let a = run.begin(0);
         run.quiet(&[disk(&[a, a])]);

@@ -1,4 +1,4 @@
-//! Q3: a queue's highest offset does not fall.
+//! Q3: a queue's maximum offset never decreases.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Q3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct MaxNeverFalls {
-    /// By queue, the answers that raised the highest offset.
+    /// The responses that raised the maximum offset, by queue.
     raised: BTreeMap<MessageQueue, Vec<Raised>>,
 }
 
@@ -23,7 +23,6 @@ struct Raised {
     max: QueueOffset,
 }
 
-/// What Q3 claims.
 const CLAIM: Claim = Claim {
     id: "Q3",
     sentence: "The highest offset of a queue never falls, except by a loss that the ledger \
@@ -56,7 +55,7 @@ impl Invariant for MaxNeverFalls {
         found.check(first.is_none(), events, || {
             format!("{} fell from {:?} to {max}", told.queue, first.map(|before| before.max))
         });
-        // What was just told stands instead of higher answers before.
+        // This response supersedes earlier responses that reported a higher offset.
         raised.retain(|before| before.max <= max || before.at_ms >= told.started_ms);
         if raised.last().is_none_or(|before| before.max < max) {
             let (event, at_ms) = (event.index, event.at_ms);
@@ -89,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn rising_is_fine_and_so_are_pulls_that_overlap() {
+    fn increasing_offsets_and_concurrent_pulls_pass() {
         let mut run = Run::new(MaxNeverFalls::default(), Flush::Sync);
         let began = run.now_ms();
         for max in [0, 2, 5] {
@@ -102,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn falling_after_an_excused_loss_is_fine_once() {
+    fn excused_loss_allows_one_decrease() {
         let mut run = Run::new(MaxNeverFalls::default(), Flush::Async);
         pulled(&mut run, 1_000, 5);
         run.fault(Fault::PowerLoss);
@@ -118,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slave_may_know_less_as_long_as_its_master_is_away() {
+    fn slave_may_lag_while_its_master_is_down() {
         let mut run = Run::pair(MaxNeverFalls::default());
         run.pass(SETTLE_MS);
         let asks = |run: &mut Run, max| {
@@ -137,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_a_broker_that_is_not_ready_is_caught() {
+    fn empty_queue_reported_during_startup_fails() {
         let mut run = Run::new(MaxNeverFalls::default(), Flush::Async);
         pulled(&mut run, 1_000, 5);
         run.fault(Fault::ProcessKill);

@@ -1,4 +1,4 @@
-//! Q4: a queue's lowest offset does not fall, and lies at or below the highest.
+//! Q4: a queue's minimum offset never decreases and never exceeds its maximum offset.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Q4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct MinNeverFalls {
-    /// By queue, the answers that raised the lowest offset.
+    /// The responses that raised the minimum offset, by queue.
     raised: BTreeMap<MessageQueue, Vec<Raised>>,
 }
 
@@ -23,7 +23,6 @@ struct Raised {
     min: QueueOffset,
 }
 
-/// What Q4 claims.
 const CLAIM: Claim = Claim {
     id: "Q4",
     sentence: "The lowest offset of a queue never falls, and is never above the highest.",
@@ -54,7 +53,7 @@ impl Invariant for MinNeverFalls {
         found.check(first.is_none(), events, || {
             format!("{} began at {:?}, now at {min}", told.queue, first.map(|before| before.min))
         });
-        // What was just told stands instead of higher answers before.
+        // This response supersedes earlier responses that reported a higher offset.
         raised.retain(|before| before.min <= min || before.at_ms >= told.started_ms);
         if raised.last().is_none_or(|before| before.min < min) {
             let (event, at_ms) = (event.index, event.at_ms);
@@ -77,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn rising_is_fine_and_so_are_answers_that_overlap_and_an_excused_loss() {
+    fn increasing_offsets_concurrent_pulls_and_an_excused_loss_pass() {
         let mut run = Run::new(MinNeverFalls::default(), Flush::Async);
         let began = run.now_ms();
         for min in [0, 3, 3] {
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn falling_and_lying_above_the_highest_are_caught() {
+    fn decreasing_minimum_or_minimum_above_maximum_fails() {
         let mut run = Run::new(MinNeverFalls::default(), Flush::Sync);
         pulled(&mut run, 1_000, 3, 5);
         run.fault(Fault::PowerLoss);

@@ -1,4 +1,4 @@
-//! Q: a queue is a log of its own.
+//! The Q family: each queue behaves as an append-only log.
 
 mod ack_names_the_place;
 mod max_never_falls;
@@ -13,7 +13,7 @@ pub(crate) use visible_in_time::VISIBLE_MS_MAX;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<offsets_are_dense::OffsetsAreDense>::default(),

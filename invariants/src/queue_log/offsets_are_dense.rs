@@ -1,4 +1,4 @@
-//! Q1: a queue's offsets have no gap and no repeat.
+//! Q1: a queue's offsets have no gaps and no duplicates.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,14 +11,13 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Q1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetsAreDense {
-    /// Who was answered with an offset.
+    /// The message that was acknowledged with each queue offset.
     answered: BTreeMap<(MessageQueue, QueueOffset), Identity>,
 }
 
-/// What Q1 claims.
 const CLAIM: Claim = Claim {
     id: "Q1",
     sentence: "The n-th message of a queue has offset n: no gap, no repeat.",
@@ -39,7 +38,7 @@ impl OffsetsAreDense {
         let records = disk.log.records.iter().take_while(|record| record.address < readable_to);
         for record in records.filter(|record| record.is_queued()) {
             let key = (record.topic.clone(), record.queue_id);
-            // Where the log's start was removed, a queue may begin anywhere.
+            // After retention has deleted the start of the log, a queue may start at any offset.
             let first = if disk.log.start == 0 { 0 } else { record.queue_offset };
             let given_up = |places: Range<u64>| is_struck && are_filled(disk, &key, places);
             let expected = *next.get(&key).unwrap_or(&first);
@@ -48,7 +47,8 @@ impl OffsetsAreDense {
                 let queue = (record.topic.as_str(), record.queue_id);
                 is_struck && world.ledger.is_made_anew(&disk.node, queue, offset)
             };
-            // What a power loss took of a deleted queue leaves a gap: its numbers are not given again.
+            // If a power loss removed the tail of a deleted queue, a gap remains because its
+            // offsets are not reused.
             let deleted = disk.deleted.get(&key).copied().unwrap_or(0);
             let goes_on = wanted < offset && offset <= deleted;
             let is_right = offset == wanted || given_up(wanted..offset) || forgotten() || goes_on;
@@ -63,8 +63,8 @@ impl OffsetsAreDense {
     }
 }
 
-/// Whether the queue says of each of these places, of which there are some, that it is given up:
-/// one before its first entry is, too.
+/// Returns true if `places` is not empty and the queue marks each of its offsets as lost. An offset
+/// is lost if it has a filler entry or precedes the queue's first entry.
 fn are_filled(disk: &NodeDisk, key: &QueueKey, places: Range<u64>) -> bool {
     let Some(queue) = disk.queues.get(key).filter(|_| !places.is_empty()) else { return false };
     let Some(first) = queue.entries.first().map(|entry| entry.offset) else { return false };
@@ -87,7 +87,8 @@ impl Invariant for OffsetsAreDense {
         let Some(placed) = sent.placed() else { return };
         let place = (placed.queue.clone(), placed.offset);
         let before = self.answered.get(&place).and_then(|before| world.history.sent(*before));
-        // Answers may come in another order than the appends: either of the two may be the lost.
+        // Responses can arrive in a different order than the appends, so either message may be the
+        // lost one.
         let is_owed = world.owed(sent).is_must();
         let wrong = before.filter(|before| is_owed && world.owed(before).is_must());
         if is_owed || before.is_none() {
@@ -122,7 +123,7 @@ mod tests {
     use crate::testing::{LOG, QUEUE, Run, address, changed, disk, image, placed};
 
     #[test]
-    fn dense_offsets_are_fine_and_so_is_an_offset_again_after_an_excused_loss() {
+    fn dense_offsets_and_reuse_after_an_excused_loss_pass() {
         let mut run = Run::new(OffsetsAreDense::default(), Flush::Async);
         let (a, _) = (run.send(0, 0), run.send(1, 1));
         run.restart(Fault::PowerLoss, disk(&[a]), disk(&[a]));
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_comes_after_its_place_was_given_away_is_fine() {
+    fn late_response_for_a_reused_offset_passes() {
         let mut run = Run::new(OffsetsAreDense::default(), Flush::Async);
         let a = run.begin(0);
         run.fault(Fault::PowerLoss);
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn one_offset_for_two_messages_is_caught() {
+    fn two_messages_with_one_offset_fail() {
         let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
         run.send(0, 0);
         run.fault(Fault::PowerLoss);
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_the_queue_gave_up_is_no_gap_in_a_log_that_was_struck() {
+    fn filler_entry_is_not_a_gap_in_a_corrupt_log() {
         let run_of = |struck: bool, filled: bool| {
             let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
             let (a, b) = (run.begin(0), run.begin(1));
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn places_before_the_queues_first_entry_are_given_up_in_a_log_that_was_struck() {
+    fn offsets_before_the_first_entry_are_not_a_gap_in_a_corrupt_log() {
         let run_of = |struck: bool| {
             let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
             let a = run.begin(0);
@@ -195,9 +196,9 @@ mod tests {
         run_of(false).assert_red(&[]);
     }
 
-    /// transactions_rot, seed 28851200422001444.
+    /// Regression test for scenario `transactions_rot`, seed 28851200422001444.
     #[test]
-    fn a_place_is_given_again_when_its_message_and_its_entry_have_rotted() {
+    fn offset_may_be_reused_if_its_record_and_entry_are_corrupt() {
         let run_of = |struck: bool| {
             let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
             let (a, b) = (run.begin(0), run.begin(1));
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_and_a_repeat_on_disk_are_caught() {
+    fn gap_or_duplicate_on_disk_fails() {
         for wrong in [0, 2] {
             let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
             let (a, b) = (run.begin(0), run.begin(1));

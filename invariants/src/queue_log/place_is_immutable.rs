@@ -1,4 +1,5 @@
-//! Q2: what a consumer has seen at a place of a queue stands there, also after a restart.
+//! Q2: a queue offset that a consumer has read never refers to a different message, even after a
+//! restart.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,14 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::promise::Broker;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// Topic and queue, then offset.
+/// The observed messages, by topic and queue id and then by offset.
 type Places = BTreeMap<(String, u32), BTreeMap<QueueOffset, Exposed>>;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Q2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct PlaceIsImmutable {
-    /// By broker, what was first seen at each place, until a start loses it.
+    /// The first observation at each queue offset, by broker name. An entry is removed when a
+    /// different record replaces it.
     exposed: BTreeMap<String, Places>,
 }
 
@@ -27,7 +29,6 @@ struct Exposed {
     seen: Seen,
 }
 
-/// What Q2 claims.
 const CLAIM: Claim = Claim {
     id: "Q2",
     sentence: "Once a message was seen at an offset of a queue, no other message stands there, \
@@ -73,8 +74,8 @@ fn is_same(seen: &Seen, record: &Record) -> bool {
         && record.digest.is_none_or(|digest| digest == seen.digest)
 }
 
-/// Whether nobody's message was seen where the ledger says that something struck the record: its
-/// properties have no checksum, and everybody makes of them what they can.
+/// Returns true if the observed message had no identity and a fault corrupted its record.
+/// Properties have no checksum, so different decoders can interpret corrupt properties differently.
 fn is_damaged(world: &World<'_>, disk: &NodeDisk, seen: &Seen, record: &Record) -> bool {
     seen.id.is_none() && world.ledger.is_struck(&disk.node, &record.span())
 }
@@ -99,7 +100,8 @@ impl Invariant for PlaceIsImmutable {
     }
 
     fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        // A slave still has to cut what went another way; at the end its log is its master's.
+        // Skip slaves, which may still have to truncate a divergent tail. The final check covers
+        // them.
         let node = recovery.node();
         let serves = |broker: &Broker| broker.served_by(u64::MAX, world.ledger).node == node;
         if recovery.end == RecoveryEnd::Started && world.cluster.values().any(serves) {
@@ -124,7 +126,7 @@ mod tests {
     use crate::testing::{LOG, Run, disk, seen};
 
     #[test]
-    fn the_same_message_is_fine_and_another_one_after_an_excused_loss() {
+    fn same_message_or_reuse_after_an_excused_loss_passes() {
         let mut run = Run::new(PlaceIsImmutable::default(), Flush::Async);
         let (a, b) = (run.begin(0), run.begin(1));
         run.deliver(seen(a, 0));
@@ -134,9 +136,9 @@ mod tests {
         run.assert_green();
     }
 
-    /// misdirected_write, seed 662112.
+    /// Regression test for scenario `misdirected_write`, seed 662112.
     #[test]
-    fn nobody_s_message_is_judged_only_where_nothing_struck_it() {
+    fn message_without_an_identity_is_excused_only_by_corruption() {
         for struck in [true, false] {
             let mut run = Run::new(PlaceIsImmutable::default(), Flush::Sync);
             let a = run.begin(0);
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn another_message_at_a_seen_place_is_caught() {
+    fn different_message_at_an_observed_offset_fails() {
         let mut run = Run::new(PlaceIsImmutable::default(), Flush::Sync);
         let (a, b) = (run.begin(0), run.begin(1));
         let event = run.deliver(seen(a, 0));

@@ -1,14 +1,13 @@
-//! Q7: what a pull is told fits the bounds it is told.
+//! Q7: the status of a pull response is consistent with the queue bounds in that response.
 
 use crate::history::{Event, Pull, PullStatus, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Q7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct PullTellsTheTruth;
 
-/// What Q7 claims.
 const CLAIM: Claim = Claim {
     id: "Q7",
     sentence: "A pull's code fits the bounds in the same answer: illegal only outside of them, and \
@@ -19,7 +18,8 @@ const CLAIM: Claim = Claim {
              shown: behind its end it has nothing yet.",
 };
 
-/// What is wrong with an answer; `may_lack` where a slave may have given it.
+/// Returns the inconsistency in a pull response, if any. `may_lack` is true if a slave may have
+/// sent the response.
 fn wrong(pull: &Pull, may_lack: bool) -> Option<&'static str> {
     let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
     let is_within = min <= from && from < max;
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn truthful_answers_are_fine() {
+    fn consistent_responses_pass() {
         let mut run = Run::new(PullTellsTheTruth, Flush::Sync);
         let truths =
             [(Got, 2, 3), (NoMatch, 3, 5), (NotFound, 5, 5), (Illegal, 0, 2), (Illegal, 9, 5)];
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn each_lie_is_caught() {
+    fn each_inconsistent_response_fails() {
         for (status, from, next) in [
             (Got, 1, 3),
             (Got, 5, 6),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slave_may_lack_what_its_master_has_shown_and_says_no_more_than_that() {
+    fn slave_may_report_not_found_only_beyond_its_end() {
         let (min, max) = (QueueOffset(2), QueueOffset(5));
         let said = |status, at| Pull { status, next: QueueOffset(at), min, max, ..pull(at) };
         assert_eq!(wrong(&said(NotFound, 9), true), None);

@@ -1,4 +1,4 @@
-//! Q6: the offset of a time lies where the times say.
+//! Q6: an offset search by timestamp is consistent with the store timestamps in the queue.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Q6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct SearchBrackets {
-    /// By queue, each message with when a client first and last saw it, in ms of true time.
+    /// The observed messages of each queue, with their first and last observation times in ms of
+    /// true time.
     seen: BTreeMap<MessageQueue, BTreeMap<QueueOffset, (Seen, u64, u64)>>,
-    /// By queue, the highest offset that it was ever said to begin at.
+    /// The highest minimum offset that was ever reported for each queue.
     begins: BTreeMap<MessageQueue, QueueOffset>,
-    /// The searches, by event.
+    /// The timestamp searches, each with its event index and response time.
     asked: Vec<(usize, u64, Asked)>,
 }
 
-/// What Q6 claims.
 const CLAIM: Claim = Claim {
     id: "Q6",
     sentence: "The offset of a time brackets it: everything before is older, everything from there \
@@ -33,18 +33,18 @@ const CLAIM: Claim = Claim {
              copies only what is answered while they are together.",
 };
 
-/// When each message of a queue was stored, by the broker's clock, and when a client first saw it,
-/// of true time, in ms.
+/// For each offset of a queue, the store timestamp by the broker's clock and the true time of the
+/// first observation, in ms.
 type Stored = BTreeMap<QueueOffset, (u64, u64)>;
 
-/// What is wrong with an answer.
+/// Describes a stored message that contradicts the search result, if there is one.
 fn wrong(asked: &Asked, stored: &Stored, min: QueueOffset) -> Option<String> {
     let Question::Time(time_ms, boundary) = asked.question else { return None };
     let answer = asked.answer;
     stored.iter().find_map(|(offset, (stored_ms, seen_ms))| {
         let was_there = *seen_ms < asked.started_ms;
         let is_wrong = match boundary {
-            // Whatever lies below the answer was there, and older.
+            // Every message below the result already existed, and must be older than the timestamp.
             Boundary::Lower if *offset < answer => *stored_ms >= time_ms,
             Boundary::Lower => was_there && *stored_ms < time_ms,
             Boundary::Upper if *offset < answer => *stored_ms > time_ms,
@@ -66,7 +66,8 @@ impl Invariant for SearchBrackets {
                 self.seen.insert(seen.queue.clone(), BTreeMap::new());
             }
             let queue = self.seen.get_mut(&seen.queue).expect("it was made");
-            // What was seen later stands: an earlier message at the place was lost.
+            // A newer observation replaces a different earlier message at this offset, which was
+            // lost.
             match queue.get_mut(&seen.offset) {
                 Some((known, _, last_ms)) if known == seen => *last_ms = event.at_ms,
                 _ => {
@@ -95,7 +96,7 @@ impl Invariant for SearchBrackets {
             let is_clock = |fault: &Fault| matches!(fault, Fault::Clock { .. });
             let is_lost =
                 !world.owed_to_reader_of(&asked.queue, asked.started_ms, *at_ms).is_must();
-            // A slave that answers in its master's place may know less.
+            // A slave that responds instead of its master may lag.
             let is_one = world.is_one_copy(&asked.queue, (asked.started_ms, *at_ms));
             if is_lost || !is_one || world.has_struck(&asked.queue, is_clock) {
                 continue;
@@ -119,7 +120,8 @@ impl Invariant for SearchBrackets {
 }
 
 impl SearchBrackets {
-    /// What of all that was seen is still there for sure, and never was below a queue's start.
+    /// Returns the observed messages that must still exist and were never below their queue's
+    /// minimum offset.
     fn stored(&self, world: &World<'_>) -> BTreeMap<&MessageQueue, Stored> {
         let mut stored: BTreeMap<&MessageQueue, Stored> = BTreeMap::new();
         for (queue, places) in &self.seen {
@@ -135,7 +137,8 @@ impl SearchBrackets {
     }
 }
 
-/// Whether a question that was answered before this one was asked got more for less.
+/// Returns true if `earlier` completed before `asked` started, and returned a higher offset for an
+/// equal or earlier timestamp.
 fn falls((_, at_ms, earlier): &(usize, u64, Asked), asked: &Asked) -> bool {
     let (Question::Time(first_ms, first), Question::Time(then_ms, then)) =
         (earlier.question, asked.question)
@@ -157,7 +160,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, queue, seen};
 
-    /// A reader has seen messages at offsets 0 to 3, stored at 10, 20, 20 and 30 ms.
+    /// Returns a run in which a reader has seen offsets 0 to 3, stored at 10, 20, 20 and 30 ms.
     fn read() -> Run {
         let mut run = Run::new(SearchBrackets::default(), Flush::Sync);
         let stored = (0..).zip([10, 20, 20, 30]);
@@ -181,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn right_answers_are_fine() {
+    fn correct_results_pass() {
         use Boundary::{Lower, Upper};
         let mut run = read();
         for (time_ms, lower, upper) in
@@ -195,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_stored_after_the_answer_does_not_count() {
+    fn message_stored_after_the_search_is_ignored() {
         let mut run = read();
         ask(&mut run, (99, Boundary::Lower), 4);
         let late = Seen { store_timestamp: 50, ..seen(Identity::new(1, 4, 0), 4) };
@@ -205,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_answers_are_caught() {
+    fn wrong_results_fail() {
         use Boundary::{Lower, Upper};
         for (time_ms, boundary, answer) in [
             (20, Lower, 2),
@@ -225,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_time_with_a_lower_offset_is_caught() {
+    fn later_timestamp_with_a_lower_offset_fails() {
         let mut run = Run::new(SearchBrackets::default(), Flush::Sync);
         let first = ask(&mut run, (20, Boundary::Lower), 5);
         let second = ask(&mut run, (30, Boundary::Lower), 4);
@@ -234,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_wrong_excuses() {
+    fn clock_fault_skips_the_check() {
         let mut run = read();
         run.fault(Fault::Clock { off_by_ms: -5 });
         ask(&mut run, (20, Boundary::Lower), 3);

@@ -1,4 +1,4 @@
-//! Q8: what was acknowledged is visible soon.
+//! Q8: an acknowledged message soon becomes visible to readers.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::World;
 
-/// How long an acknowledged message may be invisible on a node that nothing disturbs, in ms of true
-/// time: the disk may take that long to make the queue's next file.
+/// How long an acknowledged message may stay invisible on a fault-free node, in ms of true time.
+/// Creating the queue's next file can take this long.
 pub(crate) const VISIBLE_MS_MAX: u64 = 10_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant Q8, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct VisibleInTime {
-    /// By queue, the acknowledged messages, in order of their answers.
+    /// The acknowledged messages of each queue, in acknowledgement order.
     acked: BTreeMap<MessageQueue, Vec<Acked>>,
 }
 
@@ -26,11 +26,10 @@ struct Acked {
     at_ms: u64,
     offset: QueueOffset,
     id: Identity,
-    /// The highest offset of this answer and all before it.
+    /// The highest offset among this acknowledgement and all earlier acknowledgements.
     highest: QueueOffset,
 }
 
-/// What Q8 claims.
 const CLAIM: Claim = Claim {
     id: "Q8",
     sentence: "A pull that begins long enough after a message was OK, at its offset or below, is \
@@ -61,7 +60,8 @@ impl Invariant for VisibleInTime {
     }
 }
 
-/// Whether the answer says that nothing stands at the offset or behind it.
+/// Returns true if the response reports that there are no messages at or after the requested
+/// offset.
 fn is_empty(pull: &Pull) -> bool {
     match pull.status {
         PullStatus::NotFound => true,
@@ -74,7 +74,7 @@ impl VisibleInTime {
     fn look(&self, world: &World<'_>, (event, pull): (&Event, &Pull), found: &mut Found) {
         let Some(acked) = self.acked.get(&pull.queue) else { return };
         let Some(since_ms) = pull.started_ms.checked_sub(VISIBLE_MS_MAX + 1) else { return };
-        // A slave that answers while its master is down may know less.
+        // A slave that responds while its master is down may lag.
         if !world.calm(&pull.queue, since_ms) || !world.is_served(&pull.queue) {
             return;
         }
@@ -82,7 +82,8 @@ impl VisibleInTime {
         let Some(last) = due.last() else { return };
         let hidden = || due.iter().filter(|acked| acked.offset >= pull.from);
         let sents = || hidden().filter_map(|acked| world.history.sent(acked.id));
-        // Most pulls come behind everything that is due.
+        // Skip the search in the common case that the pull starts after all messages that must be
+        // visible.
         let first = (last.highest >= pull.from)
             .then(|| sents().find(|sent| world.owed(sent).is_must()))
             .flatten();
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn young_messages_the_end_a_node_that_stalls_and_an_excused_loss_are_fine() {
+    fn recent_message_queue_end_stall_and_excused_loss_pass() {
         let mut run = Run::new(VisibleInTime::default(), Flush::Async);
         run.send(0, 0);
         nothing_at(&mut run, 0);
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_message_that_is_not_found_is_caught() {
+    fn invisible_old_message_fails() {
         for status in [PullStatus::NotFound, PullStatus::Illegal] {
             let mut run = Run::new(VisibleInTime::default(), Flush::Sync);
             run.send(0, 0);

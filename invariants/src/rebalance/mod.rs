@@ -1,10 +1,10 @@
-//! B: a group deals its queues among its members.
+//! The B family: a consumer group distributes its queues among its consumers.
 
 mod one_owner;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![Box::<one_owner::OneOwner>::default()]
 }

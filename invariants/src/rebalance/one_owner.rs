@@ -9,16 +9,16 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::World;
 
-/// So long nobody must have come or gone, and nothing have struck, before owners are judged, in
-/// ms: two rounds of dealing (20 s each), and a heartbeat in between.
+/// The time without faults or assignment changes that is required before ownership is checked, in
+/// ms. It covers two rebalances (20 s each) and a heartbeat in between.
 const DEALING_MS_MAX: u64 = 60_000;
 
-/// So long a broker counts on a member of whom it hears nothing, in ms: its machine lost its power,
-/// or its leave went into a dead connection. It waits for 120 s without a heartbeat; then comes the
-/// next dealing.
+/// How long a silent consumer can affect the assignment, in ms. This happens if its machine lost
+/// power or its unregister request was lost. The broker expires it after 120 s without a heartbeat,
+/// and a rebalance follows.
 const SILENT_MS_MAX: u64 = 120_000 + 10_000 + DEALING_MS_MAX;
 
-/// What a member was told last.
+/// The latest queue assignment of a consumer.
 #[derive(Debug)]
 struct Told {
     event: usize,
@@ -26,16 +26,15 @@ struct Told {
     queues: Vec<MessageQueue>,
 }
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant B1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OneOwner {
-    /// By group, then by the member's node.
+    /// The latest assignments, by group and then by the consumer's node.
     owned: BTreeMap<String, BTreeMap<String, Told>>,
-    /// What each group subscribed to.
+    /// The topics that each group subscribes to.
     topics: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// What B1 claims.
 const CLAIM: Claim = Claim {
     id: "B1",
     sentence: "When everything is consumed and all was calm for a minute, each queue in which a \
@@ -68,7 +67,7 @@ impl Invariant for OneOwner {
     }
 }
 
-/// The node of a member: what its name says before the first dot.
+/// Returns a consumer's node name, which is the part of its name before the first dot.
 fn node_of(consumer: &str) -> &str {
     consumer.split('.').next().unwrap_or(consumer)
 }
@@ -116,7 +115,8 @@ impl OneOwner {
         }
     }
 
-    /// The queues of the group's topics in which a message is owed, on nodes that live.
+    /// Returns the queues of the group's topics that contain a guaranteed message and whose broker
+    /// is running.
     fn stored(&self, world: &World<'_>, group: &str) -> BTreeSet<MessageQueue> {
         let Some(topics) = self.topics.get(group) else { return BTreeSet::new() };
         let owed = world.history.all_sent().filter(|sent| world.owed(sent).is_must());
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn one_owner_is_fine_also_in_its_second_life_and_too_early_nobody_judges() {
+    fn single_owner_passes_and_unsettled_groups_are_skipped() {
         let mut run = run();
         let empty = MessageQueue::new("t", "b", 1);
         told(&mut run, "a.0.0", &[queue(), empty]);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_was_lost_with_its_disk_may_have_two() {
+    fn queue_on_a_lost_disk_may_have_two_owners() {
         let mut run = run();
         run.fault(Fault::DiskLost);
         run.fault(Fault::Started);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn two_owners_and_none_are_caught() {
+    fn two_owners_or_no_owner_fails() {
         let mut both = run();
         let a = told(&mut both, "a.0.0", &[queue()]);
         let b = told(&mut both, "b.0.0", &[queue()]);

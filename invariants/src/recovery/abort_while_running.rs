@@ -1,4 +1,4 @@
-//! S7: the abort file stands exactly while a store runs.
+//! S7: the `abort` file exists exactly while a store is running or after it has crashed.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,13 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AbortWhileRunning {
-    /// When each node was last known to serve, in ms of true time.
+    /// The last time at which each node was known to be serving, in ms of true time.
     served_ms: BTreeMap<String, u64>,
 }
 
-/// What S7 claims.
 const CLAIM: Claim = Claim {
     id: "S7",
     sentence: "The abort file stands, durably, exactly while the store runs; and what a clean stop \
@@ -27,7 +26,7 @@ const CLAIM: Claim = Claim {
              unless it served and gave up: who fails never takes the abort file away.",
 };
 
-/// What ended the node's last life.
+/// Returns the fault log entry that terminated the node's last process.
 fn last_end<'a>(world: &World<'a>, node: &str) -> Option<&'a Entry> {
     let ends = |entry: &&Entry| {
         let fault = &entry.fault;
@@ -36,9 +35,9 @@ fn last_end<'a>(world: &World<'a>, node: &str) -> Option<&'a Entry> {
     world.ledger.of(node).rev().find(ends)
 }
 
-/// Whether the node's disk failed it, or lied to it, in the last life that is known to have served
-/// (or in the one that ended so) or since: it may have stopped with less than all in place then, or
-/// have failed to start.
+/// Returns true if the node had a disk error, a full disk or corruption during or after the last
+/// process that is known to have served (or the process that `end` terminated). Such a node may
+/// have shut down incompletely or failed to start.
 fn met_an_error(world: &World<'_>, node: &str, end: &Entry, served_ms: Option<u64>) -> bool {
     let lives = world.ledger.of(node).filter(|entry| entry.fault == Fault::Started);
     let until_ms = served_ms.unwrap_or(u64::MAX);
@@ -51,8 +50,8 @@ fn met_an_error(world: &World<'_>, node: &str, end: &Entry, served_ms: Option<u6
     })
 }
 
-/// Whether the life that ended so served, and found that it cannot go on. It ends in order or not,
-/// and is no sound store in either case.
+/// Returns true if the process that `end` terminated had reported a fatal error while serving. Its
+/// store is not clean, even if the process then exited in an orderly way.
 fn gave_up(world: &World<'_>, node: &str, end: &Entry) -> bool {
     let before = world.ledger.of(node).rev().find(|entry| entry.index < end.index);
     end.fault == Fault::ProcessKill && before.is_some_and(|entry| entry.fault == Fault::GaveUp)
@@ -76,7 +75,7 @@ impl Invariant for AbortWhileRunning {
         let (node, before) = (recovery.node(), &recovery.before);
         let served_ms = self.served_ms.get(node).copied();
         match last_end(world, node) {
-            // A start that fails behind its store stops the store in good order.
+            // A startup that fails after opening the store closes the store gracefully.
             Some(end)
                 if met_an_error(world, node, end, served_ms) && !gave_up(world, node, end) => {}
             Some(end) if end.fault == Fault::Stopped => {
@@ -90,8 +89,8 @@ impl Invariant for AbortWhileRunning {
                 found.check(is_same, [], || "a start changed what a clean stop left".to_owned());
             }
             Some(end) if end.fault != Fault::DiskLost => {
-                // A process that was killed before it served may not have raised it yet, also when
-                // it begins on an empty disk.
+                // A process that was killed before it served may not have created the file yet,
+                // including on an empty disk.
                 let is_new =
                     |entry: &&Entry| matches!(entry.fault, Fault::Stopped | Fault::DiskLost);
                 let begun_ms = world.ledger.of(node).filter(is_new).map(|entry| entry.at_ms).max();
@@ -109,7 +108,7 @@ impl Invariant for AbortWhileRunning {
             found.check(recovery.after.abort, [], || "it serves without abort file".to_owned());
             self.served_ms.insert(node.to_owned(), now_ms);
         } else {
-            // A start that refuses may have had its store open, and ended it in order.
+            // A failed startup may have opened the store and then closed it gracefully.
             self.served_ms.remove(node);
         }
     }
@@ -131,7 +130,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, disk, image};
 
-    /// The disk of a store that runs, or died.
+    /// Returns the disk of a running or crashed store, which has an `abort` file.
     fn raised(ids: &[crate::identity::Identity]) -> NodeDisk {
         let mut image = image(ids);
         image.insert("store/abort".to_owned(), Default::default());
@@ -145,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn unclean_and_clean_ends_are_told_apart() {
+    fn crash_and_graceful_shutdown_are_distinguished() {
         let (mut run, a) = run();
         run.restart(Fault::PowerLoss, raised(&[a]), raised(&[a]));
         run.restart(Fault::Stopped, disk(&[a]), raised(&[a]));
@@ -154,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_was_killed_before_it_served_after_a_clean_stop_is_fine() {
+    fn kill_during_startup_after_a_graceful_shutdown_passes() {
         let (mut run, a) = run();
         run.fault(Fault::Stopped);
         run.fault(Fault::Started);
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_refused_with_its_store_open_has_ended_it_in_order() {
+    fn failed_startup_may_close_the_store_gracefully() {
         let (mut run, a) = run();
         let (before, after) = (raised(&[a]), disk(&[a]));
         let end = RecoveryEnd::Refused { error: "a table could not be written".to_owned() };
@@ -173,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_fails_at_the_stop_or_the_start_is_no_fault_of_the_store() {
+    fn disk_error_during_shutdown_or_startup_is_excused() {
         let error = || Fault::InputOutputError { path: "store/abort".into() };
         let (mut stalled, a) = run();
         stalled.fault(error());
@@ -192,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_was_killed_does_not_forget_the_error_of_the_life_before() {
+    fn kill_during_startup_keeps_an_earlier_disk_error_as_an_excuse() {
         let killed_amid_a_start = |error: Option<Fault>| {
             let (mut run, a) = run();
             error.into_iter().for_each(|error| run.fault(error));
@@ -201,13 +200,13 @@ mod tests {
             run.restart(Fault::PowerLoss, disk(&[a]), raised(&[a]));
             run
         };
-        // It may have ended its store in order before the full disk kept it from the rest.
+        // The process may have closed its store gracefully before the full disk made the rest fail.
         killed_amid_a_start(Some(Fault::NoSpace)).assert_green();
         killed_amid_a_start(None).assert_red(&[]);
     }
 
     #[test]
-    fn who_met_an_error_and_gave_up_leaves_the_file() {
+    fn fatal_error_must_leave_the_abort_file() {
         let life = |before: fn(&[crate::identity::Identity]) -> NodeDisk| {
             let (mut run, a) = run();
             run.fault(Fault::InputOutputError { path: "store/commitlog/0".into() });
@@ -220,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_missing_or_left_and_a_start_that_changes_something_are_caught() {
+    fn missing_or_stale_abort_file_or_changed_store_fails() {
         let (mut bare, a) = run();
         bare.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
         bare.assert_red(&[]);

@@ -1,4 +1,4 @@
-//! S6: the checkpoint vouches for what is durable, and gets on.
+//! S6: the checkpoint covers only durable data, and it advances.
 
 use std::collections::BTreeSet;
 
@@ -6,11 +6,10 @@ use crate::disk::{Checkpoint, NodeDisk, Record, missing};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointIsCovered;
 
-/// What S6 claims.
 const CLAIM: Claim = Claim {
     id: "S6",
     sentence: "What the checkpoint vouches for, log and queues, is durable and whole; its times \
@@ -41,7 +40,7 @@ impl CheckpointIsCovered {
     }
 }
 
-/// What is not as the checkpoint says.
+/// Describes the first way in which the disk contradicts the checkpoint, if any.
 fn wrong(
     disk: &NodeDisk,
     checkpoint: &Checkpoint,
@@ -118,7 +117,7 @@ mod tests {
         [Identity::new(1, 0, 0), Identity::new(1, 1, 0)]
     }
 
-    /// Two records, and a checkpoint that vouches up to there with that time.
+    /// Returns a disk with two records and a checkpoint at `durable_to` with timestamp `time_ms`.
     fn vouched(durable_to: u64, time_ms: u64) -> DiskImage {
         let mut image = image(&ids());
         image.insert("store/checkpoint".to_owned(), checkpoint(durable_to, time_ms).into());
@@ -132,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_behind_what_is_durable_is_fine_and_one_that_gets_on() {
+    fn checkpoint_within_the_durable_data_passes() {
         told(NodeDisk::new("n", vouched(address(1), 7))).assert_green();
         let device = vouched(address(2), 7);
         told(NodeDisk::new("n", device.clone()).on_device(device)).assert_green();
@@ -142,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_ahead_of_the_log_the_queue_or_the_time_is_caught() {
+    fn checkpoint_ahead_of_the_log_queue_or_timestamps_fails() {
         told(NodeDisk::new("n", vouched(address(3), 7))).assert_red(&[]);
         told(NodeDisk::new("n", vouched(address(2), 8))).assert_red(&[]);
         let torn = |bytes: &mut Vec<u8>| bytes[address(1) as usize + 88] ^= 1;
@@ -152,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_ahead_of_the_device_and_a_torn_one_are_caught() {
+    fn checkpoint_ahead_of_the_device_or_torn_fails() {
         for path in [LOG, QUEUE] {
             let mut device = vouched(address(2), 7);
             device.remove(path);
@@ -164,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_whose_bits_turned_and_that_was_made_anew_need_not_be_durable() {
+    fn rebuilt_queue_entry_need_not_be_durable() {
         let run_of = |struck: u64| {
             let turned = changed(vouched(address(2), 7), QUEUE, |bytes| bytes[27] ^= 1);
             let before = NodeDisk::new("n", vouched(address(2), 7)).on_device(turned.image);
@@ -174,13 +173,14 @@ mod tests {
             run
         };
         run_of(27).assert_green();
-        // transactions_rot, seed 201429: the one before it, and a kill before the new ones were synced.
+        // Scenario `transactions_rot`, seed 201429: the previous entry is corrupt, and the broker
+        // is killed before the rebuilt entries are fsynced.
         run_of(7).assert_green();
         run_of(47).assert_red(&[]);
     }
 
     #[test]
-    fn a_checkpoint_that_stands_still_is_caught() {
+    fn checkpoint_that_does_not_advance_fails() {
         let mut run = Run::new(CheckpointIsCovered, Flush::Sync);
         run.quiet(&[disk(&ids())]);
         run.assert_red(&[]);

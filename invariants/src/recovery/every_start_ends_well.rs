@@ -1,14 +1,13 @@
-//! S9: a start ends by serving, or by saying why not.
+//! S9: every startup either succeeds or reports why it failed.
 
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S9, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct EveryStartEndsWell;
 
-/// What S9 claims.
 const CLAIM: Claim = Claim {
     id: "S9",
     sentence: "A start never panics; it refuses only a disk that something damaged, and says why.",
@@ -38,8 +37,8 @@ impl Invariant for EveryStartEndsWell {
     }
 }
 
-/// Whether a fault may leave a disk that no start can use, or keep a start from using it. A kill or
-/// a power loss may not: every disk that they leave must start.
+/// Returns true if the fault may legitimately make a startup fail. A kill or a power loss may not:
+/// the broker must start on any disk state that they leave.
 fn damages(entry: &Entry) -> bool {
     match &entry.fault {
         Fault::DiskLost
@@ -79,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn serving_is_fine_and_so_is_refusing_a_damaged_disk() {
+    fn successful_startup_and_failure_on_a_corrupt_disk_pass() {
         let mut run = Run::new(EveryStartEndsWell, Flush::Sync);
         ended(&mut run, Fault::PowerLoss, RecoveryEnd::Started);
         let rot = Fault::BitRot { path: LOG.into(), offset: 3, len: 1 };
@@ -88,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_a_silent_refusal_and_one_without_damage_are_caught() {
+    fn panic_silent_failure_or_failure_without_a_disk_fault_fails() {
         let mut run = Run::new(EveryStartEndsWell, Flush::Sync);
         let message = "index out of bounds".to_owned();
         ended(&mut run, Fault::DiskLost, RecoveryEnd::Panicked { message });

@@ -1,10 +1,11 @@
-//! S12: bytes that a released RocketMQ wrote are read as what they are.
+//! S12: the decoder reads a record from a released RocketMQ correctly, and hotfire writes the same
+//! format.
 
 use crate::disk::{DiskImage, NodeDisk, Stop};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// A record of a 4.9.8 broker, whole: TopicA, queue 2, body "hello", tag TagA.
+/// A complete record from a 4.9.8 broker: topic `TopicA`, queue 2, body "hello", tag `TagA`.
 const RECORD: &str = "000000bbdaa320a73610a6860000000200000000000000000000000000000000\
     0000000000000000000001a1f83ebe757f00000100008896000001a1f83ebf167f000001000051af00000000\
     00000000000000000000000568656c6c6f06546f706963410055\
@@ -12,14 +13,13 @@ const RECORD: &str = "000000bbdaa320a73610a6860000000200000000000000000000000000
     3633303030303002434c5553544552\
     0164656661756c74436c757374657202544147530154616741";
 
-/// Its entry in the queue: place 0, 0xbb bytes, the hash of TagA.
+/// The queue entry of [`RECORD`]: log offset 0, size 0xbb, and the hash of `TagA`.
 const ENTRY: &str = "0000000000000000000000bb000000000027a807";
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S12, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct GoldenBytes;
 
-/// What S12 claims.
 const CLAIM: Claim = Claim {
     id: "S12",
     sentence: "The recorded bytes of a released RocketMQ decode to the message that they were, and \
@@ -35,7 +35,7 @@ fn bytes_of(hex: &str) -> Vec<u8> {
     digits.chunks(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect()
 }
 
-/// What is wrong with the decoder.
+/// Decodes the hex strings and describes the result if it differs from the expected values.
 fn wrong(record: &str, entry: &str) -> Option<String> {
     let mut image = DiskImage::new();
     let mut log = bytes_of(record);
@@ -86,23 +86,23 @@ mod tests {
     use crate::testing::{LOG, Run, changed, disk, image};
 
     #[test]
-    fn the_recorded_bytes_and_what_hotfire_writes_are_fine() {
+    fn golden_bytes_and_hotfire_records_pass() {
         let mut run = Run::new(GoldenBytes, Flush::Sync);
         run.quiet(&[disk(&[Identity::new(1, 0, 0)])]);
         run.assert_green();
     }
 
     #[test]
-    fn other_bytes_are_told_apart() {
+    fn modified_golden_bytes_are_detected() {
         assert!(wrong(&RECORD.replacen("3610a686", "3610a687", 1), ENTRY).is_some());
         assert!(wrong(RECORD, &ENTRY.replacen("0027a807", "0027a808", 1)).is_some());
         assert!(wrong("", ENTRY).is_some());
     }
 
     #[test]
-    fn a_record_of_another_version_is_caught() {
+    fn record_in_another_format_version_fails() {
         let mut run = Run::new(GoldenBytes, Flush::Sync);
-        // An IPv6 store host, it says: its twelve bytes are of the properties then.
+        // Mark the store host as IPv6 and insert its twelve extra bytes.
         let other = changed(image(&[Identity::new(1, 0, 0)]), LOG, |bytes| {
             let body = bytes.split_off(56);
             bytes[39] |= 0x20;

@@ -1,4 +1,4 @@
-//! S3: by every key of the CommitLog its messages are found, and nothing else is.
+//! S3: the index contains exactly the keys of the CommitLog's records.
 
 use std::collections::BTreeSet;
 
@@ -6,11 +6,10 @@ use crate::disk::{IndexFile, IndexVouched, NodeDisk, Record, key_hash};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct IndexMirrorsTheLog;
 
-/// What S3 claims.
 const CLAIM: Claim = Claim {
     id: "S3",
     sentence: "The index has an entry for every key of every record, in the order of the log, and \
@@ -54,7 +53,7 @@ fn rots(world: &World<'_>, node: &str) -> bool {
     world.ledger.of(node).any(|entry| entry.fault.damage().is_some())
 }
 
-/// Checks all files, or those that a checkpoint vouches for.
+/// Checks the index files that `vouched` covers, or all index files if it is `None`.
 fn check(disk: &NodeDisk, vouched: Option<IndexVouched>, found: &mut Found) {
     let index = &disk.index;
     found.check(index.damage.is_empty(), [], || format!("unreadable: {:?}", index.damage));
@@ -100,9 +99,9 @@ fn told(record: &Record) -> String {
     )
 }
 
-/// The number of the first entry, from 1 to `limit`, that is none of the log's: its record has no
-/// such key, it is out of order, or it does not lead to the one before it in its slot. Entries of
-/// records that are gone are believed.
+/// Returns the number of the first invalid entry, from 1 to `limit`. An entry is invalid if its
+/// record lacks the key, it is out of log order, or it does not link to the previous entry of its
+/// slot. Entries of deleted records are assumed to be correct.
 fn sound_entries(disk: &NodeDisk, file: &IndexFile, (limit, last): (u64, u64)) -> u64 {
     let mut heads = vec![0; file.slots.len()];
     let mut last = last;
@@ -130,7 +129,8 @@ fn sound_entries(disk: &NodeDisk, file: &IndexFile, (limit, last): (u64, u64)) -
     limit.min(file.entries.len() as u64)
 }
 
-/// Each slot holds the newest entry below `end` of its chain, and the header counts them.
+/// Checks that each slot points to the newest entry of its chain below `end`, and that the header's
+/// counts match.
 fn check_slots(file: &IndexFile, end: u64, found: &mut Found) {
     let mut heads = vec![0; file.slots.len()];
     for number in 1..end {
@@ -162,7 +162,8 @@ mod tests {
     const FIRST: &str = "store/index/20260101000000000";
     const SECOND: &str = "store/index/20260101000000001";
 
-    /// Messages with a key of their own, from the twentieth on in a second file.
+    /// Returns a disk with `count` messages that each have a unique key. The twentieth and later
+    /// keys are in a second index file.
     fn image(count: u64) -> DiskImage {
         let (mut log, mut entries) = (vec![0; 8_192], Vec::new());
         let mut at = 0;
@@ -202,7 +203,7 @@ mod tests {
         image
     }
 
-    /// A file with these entries: hash, address, store time.
+    /// Returns an index file with the given entries of hash, log offset and store timestamp.
     fn file(entries: &[(u64, u64, u64)]) -> Vec<u8> {
         let mut bytes = vec![0; 504];
         let begin = entries[0].2;
@@ -233,10 +234,10 @@ mod tests {
     }
 
     #[test]
-    fn an_index_that_mirrors_its_log_is_fine() {
+    fn index_that_matches_the_log_passes() {
         let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
         run.restart(Fault::PowerLoss, whole(), whole());
-        // What is not vouched for may lack, and slots are made in memory.
+        // Data after the checkpoint may be missing, and the broker rebuilds the slots in memory.
         let lagging = changed(SECOND, |bytes| bytes[32..104].fill(0));
         run.restart(Fault::PowerLoss, whole(), lagging.clone());
         run.quiet(&[whole()]);
@@ -245,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_the_checkpoint_counts_and_that_are_lost_are_caught() {
+    fn lost_checkpointed_entries_fail() {
         let lost = changed(SECOND, |bytes| bytes[104 + 6 * 20..].fill(0));
         let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
         run.restart(Fault::PowerLoss, whole(), lost.clone());
@@ -275,7 +276,7 @@ mod tests {
 
     #[test]
     fn slots_and_counts_of_a_full_file_are_compared() {
-        // A slot that is not the newest entry, a header that counts slots twice.
+        // Corrupt a slot, and then the header's count of used slots.
         for at in [43, 35] {
             let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
             run.quiet(&[changed(FIRST, |bytes| bytes[at] ^= 31)]);
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn files_whose_names_are_not_in_the_order_of_the_log_are_caught() {
+    fn index_files_out_of_log_order_fail() {
         let mut swapped = image(38);
         let (first, second) = (swapped[FIRST].clone(), swapped[SECOND].clone());
         swapped.insert(FIRST.into(), second);

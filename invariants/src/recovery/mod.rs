@@ -1,4 +1,4 @@
-//! S: a store puts itself in order.
+//! The S family: the store's files are consistent, and recovery restores that consistency.
 
 mod abort_while_running;
 mod checkpoint_is_covered;
@@ -18,7 +18,7 @@ pub use tables_are_handed_on::LEFT;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<recovery_is_idempotent::RecoveryIsIdempotent>::default(),

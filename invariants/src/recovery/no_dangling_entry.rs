@@ -1,17 +1,16 @@
-//! S4: no queue knows more than the log.
+//! S4: no ConsumeQueue entry points beyond the end of the log.
 
 use crate::disk::{NodeDisk, QueueEntry, QueueKey};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// How long an entry of a ConsumeQueue is.
+/// The length of a ConsumeQueue entry in bytes.
 const ENTRY_LEN: u64 = 20;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NoDanglingEntry;
 
-/// What S4 claims.
 const CLAIM: Claim = Claim {
     id: "S4",
     sentence: "In a store that serves no queue entry reaches past the log's end, and behind a \
@@ -31,10 +30,11 @@ impl NoDanglingEntry {
         is_excused: impl Fn(&QueueKey, &QueueEntry) -> bool,
         found: &mut Found,
     ) {
-        // Where the log ends is not known behind damage.
+        // The true end of the log is unknown if the scan stopped at corruption.
         let is_known = world.readable_to(disk) == u64::MAX;
         for (key, queue) in &disk.queues {
-            // Entries stand in the log's order (S2), so the last reaches furthest, where it is so.
+            // Entries should be in log order (S2), but take the maximum so that this check does not
+            // depend on that.
             let real = queue.entries.iter().filter(|entry| !entry.is_filler());
             let real = real.filter(|entry| !is_excused(key, entry));
             let furthest = real.max_by_key(|entry| entry.end());
@@ -51,7 +51,7 @@ impl NoDanglingEntry {
     }
 }
 
-/// Whether an entry stands in the last file of its queue.
+/// Returns true if `entry` is in the last file of its queue.
 fn is_in_last_file(disk: &NodeDisk, (topic, queue_id): &QueueKey, entry: &QueueEntry) -> bool {
     let directory = format!("consumequeue/{topic}/{queue_id}/");
     let files = disk.image.keys().filter_map(|path| Some(path.split_once(&directory)?.1));
@@ -66,8 +66,8 @@ impl Invariant for NoDanglingEntry {
 
     fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
         if recovery.end == RecoveryEnd::Started {
-            // A start that follows no clean end looks at the last entries that it trusts, so those
-            // of the last file lead into the log, or are made anew.
+            // Recovery after a crash validates the last entries that it keeps, so the entries in
+            // the last file must point into the log or be rebuilt.
             let (ledger, node) = (world.ledger, recovery.node());
             let is_excused = |key: &QueueKey, entry: &QueueEntry| {
                 let queue = (key.0.as_str(), key.1);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_ends_with_its_log_is_fine() {
+    fn queue_that_ends_with_the_log_passes() {
         let mut run = Run::new(NoDanglingEntry, Flush::Sync);
         run.restart(Fault::PowerLoss, disk(&ids()[..1]), disk(&ids()));
         run.quiet(&[disk(&ids())]);
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_past_the_logs_end_is_caught() {
+    fn entry_beyond_the_log_end_fails() {
         let mut run = Run::new(NoDanglingEntry, Flush::Sync);
         let cut = changed(image(&ids()), LOG, |bytes| bytes[address(1) as usize..].fill(0));
         run.restart(Fault::PowerLoss, disk(&ids()), cut);
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_whose_bits_turned_may_lead_anywhere_until_a_start_that_looks_at_it() {
+    fn corrupt_entry_is_excused_until_a_crash_recovery() {
         let astray = || changed(image(&ids()), QUEUE, |bytes| bytes[20] ^= 1);
         let run_of = |byte: u64, is_clean: bool| {
             let mut run = Run::new(NoDanglingEntry, Flush::Sync);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_stands_behind_the_queues_end_is_caught() {
+    fn nonzero_bytes_after_the_last_entry_fail() {
         let mut run = Run::new(NoDanglingEntry, Flush::Sync);
         run.quiet(&[changed(image(&ids()), QUEUE, |bytes| bytes[20 * 7 + 11] = 1)]);
         run.assert_red(&[]);

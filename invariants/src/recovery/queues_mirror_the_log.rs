@@ -1,4 +1,4 @@
-//! S2: the ConsumeQueues say what the CommitLog says.
+//! S2: the ConsumeQueues match the CommitLog.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,10 @@ use crate::disk::{NodeDisk, QueueEntry, QueueKey, Record};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct QueuesMirrorTheLog;
 
-/// What S2 claims.
 const CLAIM: Claim = Claim {
     id: "S2",
     sentence: "The ConsumeQueues hold exactly the log's records, in order, each with its address, \
@@ -53,7 +52,8 @@ impl Invariant for QueuesMirrorTheLog {
     }
 }
 
-/// Checks every entry, and that every record has one that `must_have` one.
+/// Checks every queue entry against the log, and checks that each record for which `must_have`
+/// returns true has an entry.
 fn check(
     world: &World<'_>,
     disk: &NodeDisk,
@@ -75,7 +75,7 @@ fn check(
                 continue;
             }
             let wrong = wrong(world, disk, key, entry);
-            // Its bits have turned, and no reader came by since who would have it made anew.
+            // The entry is corrupt, and no read has triggered its rebuild yet.
             if wrong.is_some() && is_entry_struck(key, entry.offset) {
                 continue;
             }
@@ -90,8 +90,8 @@ fn check(
         if named.contains(&record.address) || !readable.contains(&record.address) {
             continue;
         }
-        // One that is damaged is passed over when its queue is filled again.
-        // So is one that one misdirected write took and another brought back.
+        // A queue rebuild skips a corrupt record. That includes a record that one misdirected write
+        // overwrote and a later one restored.
         let strikes = world.ledger.of(&disk.node).filter(|it| it.fault.strikes(&record.span()));
         let is_damaged = strikes.count() > usize::from(record.is_sound());
         let key = (record.topic.clone(), record.queue_id);
@@ -109,7 +109,7 @@ fn check(
     }
 }
 
-/// What is wrong with an entry.
+/// Describes how a queue entry differs from its record, if it does.
 fn wrong(
     world: &World<'_>,
     disk: &NodeDisk,
@@ -146,13 +146,13 @@ mod tests {
         [0, 1, 2].map(|op| Identity::new(1, op, 0))
     }
 
-    /// The whole log, and only the first entry of the queue.
+    /// Returns a disk with the whole log but only the first queue entry.
     fn lagging() -> NodeDisk {
         changed(image(&ids()), QUEUE, |bytes| bytes[20..].fill(0))
     }
 
     #[test]
-    fn behind_damage_nothing_is_judged_if_the_log_rotted_and_everything_if_not() {
+    fn check_stops_at_corruption_only_if_it_was_injected() {
         let gone = changed(image(&ids()[..2]), LOG, |bytes| bytes[address(1) as usize + 4] ^= 1);
         let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
         run.fault(Fault::BitRot { path: LOG.into(), offset: address(1) + 4, len: 1 });
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_mirrors_its_log_is_fine_and_new_records_may_lag_after_a_start() {
+    fn matching_queue_passes_and_new_records_may_lag_after_startup() {
         let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
         run.restart(Fault::ProcessKill, lagging(), disk(&ids()));
         run.restart(Fault::ProcessKill, disk(&ids()[..1]), lagging());
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_that_is_not_dispatched_is_caught() {
+    fn undispatched_tail_fails() {
         let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
         run.restart(Fault::ProcessKill, lagging(), lagging());
         run.assert_red(&[]);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_excuses_what_is_not_dispatched_and_nothing_else() {
+    fn failed_fsync_excuses_only_missing_entries() {
         let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
         run.fault(Fault::SyncError { path: LOG.into() });
         run.quiet(&[lagging()]);
@@ -192,18 +192,18 @@ mod tests {
         run.assert_red(&[]);
     }
 
-    /// The second entry, wrong in its byte `at`.
+    /// Returns a disk whose second queue entry is corrupt at byte `at` of the queue file.
     fn disk_with(at: usize) -> NodeDisk {
         changed(image(&ids()), QUEUE, |bytes| bytes[at] ^= 1)
     }
 
-    /// A page of the log that was misdirected, from this byte on.
+    /// Returns a misdirected write of the log page that starts at `offset`.
     fn misdirected(offset: u64) -> Fault {
         Fault::Misdirected { path: LOG.into(), offset, len: 4_096 }
     }
 
     #[test]
-    fn a_place_is_filled_in_a_log_that_was_struck_and_never_over_a_record() {
+    fn filler_is_allowed_only_in_a_corrupt_log_and_without_a_record() {
         let filler = |at: usize| {
             let write = move |bytes: &mut Vec<u8>| {
                 bytes.resize(bytes.len().max(20 * (at + 1)), 0);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_damaged_record_that_was_struck_may_lack_its_entry() {
+    fn only_a_corrupted_record_may_lack_its_entry() {
         let run_of = |struck: u64, damaged: bool| {
             let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
             run.fault(misdirected(address(struck)));
@@ -240,13 +240,13 @@ mod tests {
         run_of(7, true).assert_red(&[]);
     }
 
-    /// The whole log, and all but the last entry of the queue.
+    /// Returns a disk image with the whole log and all but the last queue entry.
     fn lagging_by_one() -> DiskImage {
         changed(image(&ids()), QUEUE, |bytes| bytes[40..].fill(0)).image
     }
 
     #[test]
-    fn only_an_entry_whose_bits_turned_may_lead_astray() {
+    fn only_a_corrupted_entry_may_be_wrong() {
         let run_of = |struck: u64, wrong: usize| {
             let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
             run.fault(Fault::BitRot { path: QUEUE.into(), offset: struck, len: 1 });
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_record_that_was_struck_may_have_another_tag() {
+    fn only_a_corrupted_record_may_have_another_tag() {
         let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
         run.fault(misdirected(address(2) - 1));
         run.quiet(&[disk_with(39)]);
@@ -272,11 +272,11 @@ mod tests {
     }
 
     #[test]
-    fn zeros_and_strays_end_a_log_only_where_it_was_struck() {
+    fn zeros_and_misplaced_records_end_the_check_only_at_injected_corruption() {
         let zeros = |bytes: &mut Vec<u8>| bytes[address(2) as usize..].fill(0);
         let stray = |bytes: &mut Vec<u8>| bytes[address(2) as usize + 35] ^= 1;
         let lost = [changed(image(&ids()), LOG, zeros), changed(image(&ids()), LOG, stray)];
-        // What stands behind a stray is not judged, either.
+        // Records after a misplaced record are not checked either.
         let lost = lost.map(|disk| changed(disk.image, QUEUE, |bytes| bytes[51] ^= 1));
         for disk in &lost {
             let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn each_field_of_an_entry_is_compared() {
-        // Size, tag's code.
+        // Corrupt the size, and then the tag hash.
         for at in [31, 39] {
             let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
             run.quiet(&[disk_with(at)]);

@@ -1,14 +1,13 @@
-//! S5: every record is whole, and nothing stands behind the last.
+//! S5: every record in the log is valid, and only zeros follow the last record.
 
 use crate::disk::{NodeDisk, Stop};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct RecordsAreSound;
 
-/// What S5 claims.
 const CLAIM: Claim = Claim {
     id: "S5",
     sentence: "In a log that serves, every record's magic, size, address and checksum hold, and \
@@ -49,7 +48,7 @@ impl Invariant for RecordsAreSound {
             return;
         }
         let log = &recovery.after.log;
-        // Damage at the end is told already.
+        // If the scan stopped at corruption, `check` has already reported it.
         if log.stop == Stop::Clean {
             found.check(log.residue.is_none(), [], || {
                 format!("the log ends at {} and old bytes stand at {:?}", log.end, log.residue)
@@ -83,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_log_is_fine_and_rot_is_not_the_stores_fault() {
+    fn valid_log_passes_and_injected_corruption_is_skipped() {
         let mut run = Run::new(RecordsAreSound, Flush::Sync);
         let flipped = || changed(image(&ids()), LOG, |bytes| bytes[88] ^= 1);
         run.restart(Fault::ProcessKill, flipped(), disk(&ids()));
@@ -93,8 +92,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_checksum_address_and_tail_are_caught() {
-        // The body's first byte, the last of the physical offset, and a stale byte behind the end.
+    fn wrong_checksum_offset_or_stale_tail_fails() {
+        // Corrupt the first byte of the body, the last byte of the physical offset, and a byte
+        // after the end of the log.
         for at in [88, 35, address(2) as usize + 90] {
             let mut run = Run::new(RecordsAreSound, Flush::Sync);
             let wrong = changed(image(&ids()), LOG, |bytes| bytes[at] ^= 1);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_ends_in_damage_is_caught() {
+    fn log_that_ends_in_corruption_fails() {
         let mut run = Run::new(RecordsAreSound, Flush::Sync);
         run.quiet(&[changed(image(&ids()), LOG, |bytes| bytes[4] ^= 1)]);
         run.assert_red(&[]);

@@ -1,4 +1,4 @@
-//! S1: recovering what was just recovered changes nothing.
+//! S1: recovery is idempotent.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,13 @@ use crate::disk::{DiskImage, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct RecoveryIsIdempotent {
-    /// What the last start of each node left.
+    /// The disk of each node as its last recovery left it.
     last: BTreeMap<String, NodeDisk>,
 }
 
-/// What S1 claims.
 const CLAIM: Claim = Claim {
     id: "S1",
     sentence: "recover(recover(d)) = recover(d), byte for byte.",
@@ -31,7 +30,8 @@ impl Invariant for RecoveryIsIdempotent {
     }
 
     fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        // What the device did to the first recovery's writes is no work of the second.
+        // If the device corrupted the first recovery's writes, the second recovery may legitimately
+        // differ.
         let mut since_end =
             world.ledger.of(recovery.node()).rev().take_while(|entry| !entry.fault.ends());
         let is_struck = world.ledger.is_struck_since_end(recovery.node(), &(0..u64::MAX))
@@ -44,7 +44,8 @@ impl Invariant for RecoveryIsIdempotent {
             check(&recovery.after, again, found);
         }
         let last = self.last.insert(recovery.node().to_owned(), recovery.after.clone());
-        // What was deleted since is left out by the second one.
+        // The second recovery omits queues that were deleted in between, so require equal
+        // deletions.
         let is_same = |last: NodeDisk| {
             last.deleted == recovery.before.deleted
                 && difference(&last.image, &recovery.before.image).is_none()
@@ -63,7 +64,8 @@ fn check(first: &NodeDisk, second: &NodeDisk, found: &mut Found) {
     });
 }
 
-/// The first file of the store that differs, and where.
+/// Returns the first CommitLog or ConsumeQueue file that differs, with the offset of the
+/// difference.
 fn difference<'a>(first: &'a DiskImage, second: &'a DiskImage) -> Option<(&'a str, usize)> {
     let counts =
         |path: &&String| path.split('/').any(|dir| matches!(dir, "commitlog" | "consumequeue"));
@@ -93,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_bytes_are_fine_and_a_prepared_file_does_not_count() {
+    fn identical_bytes_pass_and_a_preallocated_file_is_ignored() {
         let mut run = Run::new(RecoveryIsIdempotent::default(), Flush::Sync);
         let next = "store/commitlog/00000000000000000630";
         let prepared = changed(image(&ids()), next, |bytes| bytes.resize(630, 0));
@@ -105,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_recovery_that_changes_something_is_caught() {
+    fn second_recovery_that_changes_a_file_fails() {
         let moved = || changed(image(&ids()), QUEUE, |bytes| bytes[27] += 1);
         let mut run = Run::new(RecoveryIsIdempotent::default(), Flush::Sync);
         run.restart(Fault::ProcessKill, disk(&[]), disk(&ids()));
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_struck_the_first_recovery_excuses_the_second_and_an_older_strike_does_not() {
+    fn only_corruption_during_the_first_recovery_excuses_the_second() {
         let moved = || changed(image(&ids()), QUEUE, |bytes| bytes[27] += 1);
         let struck = || Fault::Misdirected { path: LOG.into(), offset: 0, len: 4_096 };
         let end = RecoveryEnd::Started;

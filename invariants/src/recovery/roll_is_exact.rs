@@ -1,18 +1,18 @@
-//! S10: files of the log are filled to their end, and rolled no sooner than they must be.
+//! S10: the log rolls to a new segment only when a record does not fit, and pads the old segment to
+//! its end.
 
 use crate::disk::{Blank, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// What must stay free behind a record: the head of a blank, in bytes.
+/// The bytes that must remain free after a record, for the header of the end-of-segment marker.
 const BLANK_HEAD_LEN: u64 = 8;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S10, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct RollIsExact;
 
-/// What S10 claims.
 const CLAIM: Claim = Claim {
     id: "S10",
     sentence: "A log file that the log went on behind ends in a blank that fills it, with zeros \
@@ -49,15 +49,16 @@ fn wrong(blank: &Blank) -> Option<String> {
     None
 }
 
-/// Whether the log went on in the next file although the record fits into this one.
+/// Describes a premature roll: the log moved to the next segment although the record fits in this
+/// one.
 fn early(world: &World<'_>, disk: &NodeDisk, blank: &Blank) -> Option<String> {
     let takes = |fault: &Fault| {
         matches!(fault, Fault::PowerLoss | Fault::PagesEvicted | Fault::DiskLost)
             || fault.is_disk_error()
-            // The next leader had the blank, and not the record behind it.
+            // The next leader had replicated the marker, but not the record after it.
             || *fault == Fault::Leads { held_to: blank.address + blank.left }
     };
-    // A slave's log is its master's, and was cut as that one was.
+    // A slave replicates its master's log and truncations, so consider the faults of all replicas.
     let copies = world.copies_with(&disk.node);
     if copies.iter().any(|copy| world.ledger.of(&copy.node).any(|entry| takes(&entry.fault))) {
         return None;
@@ -98,18 +99,18 @@ mod tests {
         (0..6).map(|op| Identity::new(1, op, 0)).collect()
     }
 
-    /// Where the blank of the first file begins.
+    /// The offset of the end-of-segment marker in the first segment.
     const BLANK: usize = 5 * RECORD_LEN as usize;
 
     #[test]
-    fn a_blank_that_fills_its_file_is_fine() {
+    fn marker_that_fills_its_segment_passes() {
         let mut run = Run::new(RollIsExact, Flush::Sync);
         run.quiet(&[disk(&ids())]);
         run.assert_green();
     }
 
     #[test]
-    fn a_blank_of_another_length_and_one_that_is_not_clean_are_caught() {
+    fn marker_with_a_wrong_length_or_nonzero_padding_fails() {
         for at in [BLANK + 3, SEGMENT_LEN as usize - 1] {
             let mut run = Run::new(RollIsExact, Flush::Sync);
             run.quiet(&[changed(image(&ids()), LOG, |bytes| bytes[at] ^= 1)]);
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_roll_although_the_record_fits_is_caught() {
+    fn premature_roll_fails() {
         let mut run = Run::new(RollIsExact, Flush::Sync);
         let early = changed(image(&ids()), LOG, |bytes| {
             let at = BLANK - RECORD_LEN as usize;

@@ -1,14 +1,13 @@
-//! S17: a start gives no place again that a durable message had.
+//! S17: recovery never makes the queue offset of a durable message available for reuse.
 
 use crate::disk::{NodeDisk, QueueKey, QueueScan};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S17, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct StartKeepsPlaces;
 
-/// What S17 claims.
 const CLAIM: Claim = Claim {
     id: "S17",
     sentence: "A start leaves each queue as long as the checkpoint vouched for, whatever became of \
@@ -45,7 +44,7 @@ impl Invariant for StartKeepsPlaces {
     }
 }
 
-/// The place behind the last entry of a record below `durable_to`.
+/// Returns the queue offset after the last entry whose record ends at or below `durable_to`.
 fn vouched(queue: &QueueScan, durable_to: u64) -> Option<u64> {
     let real = || queue.entries.iter().filter(|entry| !entry.is_filler());
     let rises = real().zip(real().skip(1)).all(|(one, next)| one.end() <= next.address);
@@ -54,7 +53,7 @@ fn vouched(queue: &QueueScan, durable_to: u64) -> Option<u64> {
 }
 
 fn kept(after: &NodeDisk, key: &QueueKey) -> u64 {
-    // A queue that was deleted goes on there, without a file that says so.
+    // A deleted queue resumes at its recorded offset, even though it has no queue file.
     let deleted = after.deleted.get(key).copied().unwrap_or(0);
     after.queues.get(key).map_or(0, QueueScan::max).max(deleted)
 }
@@ -73,7 +72,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{LOG, QUEUE, RECORD_LEN, Run, address, changed, checkpoint, image};
 
-    /// Three messages, the last of them damaged, and a checkpoint that vouches for all.
+    /// Returns a disk with three checkpointed messages, the last of which is corrupt.
     fn before() -> NodeDisk {
         vouched_for(3 * RECORD_LEN)
     }
@@ -95,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_keeps_its_length_is_fine_and_so_is_one_nobody_vouched_for() {
+    fn unchanged_queue_and_truncation_above_the_checkpoint_pass() {
         run(Fault::ProcessKill, before(), before()).assert_green();
         let young = vouched_for(3 * RECORD_LEN - 1);
         let after = cut(&young);
@@ -103,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_a_start_cuts_is_caught_also_if_nothing_is_left() {
+    fn truncating_or_removing_a_checkpointed_queue_fails() {
         run(Fault::ProcessKill, before(), cut(&before())).assert_red(&[]);
         let mut gone = before().image;
         gone.remove(QUEUE);
@@ -111,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn bits_of_an_entry_excuse_its_queue_and_bits_of_the_log_do_not() {
+    fn queue_corruption_excuses_truncation_and_log_corruption_does_not() {
         let struck = |path: &str, offset| Fault::BitRot { path: path.into(), offset, len: 1 };
         run(struck(QUEUE, 24), before(), cut(&before())).assert_no_violation();
         run(struck(LOG, address(2) + 4), before(), cut(&before())).assert_red(&[]);

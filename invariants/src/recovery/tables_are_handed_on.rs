@@ -1,4 +1,4 @@
-//! S16: what RocketMQ left in the configuration is handed on.
+//! S16: the metadata tables that RocketMQ left on the disk are preserved.
 
 use std::collections::BTreeSet;
 
@@ -7,11 +7,10 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::recovery::tables_are_whole;
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S16, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct TablesAreHandedOn;
 
-/// What S16 claims.
 const CLAIM: Claim = Claim {
     id: "S16",
     sentence: "The filters that RocketMQ left on a broker's disk are still there, and each delay \
@@ -23,7 +22,7 @@ const CLAIM: Claim = Claim {
              disks without any table.",
 };
 
-/// The tables that RocketMQ left on every broker's disk, and what is in them.
+/// The path and contents of each RocketMQ metadata table that every broker's disk starts with.
 pub const LEFT: [(&str, &str); 2] = [
     ("store/config/delayOffset.json", "{\n\t\"offsetTable\":{1:3,2:0,18:7\n\t}\n}"),
     (
@@ -68,14 +67,14 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     }
 }
 
-/// The delay levels that a table of their progress names; `None` when it is another table.
+/// Returns the delay levels in a delay offset table, or `None` if `table` is a different table.
 fn levels(table: &str) -> Option<BTreeSet<String>> {
     let table = table.strip_prefix("{\"offsetTable\":{")?.strip_suffix("}}")?;
     let level = |pair: &str| pair.split(':').next().map(str::to_owned);
     Some(table.split(',').filter_map(level).collect())
 }
 
-/// The text without its spaces.
+/// Returns `text` with all white space removed.
 fn bare(text: &str) -> String {
     text.split_whitespace().collect()
 }
@@ -102,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_in_another_dress_and_last_versions_are_fine() {
+    fn reformatted_table_and_backup_file_pass() {
         restarted_on(with(&LEFT)).assert_green();
         let written = "{\"offsetTable\":{1:0,2:4,3:1,18:0}}".to_owned();
         let backup = ("store/config/delayOffset.json.bak", written.as_str());
@@ -110,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_is_gone_or_empty_is_caught() {
+    fn missing_or_empty_table_fails() {
         restarted_on(with(&[LEFT[0]])).assert_red(&[]);
         let empty = ("store/config/delayOffset.json", "{\"offsetTable\":{}}");
         restarted_on(with(&[empty, LEFT[1]])).assert_red(&[]);

@@ -1,15 +1,14 @@
-//! S14: a configuration table is there, or the version before is.
+//! S14: after any crash, each metadata table or its backup is complete.
 
 use crate::disk::{NodeDisk, is_whole_json};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S14, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct TablesAreWhole;
 
-/// What S14 claims.
 const CLAIM: Claim = Claim {
     id: "S14",
     sentence: "Whatever a crash leaves, each of config/*.json is whole, or it is missing and its \
@@ -49,7 +48,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     }
 }
 
-/// Whether faults of the node's disk have reached its tables.
+/// Returns true if a failed fsync or corruption has affected the node's metadata tables.
 pub(super) fn are_struck(world: &World<'_>, node: &str) -> bool {
     world.ledger.of(node).any(|entry| match &entry.fault {
         Fault::SyncError { path } => is_table(path),
@@ -57,7 +56,7 @@ pub(super) fn are_struck(world: &World<'_>, node: &str) -> bool {
     })
 }
 
-/// Whether it is one of `config/*.json`.
+/// Returns true if `path` matches `config/*.json`.
 fn is_table(path: &str) -> bool {
     let mut parts = path.rsplit('/');
     parts.next().is_some_and(|name| name.ends_with(".json")) && parts.next() == Some("config")
@@ -76,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_tables_are_fine_and_so_are_other_files() {
+    fn complete_tables_and_other_files_pass() {
         for (name, text) in [
             ("topics.json", "{\"dataVersion\":{},\"topicConfigTable\":{}}"),
             ("consumerOffset.json.bak", "{\n\t\"offsetTable\":{\"t@g\":{0:7,1:4}}}"),
@@ -89,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_a_torn_and_a_zeroed_table_are_caught() {
+    fn empty_torn_or_zeroed_table_fails() {
         for (name, text) in [
             ("topics.json", ""),
             ("topics.json", "{\"dataVersion\":{"),

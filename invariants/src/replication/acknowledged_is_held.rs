@@ -1,4 +1,4 @@
-//! H2: a slave holds what it has confirmed.
+//! H2: a message that a synchronous pair acknowledged is on both disks.
 
 use crate::history::Sent;
 use crate::invariant::{Claim, Found, Invariant};
@@ -7,11 +7,10 @@ use crate::outcome::Class;
 use crate::promise::{Broker, Replication};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant H2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AcknowledgedIsHeld;
 
-/// What H2 claims.
 const CLAIM: Claim = Claim {
     id: "H2",
     sentence: "What a synchronous master with one slave has answered with OK stands on both disks when \
@@ -57,7 +56,7 @@ impl Invariant for AcknowledgedIsHeld {
     }
 }
 
-/// Whether a message was answered with all that was promised before the node ended.
+/// Returns true if the message was acknowledged with the full guarantee before the node exited.
 fn is_answered(sent: &Sent, end: &Entry) -> bool {
     let answered_ms = sent.ended.as_ref().map(|ended| ended.at_ms);
     sent.class() == Class::Ok && sent.waits && answered_ms.is_some_and(|it| it < end.at_ms)
@@ -69,7 +68,8 @@ mod tests {
     use crate::identity::Identity;
     use crate::testing::{Run, disk};
 
-    /// A pair that has answered for two messages; then this node is killed with so many on its disk.
+    /// Returns a run in which a pair acknowledges two messages, and one node is then killed with
+    /// `messages` of them on its disk.
     fn killed(messages: usize) -> Run {
         let mut run = Run::pair_in_sync(AcknowledgedIsHeld);
         let ids: Vec<Identity> = (0..2).map(|op| run.send(op, u64::from(op))).collect();
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_holds_both_is_fine_and_one_that_lacks_the_second_is_caught() {
+    fn replica_with_both_messages_passes_and_a_missing_message_fails() {
         killed(2).assert_green();
         killed(1).assert_red(&[2, 3]);
     }

@@ -1,4 +1,4 @@
-//! H1: the copies of a log are the same log.
+//! H1: all replicas of a log are identical.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,10 @@ use crate::disk::{NodeDisk, Record};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant H1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct CopiesAgree;
 
-/// What H1 claims.
 const CLAIM: Claim = Claim {
     id: "H1",
     sentence: "Once faults have ended, every copy of a log holds the same bytes at the same offsets, \
@@ -46,7 +45,7 @@ impl Invariant for CopiesAgree {
     }
 }
 
-/// Where two logs differ, if they do.
+/// Describes the first difference between two logs, if any.
 fn difference(one: &NodeDisk, other: &NodeDisk) -> Option<String> {
     if one.log.end != other.log.end {
         return Some(format!("one ends at {}, the other at {}", one.log.end, other.log.end));
@@ -74,7 +73,7 @@ mod tests {
         NodeDisk::new(node, image(&ids))
     }
 
-    /// The end of a run whose two copies hold these.
+    /// Returns a finished run whose master and slave have the given disks.
     fn end(master: NodeDisk, slave: NodeDisk) -> Run {
         let mut run = Run::pair(CopiesAgree);
         run.quiet(&[master, slave]);
@@ -82,12 +81,12 @@ mod tests {
     }
 
     #[test]
-    fn two_logs_that_are_the_same_are_fine() {
+    fn identical_logs_pass() {
         end(disk("n", 7), disk("slave", 7)).assert_green();
     }
 
     #[test]
-    fn a_slave_that_lacks_the_end_or_holds_something_else_is_caught() {
+    fn shorter_or_different_slave_log_fails() {
         end(disk("n", 7), disk("slave", 6)).assert_red(&[]);
         let other = changed(disk("slave", 7).image, LOG, |log| log[90] ^= 1);
         end(disk("n", 7), NodeDisk { node: "slave".into(), ..other }).assert_red(&[]);

@@ -1,4 +1,4 @@
-//! H4: a copy gives up nothing that its master has.
+//! H4: a replica never truncates records that its master has.
 
 use std::ops::Range;
 
@@ -9,11 +9,10 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant H4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct CutsAreNeeded;
 
-/// What H4 claims.
 const CLAIM: Claim = Claim {
     id: "H4",
     sentence: "A log that went another way than its master's is cut where the two part, and not before: \
@@ -52,8 +51,8 @@ impl Invariant for CutsAreNeeded {
     }
 }
 
-/// Whether the copy began to lead with what stood there: it was promoted before the cut, of which only the
-/// preparations were made.
+/// Returns true if the replica became leader with the data at `from`. In that case it had only
+/// prepared the truncation when it was promoted.
 fn was_kept(world: &World<'_>, node: &str, from: u64) -> bool {
     world.ledger.of(node).any(|entry| match entry.fault {
         Fault::Leads { held_to } => held_to > from && held_to < u64::MAX,
@@ -61,7 +60,7 @@ fn was_kept(world: &World<'_>, node: &str, from: u64) -> bool {
     })
 }
 
-/// The first record of each part that was cut off, and where it stood.
+/// Returns the first record of each saved truncated tail, with its former range in the log.
 fn cuts(disk: &NodeDisk) -> impl Iterator<Item = (Range<u64>, Bytes)> {
     disk.image.iter().filter_map(|(path, bytes)| {
         let (directory, name) = path.rsplit_once('/')?;
@@ -78,7 +77,8 @@ mod tests {
     use crate::identity::Identity;
     use crate::testing::{Run, address, image, record};
 
-    /// The end of a run whose slave cut off this record, the third of its log.
+    /// Returns a finished run whose slave truncated the record `cut` at the third position of its
+    /// log.
     fn end(cut: Vec<u8>) -> Run {
         let mut run = Run::pair(CutsAreNeeded);
         cut_off(&mut run, cut);
@@ -94,17 +94,17 @@ mod tests {
     }
 
     #[test]
-    fn what_another_record_replaced_was_rightly_cut_off() {
+    fn truncating_a_divergent_record_passes() {
         end(record(Identity::new(0, 9, 0), 2, address(2))).assert_green();
     }
 
     #[test]
-    fn what_came_again_was_not() {
+    fn truncating_a_record_that_the_master_has_fails() {
         end(record(Identity::new(0, 2, 0), 2, address(2))).assert_red(&[]);
     }
 
     #[test]
-    fn a_slave_that_is_promoted_keeps_what_it_was_about_to_cut() {
+    fn promoted_slave_keeps_the_tail_it_was_about_to_truncate() {
         let mut run = Run::pair(CutsAreNeeded);
         run.fault_on("slave", Fault::Leads { held_to: address(3) });
         cut_off(&mut run, record(Identity::new(0, 2, 0), 2, address(2)));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_may_go_when_all_lose_their_power() {
+    fn power_loss_on_all_replicas_may_undo_a_truncation() {
         let mut run = Run::pair(CutsAreNeeded);
         run.fault(Fault::PowerLoss);
         run.fault_on("slave", Fault::PowerLoss);

@@ -1,4 +1,4 @@
-//! H3: what counts as stored does not shrink while its master lives.
+//! H3: a queue's maximum offset never decreases while its master is running.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{SETTLE_MS, World};
 
-/// So long clients may go on with a route that leads elsewhere, in ms.
+/// How long clients may keep using a stale route, in ms.
 const ROUTE_MS: u64 = 60_000;
 
-/// What a master said last of the end of a queue.
+/// The maximum offset that a master last reported for a queue.
 #[derive(Clone, Debug)]
 struct Told {
     node: String,
@@ -22,13 +22,12 @@ struct Told {
     event: usize,
 }
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant H3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct EndIsSteady {
     told: BTreeMap<MessageQueue, Told>,
 }
 
-/// What H3 claims.
 const CLAIM: Claim = Claim {
     id: "H3",
     sentence: "While a master lives, the end that it says a queue has never falls, whatever becomes of \
@@ -75,7 +74,8 @@ impl Invariant for EndIsSteady {
     }
 }
 
-/// Whether since a while before that answer nothing struck any node but slaves of the queue's broker.
+/// Returns true if all faults since shortly before the response `told` affected only slaves of the
+/// queue's broker.
 fn is_steady(world: &World<'_>, queue: &MessageQueue, told: &Told) -> bool {
     let copies = world.copies_of(queue);
     let is_slave = |node: &str| node != told.node && copies.iter().any(|copy| copy.node == node);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_rises_and_one_that_falls_with_its_master_are_fine() {
+    fn increase_and_decrease_after_a_master_crash_pass() {
         let mut run = Run::pair(EndIsSteady::default());
         ask(&mut run, 5);
         run.pass(10);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_falls_while_its_master_lives_is_caught() {
+    fn decrease_while_the_master_runs_fails() {
         let mut run = Run::pair(EndIsSteady::default());
         let before = ask(&mut run, 5);
         run.pass(10);

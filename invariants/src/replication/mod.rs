@@ -1,4 +1,4 @@
-//! H: masters and slaves.
+//! The H family: replication between masters and slaves.
 
 mod acknowledged_is_held;
 mod copies_agree;
@@ -10,7 +10,7 @@ mod tables_follow;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<copies_agree::CopiesAgree>::default(),

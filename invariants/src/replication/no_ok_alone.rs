@@ -1,4 +1,4 @@
-//! H5: whoever is gone has confirmed nothing.
+//! H5: a synchronous master does not acknowledge a message while all its slaves are down.
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
@@ -7,11 +7,10 @@ use crate::outcome::Class;
 use crate::promise::{Replica, Replication};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant H5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NoOkAlone;
 
-/// What H5 claims.
 const CLAIM: Claim = Claim {
     id: "H5",
     sentence: "While all slaves of a synchronous master are down, it answers no message with OK that was \
@@ -37,7 +36,7 @@ impl Invariant for NoOkAlone {
         let was_away = |copy: &&Replica| {
             let mut since = world.ledger.of(&copy.node);
             let is_back = |at_ms: u64| (sent.started_ms..=event.at_ms).contains(&at_ms);
-            // Within one millisecond a slave may confirm and die.
+            // A slave can acknowledge and die within the same millisecond.
             world.was_down(copy, sent.started_ms.saturating_sub(1))
                 && !since.any(|entry| entry.fault == Fault::Started && is_back(entry.at_ms))
         };
@@ -55,7 +54,7 @@ mod tests {
     use crate::testing::{Run, placed};
 
     #[test]
-    fn ok_is_caught_while_the_slave_is_down_and_fine_before_and_after() {
+    fn ok_response_fails_only_while_the_slave_is_down() {
         let mut run = Run::pair_in_sync(NoOkAlone);
         run.send(0, 0);
         let under_way = run.begin(1);

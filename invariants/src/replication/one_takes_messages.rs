@@ -1,4 +1,4 @@
-//! H6: a slave takes no messages from producers.
+//! H6: only one replica of a broker accepts messages from producers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,14 +12,14 @@ use crate::outcome::Class;
 use crate::promise::Replication;
 use crate::world::{SETTLE_MS, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant H6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OneTakesMessages {
-    /// By broker name, the address that its messages name, since when, and the event that said so.
+    /// For each broker name, the address in its message ids, with the time and event index of its
+    /// first observation.
     takes: BTreeMap<String, (SocketAddr, u64, usize)>,
 }
 
-/// What H6 claims.
 const CLAIM: Claim = Claim {
     id: "H6",
     sentence: "Of the copies of a broker one takes messages, until another is said to lead.",
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn another_one_after_a_change_is_fine() {
+    fn new_address_after_a_leader_change_passes() {
         let mut run = Run::pair(OneTakesMessages::default());
         stored_at(&mut run, 0, "10.0.0.1:10911");
         stored_at(&mut run, 1, "10.0.0.1:10911");
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn another_one_without_a_change_is_caught() {
+    fn new_address_without_a_leader_change_fails() {
         let mut run = Run::pair(OneTakesMessages::default());
         let first = stored_at(&mut run, 0, "10.0.0.1:10911");
         let second = stored_at(&mut run, 1, "10.0.0.2:10911");

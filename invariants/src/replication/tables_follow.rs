@@ -1,4 +1,4 @@
-//! H7: a slave knows the topics, the deletions and the progress of its master.
+//! H7: every replica has its master's topics, topic deletions and committed offsets.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,10 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant H7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct TablesFollow;
 
-/// What H7 claims.
 const CLAIM: Claim = Claim {
     id: "H7",
     sentence: "Once faults have ended, every copy of a broker knows each topic that has a queue, which \
@@ -53,7 +52,7 @@ impl Invariant for TablesFollow {
 fn check_topics(disk: &NodeDisk, found: &mut Found) {
     let image = table(disk, "topics.json");
     let text = image.values().next().map(|text| String::from_utf8_lossy(text).into_owned());
-    // Topics of the system are not in the table, and that of a deleted one's queue may be gone.
+    // System topics are not in the table, and the topic of a deleted queue may be absent.
     let is_in_it = |topic: &str| !message::topic::is_system(topic);
     let keys =
         disk.queues.keys().filter(|key| is_in_it(&key.0) && !disk.deleted.contains_key(*key));
@@ -80,11 +79,12 @@ fn check_deletions(world: &World<'_>, (disk, disks): (&NodeDisk, &[NodeDisk]), f
 }
 
 fn check_offsets(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-    // What cannot be read is S14's.
+    // S14 reports a file that cannot be parsed.
     let Ok(stored) = consumer_offsets(&table(disk, "consumerOffset.json")) else { return };
     let stored = stored.unwrap_or_default();
     let now_ms = disk.looked_ms.unwrap_or_else(|| world.now_ms());
-    // The least that was committed since the last commit that every copy must know.
+    // For each group and queue, the lowest offset since the last commit that every replica must
+    // have.
     let mut due: BTreeMap<(&str, &MessageQueue), (usize, u64)> = BTreeMap::new();
     for event in world.history.events() {
         let What::Committed { group, queue, offset } = &event.what else { continue };
@@ -115,12 +115,12 @@ mod tests {
     use crate::identity::Identity;
     use crate::testing::{Run, image, queue};
 
-    /// The end of a run whose group committed 7 a while ago and 9 just now.
+    /// Returns a finished run whose group committed offset 7 a while ago and offset 9 just now.
     fn end(topics: &str, offset: u64) -> (Run, usize) {
         end_with(topics, offset, None)
     }
 
-    /// The same with a master that has deleted a topic, and what its slave knows of that.
+    /// Like `end`, but the master has deleted a topic and `deleted` is the slave's `deleted.json`.
     fn end_with(topics: &str, offset: u64, deleted: Option<&str>) -> (Run, usize) {
         let mut run = Run::pair(TablesFollow);
         run.fault(Fault::Started);
@@ -149,12 +149,12 @@ mod tests {
     }
 
     #[test]
-    fn a_slave_that_knows_what_its_master_does_is_fine() {
+    fn slave_with_the_metadata_of_its_master_passes() {
         end("{\"t\":{}}", 7).0.assert_green();
     }
 
     #[test]
-    fn a_slave_that_did_not_hear_of_a_deletion_is_caught() {
+    fn slave_without_a_topic_deletion_fails() {
         let told = r#"{"topics":{"t":{"0":5}}}"#;
         let (run, _) = end_with("{\"t\":{}}", 7, Some(told));
         run.assert_no_violation();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slave_without_a_topic_or_without_progress_is_caught() {
+    fn slave_without_a_topic_or_offset_fails() {
         end("{\"tt\":{}}", 7).0.assert_red(&[]);
         let (run, event) = end("{\"t\":{}}", 6);
         run.assert_red(&[event]);

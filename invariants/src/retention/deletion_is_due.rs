@@ -1,15 +1,14 @@
-//! E1: nothing goes before its time, unless the disk has no room for it.
+//! E1: a segment is deleted before it expires only if the disk is almost full.
 
 use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Deletion, Fault};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant E1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DeletionIsDue;
 
-/// What E1 claims.
 const CLAIM: Claim = Claim {
     id: "E1",
     sentence: "A file of the log is deleted only when its newest record is older than what is \
@@ -21,8 +20,8 @@ const CLAIM: Claim = Claim {
              what came and went since the decision.",
 };
 
-/// Percent of the disk by which it may have emptied between the decision and the removal: other
-/// files, and the earlier files of the same pass.
+/// The percentage points by which disk usage may drop between the decision and the removal, because
+/// of other files and the earlier segments of the same cleanup pass.
 const USED_SLACK_PERCENT: u64 = 3;
 
 impl Invariant for DeletionIsDue {
@@ -58,7 +57,7 @@ mod tests {
     use crate::testing::{Run, deletion, disk};
 
     #[test]
-    fn what_is_old_and_what_has_no_room_may_go() {
+    fn deleting_an_expired_segment_or_on_a_full_disk_passes() {
         let mut run = Run::new(DeletionIsDue, Flush::Sync);
         run.fault(Fault::Deleted(deletion()));
         run.fault(Fault::Deleted(Deletion { at_ms: 2, used_percent: 86, ..deletion() }));
@@ -67,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_young_file_on_a_roomy_disk_is_caught() {
+    fn deleting_a_recent_segment_with_free_space_fails() {
         let mut run = Run::new(DeletionIsDue, Flush::Sync);
         run.fault(Fault::Deleted(Deletion { at_ms: 2, ..deletion() }));
         run.quiet(&[disk(&[])]);

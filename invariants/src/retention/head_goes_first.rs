@@ -1,14 +1,13 @@
-//! S11: deletion takes the oldest file, never a later one and never the one that is written.
+//! S11: retention deletes the oldest segment first, and never the active segment.
 
 use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant S11, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct HeadGoesFirst;
 
-/// What S11 claims.
 const CLAIM: Claim = Claim {
     id: "S11",
     sentence: "Deletion takes the log's files in order, and never the last that holds a record.",
@@ -43,7 +42,7 @@ mod tests {
     use crate::testing::{Run, deletion, disk};
 
     #[test]
-    fn the_oldest_may_go() {
+    fn deleting_the_oldest_segment_passes() {
         let mut run = Run::new(HeadGoesFirst, Flush::Sync);
         run.fault(Fault::Deleted(deletion()));
         run.quiet(&[disk(&[])]);
@@ -51,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn one_in_the_middle_and_the_one_that_is_written_are_caught() {
+    fn deleting_a_middle_or_active_segment_fails() {
         for wrong in
             [Deletion { older_left: true, ..deletion() }, Deletion { was_last: true, ..deletion() }]
         {

@@ -1,14 +1,13 @@
-//! E3: a reader that lags behind the deletion is told, and where to go on.
+//! E3: a reader whose offset was deleted by retention is redirected to the queue's minimum offset.
 
 use crate::history::{Event, PullStatus, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant E3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct LaggingReaderIsTold;
 
-/// What E3 claims.
 const CLAIM: Claim = Claim {
     id: "E3",
     sentence: "A pull below the queue's lowest offset is told so, and lands on that offset.",
@@ -58,14 +57,14 @@ mod tests {
     }
 
     #[test]
-    fn landing_on_the_lowest_offset_is_fine() {
+    fn redirect_to_the_minimum_offset_passes() {
         let mut run = Run::new(LaggingReaderIsTold, Flush::Sync);
         run.event(pulled(PullStatus::Illegal, 7));
         run.assert_green();
     }
 
     #[test]
-    fn being_told_nothing_or_a_wrong_place_is_caught() {
+    fn missing_or_wrong_redirect_fails() {
         for wrong in [pulled(PullStatus::NotFound, 3), pulled(PullStatus::Illegal, 0)] {
             let mut run = Run::new(LaggingReaderIsTold, Flush::Sync);
             let event = run.event(wrong);

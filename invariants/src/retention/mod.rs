@@ -1,4 +1,4 @@
-//! E: what is deleted, and what follows.
+//! The E family: retention deletes the right data, and queues and readers stay consistent with it.
 
 mod deletion_is_due;
 mod head_goes_first;
@@ -9,7 +9,7 @@ mod space_is_freed;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<deletion_is_due::DeletionIsDue>::default(),

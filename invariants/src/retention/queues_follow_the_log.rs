@@ -1,15 +1,14 @@
-//! E2: the queues follow what was deleted of the log.
+//! E2: ConsumeQueue files are deleted after the log segments that they point to.
 
 use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant E2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct QueuesFollowTheLog;
 
-/// What E2 claims.
 const CLAIM: Claim = Claim {
     id: "E2",
     sentence: "When all is quiet, no file of a queue but its last points below the log's start \
@@ -20,8 +19,8 @@ const CLAIM: Claim = Claim {
              yet. The index is not judged.",
 };
 
-/// How long after a deletion the queues have followed, in ms: the pass goes on for at most ten
-/// segments with 100 ms behind each, and the queues come then.
+/// The time after a segment deletion by which the queues must be cleaned, in ms. A cleanup pass
+/// deletes at most ten segments, waits 100 ms after each, and then cleans the queues.
 const FOLLOW_MAX_MS: u64 = 2_000;
 
 impl Invariant for QueuesFollowTheLog {
@@ -67,8 +66,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, deletion, disk};
 
-    /// A disk whose log starts at 1,000 and whose queue holds so many entries, the first `stale`
-    /// of which point below.
+    /// Returns a disk whose log starts at 1,000 and whose queue has `count` entries from offset
+    /// `first`. The first `stale` entries point below the start of the log.
     fn left(first: u64, stale: u64, count: u64) -> NodeDisk {
         let mut disk = disk(&[]);
         disk.log.start = 1_000;
@@ -85,7 +84,8 @@ mod tests {
         disk
     }
 
-    /// A run that deleted what lies below 1,000, so long before its end, and left this.
+    /// Returns a run that deleted the log below 1,000, continued for `since_ms`, and ended with the
+    /// disk `left`.
     fn run(since_ms: u64, left: NodeDisk) -> Run {
         let mut run = Run::new(QueuesFollowTheLog, Flush::Sync);
         run.fault(Fault::Deleted(deletion()));
@@ -96,14 +96,14 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_the_first_file_and_all_of_the_last_may_be_stale() {
+    fn partly_stale_first_file_and_stale_last_file_pass() {
         for (first, stale, count) in [(0, 19, 45), (20, 20, 20), (40, 0, 7)] {
             run(FOLLOW_MAX_MS, left(first, stale, count)).assert_green();
         }
     }
 
     #[test]
-    fn a_file_that_nobody_needs_is_caught_once_there_was_time() {
+    fn fully_stale_file_fails_after_the_grace_period() {
         run(FOLLOW_MAX_MS, left(0, 21, 45)).assert_red(&[]);
         run(FOLLOW_MAX_MS - 1, left(0, 21, 45)).assert_no_violation();
     }

@@ -1,15 +1,14 @@
-//! E5: a reader sees whole stretches of a queue, also while its files go.
+//! E5: a pull returns consecutive offsets, even while retention deletes segments.
 
 use crate::history::{Event, PullStatus, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant E5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ReaderMeetsNoGap;
 
-/// What E5 claims.
 const CLAIM: Claim = Claim {
     id: "E5",
     sentence: "While a node deletes, a pull gives a stretch of its queue that begins where it was \
@@ -39,7 +38,7 @@ impl Invariant for ReaderMeetsNoGap {
                 let stretch = pull.from.0..pull.from.0 + offsets.len() as u64;
                 pull.next.0 == stretch.end && offsets.iter().copied().eq(stretch)
             }
-            // Nothing is passed over without being shown: there is no filter.
+            // The reader has no filter, so the broker must not skip any message.
             PullStatus::NoMatch => false,
             PullStatus::NotFound | PullStatus::Illegal => offsets.is_empty(),
         };
@@ -67,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn stretches_without_a_gap_are_fine() {
+    fn consecutive_offsets_pass() {
         let mut run = Run::new(ReaderMeetsNoGap, Flush::Sync);
         run.event(found(0, &[4], 9));
         run.fault(Fault::Deleted(deletion()));
@@ -77,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_at_the_start_within_and_at_the_end_is_caught() {
+    fn gap_at_the_start_middle_or_end_fails() {
         for (offsets, next) in [(&[5, 6][..], 7), (&[4, 6], 7), (&[4, 5], 7)] {
             let mut run = Run::new(ReaderMeetsNoGap, Flush::Sync);
             run.fault(Fault::Deleted(deletion()));

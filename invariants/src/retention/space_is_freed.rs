@@ -1,22 +1,23 @@
-//! E4: what is due goes soon.
+//! E4: retention soon deletes the segments that are due for deletion.
 
 use crate::disk::{NodeDisk, Room};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// How long a file may stay when it is due, in ms: some passes of the cleaner, of 10 s each.
+/// How long a segment may remain after it is due for deletion, in ms. This allows several cleanup
+/// passes, which run every 10 s.
 const FREED_MS_MAX: u64 = 60_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant E4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct SpaceIsFreed;
 
-/// By how much of a hundred the disk may be above its ratio: the end of the run itself writes, a
-/// table of a group that reads everything back for instance, and the next look is 10 s away.
+/// The percentage points by which disk usage may exceed the forced-deletion ratio. The end of the
+/// run itself writes data, such as the table entry of the read-back group, and the next cleanup
+/// pass can be 10 s away.
 const OVER_PERCENT_MAX: u64 = 1;
 
-/// What E4 claims.
 const CLAIM: Claim = Claim {
     id: "E4",
     sentence: "When all is quiet, a node that deletes at any hour keeps no file of its log, but \
@@ -71,15 +72,15 @@ fn can_be_judged(world: &World<'_>, node: &str, now_ms: u64) -> bool {
     runs && is_calm && !world.ledger.of(node).any(|entry| clock(&entry.fault))
 }
 
-/// A file of the log.
+/// A CommitLog segment that retention may delete.
 #[derive(Debug)]
 struct File {
-    /// When its newest record was stored, in ms.
+    /// The store timestamp of the segment's newest record, in ms.
     newest_ms: Option<u64>,
 }
 
-/// The files that may go, oldest first: all but the one that the log ends in, those behind it, and
-/// one before it, of which something may not be vouched for yet.
+/// Returns the segments that retention may delete, oldest first. It excludes the active segment,
+/// all later segments, and the previous segment, which may not be fully checkpointed yet.
 fn deletable(disk: &NodeDisk) -> Vec<File> {
     let bases = disk.log_files();
     let ends_in = bases.iter().rposition(|base| *base < disk.log.end.max(1)).unwrap_or(0);
@@ -99,7 +100,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, disk};
 
-    /// A disk with four files of records from the beginning of time.
+    /// Returns a disk with four segments of very old records.
     fn full(kept_ms: u64, used: u64) -> NodeDisk {
         let ids: Vec<Identity> = (0..17).map(|op| Identity::new(1, op % 10, 0)).collect();
         let room = Room { used, capacity: 100, kept_ms, forcible_percent: 85 };
@@ -116,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn young_files_on_a_roomy_disk_and_the_end_of_a_log_may_stay() {
+    fn recent_segments_and_the_active_segment_may_remain() {
         quiet(full(u64::MAX / 2, 86)).assert_green();
         let short = disk(&[Identity::new(1, 0, 0)]);
         let room = Room { used: 99, capacity: 100, kept_ms: 1, forcible_percent: 85 };
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_file_and_a_full_disk_are_caught() {
+    fn expired_segment_or_full_disk_fails() {
         quiet(full(1_000, 10)).assert_red(&[]);
         quiet(full(u64::MAX / 2, 87)).assert_red(&[]);
     }

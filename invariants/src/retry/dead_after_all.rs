@@ -1,4 +1,4 @@
-//! R3: a message is a dead letter after all its attempts, once, and as it was sent.
+//! R3: a message is dead-lettered only after all its retries, once, and unchanged.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant R3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DeadAfterAll {
-    /// How often a group failed on a message that had used all its retries, with the last event.
+    /// For each group and message, the number of failures of the final retry and the index of the
+    /// last such event.
     given_up: BTreeMap<(String, Identity), (usize, usize)>,
 }
 
-/// What R3 claims.
 const CLAIM: Claim = Claim {
     id: "R3",
     sentence: "A message ends among its group's dead letters when 16 retries have failed, not before, \
@@ -82,7 +82,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// So many dead letters of a message that failed `times` times with that count.
+    /// Returns a run with the dead letters `letters` of a message that failed `times` times with
+    /// retry count `failures`.
     fn dead(letters: &[Put], (times, failures): (usize, u32)) -> (Run, Vec<usize>) {
         let mut run = Run::new(DeadAfterAll::default(), Flush::Sync);
         let id = run.send(0, 0);
@@ -101,13 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn one_dead_letter_after_the_last_attempt_is_fine() {
+    fn one_dead_letter_per_final_failure_passes() {
         dead(&[Put::plain(0, 9)], (1, 16)).0.assert_green();
         dead(&[Put::plain(0, 9), Put::plain(0, 9)], (2, 16)).0.assert_green();
     }
 
     #[test]
-    fn one_too_early_a_second_one_and_another_message_are_caught() {
+    fn early_duplicate_or_changed_dead_letter_fails() {
         for (letters, failed) in [
             (vec![Put::plain(0, 9)], (1, 15)),
             (vec![Put::plain(0, 9), Put::plain(0, 9)], (1, 16)),

@@ -1,4 +1,4 @@
-//! R2: a message says how often its group has failed on it.
+//! R2: a message's retry count matches the number of times that its group failed on it.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,12 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant R2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct FailuresCount {
     failed: BTreeSet<(String, Identity, u32)>,
 }
 
-/// What R2 claims.
 const CLAIM: Claim = Claim {
     id: "R2",
     sentence: "A message comes with no failure the first time, and with k failures only to a group \
@@ -57,7 +56,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::{Run, queue, seen};
 
-    /// A message that failed the first time comes again and says that it failed so often.
+    /// Returns a run in which a message fails once and is redelivered with retry count `failures`.
     fn again(failures: u32) -> (Run, usize) {
         let mut run = Run::new(FailuresCount::default(), Flush::Sync);
         let id = run.send(0, 0);
@@ -70,12 +69,12 @@ mod tests {
     }
 
     #[test]
-    fn one_more_each_time_is_fine() {
+    fn incremented_retry_count_passes() {
         again(1).0.assert_green();
     }
 
     #[test]
-    fn a_count_that_stays_or_leaps_is_caught() {
+    fn unchanged_or_skipped_retry_count_fails() {
         for failures in [0, 2] {
             let (run, event) = again(failures);
             run.assert_red(&[event]);

@@ -1,4 +1,4 @@
-//! R: what a group fails on comes again, and is a dead letter at last.
+//! The R family: a failed message is redelivered, and finally becomes a dead letter.
 
 mod dead_after_all;
 mod failures_count;
@@ -9,17 +9,17 @@ mod waits_its_level;
 
 use crate::invariant::Invariant;
 
-/// Before a group: the topic of its retries.
+/// The prefix of a group's retry topic.
 const RETRY: &str = "%RETRY%";
-/// Before a group: the topic of its dead letters.
+/// The prefix of a group's dead-letter topic.
 const DEAD: &str = "%DLQ%";
-/// How often a message is tried again before it is a dead letter, where its group does not say.
+/// The default number of retries before a message becomes a dead letter.
 const ATTEMPTS: u32 = 16;
-/// The group that says so, and how often.
+/// The group that has its own retry limit, and that limit.
 const LIMITED: (&str, u32) = ("group-1000-twin", 3);
 
-/// The table with which every broker begins: one group has a number of attempts of its own, and
-/// another one says that it has RocketMQ's.
+/// The path and contents of the group table that every broker starts with. One group has its own
+/// retry limit, and another explicitly requests RocketMQ's default.
 pub const GROUPS: (&str, &str) = (
     "store/config/subscriptionGroup.json",
     r#"{"subscriptionGroupTable":{
@@ -27,13 +27,13 @@ pub const GROUPS: (&str, &str) = (
         "group-1001-twin":{"groupName":"group-1001-twin","retryMaxTimes":-1}}}"#,
 );
 
-/// How often this group gets a message again before it is a dead letter.
+/// Returns the number of retries that `group` gets before a message becomes a dead letter.
 fn attempts(group: &str) -> u32 {
     let (limited, attempts) = LIMITED;
     if group == limited { attempts } else { ATTEMPTS }
 }
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<waits_its_level::WaitsItsLevel>::default(),

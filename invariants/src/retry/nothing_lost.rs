@@ -1,4 +1,4 @@
-//! R7: what a group fails on comes again, or is a dead letter; it is never gone.
+//! R7: a failed message is redelivered or dead-lettered, and never lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,19 +12,20 @@ use crate::reused_place::{Cuts, Reach};
 use crate::taken::may_take;
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant R7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NothingLost {
-    /// What groups failed on, with the first and the last event.
+    /// The messages that each group failed on, with the indexes of the first and last failure
+    /// events.
     failed: BTreeMap<(String, Identity), (usize, usize)>,
     processed: BTreeSet<(String, Identity)>,
     drained_ms: Option<u64>,
-    /// Groups whose members want different things: what one of them fails on, the next one may pass by.
+    /// Groups whose consumers have different subscriptions. One consumer may skip a message that
+    /// another consumer failed on.
     mixed: BTreeSet<String>,
     cuts: Cuts,
 }
 
-/// What R7 claims.
 const CLAIM: Claim = Claim {
     id: "R7",
     sentence: "When all is quiet, a message that a group failed on was finished later, is one of its \
@@ -47,7 +48,8 @@ impl Invariant for NothingLost {
             What::JoinedLate { group, .. } => {
                 self.mixed.insert(group.clone());
             }
-            // Whoever leaves at the end may leave a message behind.
+            // Ignore failures after the drain, because a consumer that shuts down may leave a
+            // message unprocessed.
             What::Failed { group, id, .. }
                 if self.drained_ms.is_none() && !self.mixed.contains(group) =>
             {
@@ -76,7 +78,8 @@ impl Invariant for NothingLost {
                 .iter()
                 .filter_map(|record| Some((record.topic.strip_prefix(DEAD)?, record.id?)));
             kept.extend(dead);
-            // Nobody was there any more when its next attempt was due.
+            // Accept retries that were delivered after the drain, when no consumer was left to
+            // receive them.
             let left_ms = world.clock_at(disk, drained_ms).unwrap_or(u64::MAX);
             let late = disk.log.records.iter().filter(|record| record.store_timestamp >= left_ms);
             let late = late.filter_map(|it| Some((it.topic.strip_prefix(RETRY)?, it.id?)));
@@ -110,8 +113,8 @@ impl Invariant for NothingLost {
 }
 
 impl NothingLost {
-    /// Whether its broker may not have the message any more, or somebody may have passed it without
-    /// having seen it. Looks at the whole history, so it is asked last.
+    /// Returns true if the broker may have lost the message, or a consumer may have skipped its
+    /// reused offset. This scans the whole history, so call it after the cheaper checks.
     fn is_passed(&self, world: &World<'_>, id: Identity) -> bool {
         let sent = world.history.sent(id);
         let reach = || Reach::of(world.history.events(), &self.cuts);
@@ -128,7 +131,7 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// A message that failed once, and what stands in the log at the end.
+    /// Returns a run in which a message fails once and the final log contains the records `log`.
     fn failed(log: &[Put], fault: Option<Fault>) -> (Run, usize) {
         let mut run = Run::new(NothingLost::default(), Flush::Sync);
         let id = run.send(0, 0);
@@ -145,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn one_that_waits_or_is_dead_is_fine_and_a_loss_excuses() {
+    fn pending_retry_dead_letter_and_excused_loss_pass() {
         failed(&[Put::level(0, 3, 9).meant_for("%RETRY%g")], None).0.assert_green();
         failed(&[Put { topic: "%DLQ%g".into(), ..Put::plain(0, 9) }], None).0.assert_green();
         failed(&[], Some(Fault::DiskLost)).0.assert_no_violation();
     }
 
     #[test]
-    fn one_that_its_consumer_alone_had_is_excused() {
+    fn message_lost_while_its_consumer_had_it_is_excused() {
         let mut run = Run::new(NothingLost::default(), Flush::Sync);
         let id = run.send(0, 0);
         run.fault(Fault::DiskLost);
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_nowhere_is_caught() {
+    fn vanished_message_fails() {
         for log in
             [vec![], vec![Put::level(0, 3, 9)], vec![Put::level(0, 3, 9).meant_for("%RETRY%h")]]
         {

@@ -1,15 +1,14 @@
-//! R5: a retry is for the group that failed, and for no other.
+//! R5: a retry is delivered only to the group that failed on the message.
 
 use super::{DEAD, RETRY};
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant R5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OwnGroup;
 
-/// What R5 claims.
 const CLAIM: Claim = Claim {
     id: "R5",
     sentence: "A group gets the retries of its own failures only, and no dead letter.",
@@ -48,13 +47,13 @@ mod tests {
     }
 
     #[test]
-    fn what_the_group_failed_on_itself_is_fine() {
+    fn retry_of_the_same_group_passes() {
         from("%RETRY%g").0.assert_green();
         from("t").0.assert_green();
     }
 
     #[test]
-    fn a_retry_of_another_group_and_a_dead_letter_are_caught() {
+    fn retry_of_another_group_or_dead_letter_fails() {
         for topic in ["%RETRY%gg", "%DLQ%g"] {
             let (run, event) = from(topic);
             run.assert_red(&[event]);

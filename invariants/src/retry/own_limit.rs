@@ -1,15 +1,14 @@
-//! R11: a group that is configured with a number of attempts has that many.
+//! R11: the broker applies each group's configured retry limit.
 
 use super::{DEAD, RETRY, attempts};
 use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant R11, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OwnLimit;
 
-/// What R11 claims.
 const CLAIM: Claim = Claim {
     id: "R11",
     sentence: "A group's own number of attempts counts, and -1 stands for 16: no retry waits for a \
@@ -59,7 +58,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// A retry that waits, or a dead letter, of `group` that has failed so often.
+    /// Returns a run with a pending retry (or a dead letter, if `is_dead`) of `group` with retry
+    /// count `failures`.
     fn failed(group: &str, is_dead: bool, failures: u32) -> Run {
         let mut log = DelayedLog::default();
         log.put(match is_dead {
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn each_group_has_its_own_number_and_the_others_have_sixteen() {
+    fn configured_and_default_limits_pass() {
         for (group, attempts) in [("group-1000-twin", 3), ("group-1001-twin", 16), ("g", 16)] {
             failed(group, false, attempts).assert_green();
             failed(group, true, attempts).assert_green();
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_too_many_and_a_dead_letter_too_early_are_caught() {
+    fn extra_retry_or_early_dead_letter_fails() {
         for (group, attempts) in [("group-1000-twin", 3), ("group-1001-twin", 16), ("g", 16)] {
             failed(group, false, attempts + 1).assert_red(&[]);
             failed(group, true, attempts - 1).assert_red(&[]);

@@ -1,4 +1,4 @@
-//! R1: each retry waits longer than the one before.
+//! R1: each retry is delayed by the next higher delay level.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,17 +12,17 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant R1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct WaitsItsLevel {
-    /// When a group first failed on a message that had failed so often before, in ms of true time,
-    /// with the event.
+    /// The true time in ms and the event index of the first failure, by group, message and retry
+    /// count.
     failed: BTreeMap<(String, Identity, u32), (u64, usize)>,
-    /// The copies that a group was handed. One that cannot be handed back comes again without a copy.
+    /// The retry records that each group has received. If a send-back fails, the client redelivers
+    /// the same record without a new retry record.
     copies: BTreeSet<(String, MessageQueue, QueueOffset)>,
 }
 
-/// What R1 claims.
 const CLAIM: Claim = Claim {
     id: "R1",
     sentence: "The k-th retry of a message waits as long as level 2 + k: 10 s, 30 s, 1 min, up to \
@@ -32,7 +32,7 @@ const CLAIM: Claim = Claim {
              ours asks for another level. Messages that are owed.",
 };
 
-/// The level at which the retry waits that follows the `failures`-th failure.
+/// Returns the delay level of the retry that follows failure number `failures`.
 fn level(failures: u32) -> u32 {
     failures.saturating_add(2).min(LEVEL_MAX)
 }
@@ -54,12 +54,13 @@ impl Invariant for WaitsItsLevel {
                 }
                 let before = seen.failures.saturating_sub(1);
                 let Some(id) = seen.id.filter(|_| world.clocks_hold(event.at_ms)) else { return };
-                // What its broker lost cannot be handed back: its consumer tries it again itself.
+                // A message that the broker lost cannot be sent back, so the consumer retries it
+                // locally.
                 let sent = world.history.sent(id);
                 if sent.is_some_and(|sent| !world.owed(sent).is_must()) {
                     return;
                 }
-                // That it failed before is R2's.
+                // R2 checks that the earlier failure exists.
                 let Some((failed_ms, failed)) = self.failed.get(&(group.clone(), id, before))
                 else {
                     return;
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn the_second_retry_after_half_a_minute_is_fine() {
+    fn second_retry_after_thirty_seconds_passes() {
         retried_after(30_000).0.assert_green();
         let mut log = DelayedLog::default();
         log.put(Put { failures: 1, ..Put::level(0, 3, 1_000).meant_for("%RETRY%g") });
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_could_not_be_handed_back_may_come_again_soon() {
+    fn local_redelivery_after_a_failed_send_back_may_be_early() {
         let (mut run, _) = retried_after(30_000);
         let id = run.send(1, 1);
         let queue = message::MessageQueue { topic: "%RETRY%g".into(), ..queue() };
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_comes_earlier_or_waits_at_another_level_is_caught() {
+    fn early_retry_or_wrong_level_fails() {
         let (run, events) = retried_after(29_999);
         run.assert_red(&events);
         let mut log = DelayedLog::default();

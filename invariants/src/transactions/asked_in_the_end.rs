@@ -1,4 +1,4 @@
-//! T6: nobody forgets an undecided half message.
+//! T6: the broker keeps sending transaction checks for every pending half message.
 
 use super::forgotten::Questions;
 use crate::disk::NodeDisk;
@@ -6,13 +6,12 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T6, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AskedInTheEnd {
     questions: Questions,
 }
 
-/// What T6 claims.
 const CLAIM: Claim = Claim {
     id: "T6",
     sentence: "While a producer of its group is there, somebody is asked about every undecided half \
@@ -54,7 +53,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// A half message that was last asked about `before_ms` before everything had drained.
+    /// Returns a run with a half message whose last check was `before_ms` before the groups
+    /// drained.
     fn asked(before_ms: u64, fault: Option<Fault>) -> (Run, Vec<usize>) {
         let mut run = Run::new(AskedInTheEnd::default(), Flush::Sync);
         run.event(What::Answers { producer: "p-member-0.0".to_owned() });
@@ -75,13 +75,13 @@ mod tests {
     }
 
     #[test]
-    fn one_that_was_just_asked_about_is_fine_and_a_fault_gives_time() {
+    fn recent_check_passes_and_a_fault_extends_the_deadline() {
         asked(60_000, None).0.assert_green();
         asked(70_000, Some(Fault::ProcessKill)).0.assert_no_violation();
     }
 
     #[test]
-    fn one_that_is_forgotten_is_caught() {
+    fn missing_check_fails() {
         let (run, events) = asked(70_000, None);
         run.assert_red(&events);
     }

@@ -1,4 +1,4 @@
-//! T8: nobody is asked about what is decided.
+//! T8: the broker sends no transaction checks for a resolved half message.
 
 use super::decisions::Decisions;
 use super::whole;
@@ -6,16 +6,15 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// How long a question may be under way while nothing is in its way, in ms.
+/// The maximum time that a transaction check is in flight in the absence of faults, in ms.
 const UNDER_WAY_MS_MAX: u64 = 5_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T8, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AskedNoMore {
     decisions: Decisions,
 }
 
-/// What T8 claims.
 const CLAIM: Claim = Claim {
     id: "T8",
     sentence: "Nobody is asked about a half message later than 5 s after its decision was answered, \
@@ -62,13 +61,13 @@ mod tests {
     }
 
     #[test]
-    fn a_question_under_way_is_fine_and_so_is_one_after_a_lost_decision() {
+    fn in_flight_check_and_check_after_a_lost_decision_pass() {
         asked(4_000, None).0.assert_green();
         asked(9_000, Some(Fault::PowerLoss)).0.assert_green();
     }
 
     #[test]
-    fn a_late_question_is_caught_also_after_a_crash() {
+    fn late_check_fails_even_after_a_crash() {
         for fault in [None, Some(Fault::ProcessKill)] {
             let (run, events) = asked(9_000, fault);
             run.assert_red(&events);

@@ -1,4 +1,4 @@
-//! T10: a half message is asked about at a steady pace.
+//! T10: the transaction checks for a half message are spaced by the configured interval.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,13 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T10, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AskedOncePerInterval {
-    /// By half message, the last question.
+    /// The time and event index of the last check, by half message.
     asked: BTreeMap<Identity, (u64, usize)>,
 }
 
-/// What T10 claims.
 const CLAIM: Claim = Claim {
     id: "T10",
     sentence: "Between two questions about a half message transactionCheckInterval passes, or nearly: \
@@ -35,7 +34,7 @@ impl Invariant for AskedOncePerInterval {
         let What::Checked(checked) = &event.what else { return };
         let now = (event.at_ms, event.index);
         let Some((before_ms, before)) = self.asked.insert(checked.id, now) else { return };
-        // A leader that was cut off asks on until it hears of the next one.
+        // A partitioned leader keeps sending checks until it learns of the new leader.
         let is_calm = world.undisturbed_since(event.at_ms) < before_ms
             && world.are_together((before_ms, event.at_ms));
         if !is_calm || !world.clocks_hold(event.at_ms) {
@@ -66,13 +65,13 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_is_fine_and_a_start_begins_anew() {
+    fn full_interval_passes_and_a_restart_resets_it() {
         asked(60_000, None).0.assert_green();
         asked(1_000, Some(Fault::ProcessKill)).0.assert_no_violation();
     }
 
     #[test]
-    fn a_rush_is_caught() {
+    fn checks_in_quick_succession_fail() {
         let (run, events) = asked(1_000, None);
         run.assert_red(&events);
     }

@@ -1,4 +1,4 @@
-//! T12: nothing is given up before producers were really asked.
+//! T12: a half message is discarded only after producers have received its transaction checks.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,15 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// So many questions may get lost with producers that leave meanwhile.
+/// The number of checks that may be lost because their producer is shutting down.
 const LOST_MAX: u32 = 5;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T12, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AskedReally {
     asked: BTreeMap<Identity, u32>,
 }
 
-/// What T12 claims.
 const CLAIM: Claim = Claim {
     id: "T12",
     sentence: "A half message is set aside only after producers of its group were asked \
@@ -76,12 +75,12 @@ mod tests {
     }
 
     #[test]
-    fn one_that_many_were_asked_about_is_fine() {
+    fn discard_after_enough_checks_passes() {
         aside(15).0.assert_green();
     }
 
     #[test]
-    fn one_that_few_were_asked_about_is_caught() {
+    fn discard_after_too_few_checks_fails() {
         let (run, id) = aside(3);
         let events = run.with_world(|world| world.history.sent(id).map(|sent| sent.indices()));
         run.assert_red(&events.expect("it was sent"));

@@ -1,4 +1,4 @@
-//! T7: a half message is asked about fifteen times at most.
+//! T7: a half message gets at most `transactionCheckMax` transaction checks (15 by default).
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,17 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::World;
 
-/// What was asked so long before the end of a process may be asked again, in ms: how often was not
-/// written down yet.
+/// The time before a process exit in which checks may be repeated later, in ms, because their count
+/// was not yet persisted.
 const WRITTEN_WITHIN_MS: u64 = 10_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T7, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AskedSoOften {
-    /// By half message, the questions.
+    /// The time and event index of each check, by half message.
     asked: BTreeMap<Identity, Vec<(u64, usize)>>,
 }
 
-/// What T7 claims.
 const CLAIM: Claim = Claim {
     id: "T7",
     sentence: "Producers are asked about a half message transactionCheckMax times at most, and once \
@@ -46,13 +45,14 @@ impl Invariant for AskedSoOften {
             is_slow || fault.is_disk_error() || fault.damage().is_some()
         };
         let copies = world.copies_of(&placed.queue);
-        // One that was cut off while another asked, and leads later, knows less.
+        // A replica that was partitioned while another sent checks has a lower count when it later
+        // leads.
         let cuts = |fault: &Fault| copies.len() > 1 && matches!(fault, Fault::Network { .. });
         if world.has_struck(&placed.queue, |fault| slows(fault) || cuts(fault)) {
             return;
         }
         let ends = |at: &&Entry| {
-            // Who begins to lead knows what was written down, too.
+            // A new leader also knows only the persisted count.
             let is_end = at.fault.ends() || matches!(at.fault, Fault::GaveUp | Fault::Leads { .. });
             is_end && copies.iter().any(|copy| copy.node == at.node)
         };
@@ -89,12 +89,12 @@ mod tests {
     }
 
     #[test]
-    fn fifteen_and_what_was_not_written_down_are_fine() {
+    fn fifteen_checks_plus_unpersisted_checks_pass() {
         asked(7, 9).0.assert_green();
     }
 
     #[test]
-    fn one_more_is_caught() {
+    fn extra_check_fails() {
         let (run, events) = asked(7, 10);
         run.assert_red(&events);
     }

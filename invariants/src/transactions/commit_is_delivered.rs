@@ -1,4 +1,4 @@
-//! T1: a commit that was answered is carried out.
+//! T1: a message whose commit was acknowledged is delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,20 +12,20 @@ use crate::ledger::{Entry, Fault};
 use crate::taken::may_take;
 use crate::world::World;
 
-/// How long before all groups had everything a message must have been there, in ms: whoever looks
-/// asks one queue after the other.
+/// How long before the groups drained a message must have been in its queue, in ms. The drain check
+/// queries the queues one at a time, so it can miss a newer message.
 const BEFORE_MS: u64 = 60_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T1, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct CommitIsDelivered {
     decisions: Decisions,
-    /// What a group finished, or failed on and wants again: that is R7's.
+    /// The messages that each group processed or failed on. R7 checks the retries of failed
+    /// messages.
     had: BTreeSet<(String, Identity)>,
     drained_ms: Option<u64>,
 }
 
-/// What T1 claims.
 const CLAIM: Claim = Claim {
     id: "T1",
     sentence: "When all is quiet, a message whose commit was answered as the decision that stands is \
@@ -53,7 +53,8 @@ impl Invariant for CommitIsDelivered {
     }
 
     fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        // By topic and message, whether it was there so early that every group must have had it.
+        // For each topic and message, whether it was stored early enough that every group must have
+        // received it.
         let mut there: BTreeMap<(&str, Identity), bool> = BTreeMap::new();
         let mut waiting = BTreeSet::new();
         for disk in disks {
@@ -84,7 +85,7 @@ impl Invariant for CommitIsDelivered {
                 [sent.started, decision.event],
                 || format!("{id} was committed and is not in {}", sent.topic),
             );
-            // A place that a loss frees is taken by another message, and groups may be past it.
+            // After a loss, a new message reuses the offset, and groups may already be past it.
             let copies = world.copies_of(&placed.queue);
             let of_it = |at: &&Entry| copies.iter().any(|copy| copy.node == at.node);
             let mut faults = world.ledger.entries().iter().filter(of_it);
@@ -113,7 +114,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// A commit that stands; the log has the message or not, and a group had it or not.
+    /// Returns a run with an acknowledged commit. `is_there` is whether the log contains the
+    /// message, and `had` is whether the group received it.
     fn committed(is_there: bool, had: bool, fault: Option<Fault>) -> (Run, [usize; 3]) {
         let mut run = Run::new(CommitIsDelivered::default(), Flush::Sync);
         let (group, topic) = ("g".to_owned(), "t".to_owned());
@@ -136,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn one_that_came_is_fine_and_a_loss_excuses() {
+    fn delivered_commit_and_excused_loss_pass() {
         committed(true, true, None).0.assert_green();
         let lost = committed(false, false, Some(Fault::PagesEvicted));
         lost.0.assert_no_violation();
     }
 
     #[test]
-    fn one_that_is_not_there_or_never_came_is_caught() {
+    fn missing_or_undelivered_commit_fails() {
         let (run, [_, began, decided]) = committed(false, true, None);
         run.assert_red(&[began, decided]);
         let (run, events) = committed(true, false, None);

@@ -1,4 +1,4 @@
-//! T9: a half message that cannot be read holds up no other.
+//! T9: an unreadable half message does not block the transaction checks of other half messages.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,14 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T9, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DamageBlocksNobody {
     questions: Questions,
-    /// What somebody asked to commit or to roll back.
+    /// The half messages for which a client sent a commit or rollback.
     ended: BTreeSet<Identity>,
 }
 
-/// What T9 claims.
 const CLAIM: Claim = Claim {
     id: "T9",
     sentence: "Also where a log was damaged or a disk failed, somebody is asked about every undecided \
@@ -27,7 +26,7 @@ const CLAIM: Claim = Claim {
              record that decides it, or sets it aside, may be what is damaged.",
 };
 
-/// Whether the node's disk was damaged or failed.
+/// Returns true if the node's disk had an I/O error or corruption.
 pub(super) fn is_bad(world: &World<'_>, disk: &NodeDisk) -> bool {
     let mut faults = world.ledger.of(&disk.node).map(|entry| &entry.fault);
     faults.any(|fault| fault.is_disk_error() || fault.damage().is_some())
@@ -91,17 +90,17 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_asked_about_beside_damage_is_fine() {
+    fn check_despite_corruption_passes() {
         asked(true, false).0.assert_green();
     }
 
     #[test]
-    fn one_whose_end_may_be_what_is_damaged_is_fine() {
+    fn transaction_whose_resolution_may_be_corrupt_is_skipped() {
         asked(false, true).0.assert_no_violation();
     }
 
     #[test]
-    fn one_that_waits_for_damage_is_caught() {
+    fn check_blocked_by_corruption_fails() {
         let (run, events) = asked(false, false);
         run.assert_red(&events);
     }

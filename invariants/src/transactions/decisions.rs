@@ -1,32 +1,32 @@
-//! What clients said about half messages, and what they heard.
+//! Tracks the commit and rollback requests for half messages, and their acknowledgements.
 
 use std::collections::BTreeMap;
 
 use crate::history::{Event, What};
 use crate::identity::Identity;
 
-/// One decision, begun or answered.
+/// The start or the acknowledgement of a commit or rollback.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Decision {
-    /// The event.
+    /// The index of the event in the history.
     pub(super) event: usize,
-    /// When, in ms of true time.
+    /// The time of the event in ms of true time.
     pub(super) at_ms: u64,
-    /// What it says.
+    /// True for a commit, false for a rollback.
     pub(super) commits: bool,
 }
 
-/// All decisions of a run, by half message.
+/// All commits and rollbacks of a run, by half message.
 #[derive(Debug, Default)]
 pub(super) struct Decisions {
-    /// Those that somebody began to tell a broker.
+    /// The requests that clients started to send.
     pub(super) begun: BTreeMap<Identity, Vec<Decision>>,
-    /// Those that a broker said to stand.
+    /// The requests that a broker acknowledged as resolving the transaction.
     pub(super) standing: BTreeMap<Identity, Vec<Decision>>,
 }
 
 impl Decisions {
-    /// Takes an event.
+    /// Records `event` if it starts or acknowledges a commit or rollback.
     pub(super) fn note(&mut self, event: &Event) {
         let (id, commits, is_answer) = match &event.what {
             What::Deciding { id, commits } => (id, *commits, false),
@@ -38,7 +38,8 @@ impl Decisions {
         all.entry(*id).or_default().push(decision);
     }
 
-    /// When somebody first began to decide so, in ms of true time.
+    /// Returns when the first commit (or rollback, if `commits` is false) of `id` started, in ms of
+    /// true time.
     pub(super) fn begun_ms(&self, id: Identity, commits: bool) -> Option<u64> {
         let begun = self.begun.get(&id)?;
         begun.iter().find(|decision| decision.commits == commits).map(|decision| decision.at_ms)

@@ -1,4 +1,5 @@
-//! T4: the first decision about a half message counts, and later ones hear so.
+//! T4: the first commit or rollback resolves a half message, and the broker reports later requests
+//! as superseded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +11,15 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct FirstDecisionWins {
     decisions: Decisions,
-    /// The answers that said that another decision stands.
+    /// The event indexes of the responses that reported an already resolved transaction, by half
+    /// message.
     late: BTreeMap<Identity, Vec<usize>>,
 }
 
-/// What T4 claims.
 const CLAIM: Claim = Claim {
     id: "T4",
     sentence: "Of all decisions about a half message one is answered as the one that stands; to the \
@@ -73,7 +74,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// Decisions of which a broker says that they stand, or do not.
+    /// Returns a run with one commit per element of `standing`, which is whether the broker
+    /// acknowledges that commit as the first.
     fn decided(standing: &[bool], fault: Option<Fault>) -> (Run, Vec<usize>) {
         let mut run = Run::new(FirstDecisionWins::default(), Flush::Async);
         let (id, _) = run.half(0);
@@ -88,13 +90,13 @@ mod tests {
     }
 
     #[test]
-    fn one_that_stands_is_fine_and_a_loss_lets_another_follow() {
+    fn single_effective_decision_or_another_after_a_loss_passes() {
         decided(&[true, false], None).0.assert_green();
         decided(&[true, true], Some(Fault::PowerLoss)).0.assert_green();
     }
 
     #[test]
-    fn two_that_stand_and_none_at_all_are_caught() {
+    fn two_effective_decisions_or_none_fail() {
         let (run, answers) = decided(&[true, true], None);
         run.assert_red(&answers);
         let (run, answers) = decided(&[false], None);

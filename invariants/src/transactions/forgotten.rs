@@ -1,4 +1,4 @@
-//! Half messages that somebody should have been asked about.
+//! Finds the pending half messages whose transaction checks are due. T6 and T9 share it.
 
 use std::collections::BTreeMap;
 
@@ -8,24 +8,24 @@ use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::world::World;
 
-/// How long it takes after the last fault until brokers ask those only who are there, in ms: a client
-/// that is gone without a word counts as connected for two minutes.
+/// The time after the last fault until brokers send checks only to live producers, in ms. A client
+/// that disappears silently counts as connected for two minutes.
 const KNOWN_WITHIN_MS: u64 = 135_000;
-/// How late a question may be, in ms.
+/// The tolerance for a late transaction check, in ms.
 const LATE_MS_MAX: u64 = 5_000;
 
-/// Who was asked when, and until when somebody could be.
+/// Tracks the transaction checks of a run and the producers that can receive them.
 #[derive(Debug, Default)]
 pub(super) struct Questions {
-    /// The last question about each half message, in ms of true time.
+    /// The time of the last check for each half message, in ms of true time.
     asked: BTreeMap<Identity, u64>,
-    /// Members that stay to the end.
+    /// The producers that stay connected until the end of the run.
     members: Vec<String>,
     drained_ms: Option<u64>,
 }
 
 impl Questions {
-    /// Takes an event.
+    /// Updates the state from `event`.
     pub(super) fn note(&mut self, event: &Event) {
         match &event.what {
             What::Checked(checked) => {
@@ -37,13 +37,13 @@ impl Questions {
         }
     }
 
-    /// Whether somebody was ever asked about it.
+    /// Returns true if a producer received at least one check for `id`.
     pub(super) fn has_asked(&self, id: &Identity) -> bool {
         self.asked.contains_key(id)
     }
 
-    /// The half messages of a disk that are undecided and that somebody must have been asked about
-    /// shortly before the members left, each with whether that is so. None where that cannot be told.
+    /// Returns the pending half messages on `disk` that needed a check shortly before the groups
+    /// drained, each with whether it got one. Returns an empty list if that cannot be determined.
     pub(super) fn due<'a>(&self, world: &World<'_>, disk: &'a NodeDisk) -> Vec<(&'a Record, bool)> {
         let lives = |member: &String| {
             let node = member.split('.').next().unwrap_or_default();

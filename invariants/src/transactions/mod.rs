@@ -1,4 +1,5 @@
-//! T: a half message is decided once, by its producers, and nobody sees it before.
+//! The T family: a half message is resolved exactly once by its producers, and is invisible until
+//! it is committed.
 
 mod asked_in_the_end;
 mod asked_no_more;
@@ -24,7 +25,7 @@ use crate::promise::Checks;
 use crate::taken::may_take;
 use crate::world::World;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<undecided_is_unseen::UndecidedIsUnseen>::default(),
@@ -43,24 +44,25 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     ]
 }
 
-/// When brokers ask: all of a run do it alike.
+/// Returns the transaction check settings, which are identical for all brokers of a run.
 fn checks(world: &World<'_>) -> Checks {
     world.cluster.values().next().map(|broker| broker.checks).unwrap_or_default()
 }
 
-/// Whether the broker that answered for this half message still has everything that it stored since
-/// then: no fault may have taken a decision that stood.
+/// Returns true if the broker that acknowledged this half message still has everything that it
+/// stored since, so no fault can have removed an acknowledged commit or rollback.
 fn is_whole(world: &World<'_>, sent: &Sent) -> bool {
     let Some(placed) = sent.placed() else { return false };
     let copies = world.copies_of(&placed.queue);
     let mut of_it =
         world.ledger.entries().iter().filter(|at| copies.iter().any(|copy| copy.node == at.node));
-    // Damage waits in the log for the next start.
+    // Earlier corruption also counts, because it stays latent until the next recovery.
     let is_since = |at_ms: u64, fault: &Fault| at_ms >= sent.started_ms || fault.damage().is_some();
     !of_it.any(|at| may_take(world, at) && is_since(at.at_ms, &at.fault))
 }
 
-/// A half message that its broker still has, with everything stored behind it.
+/// Returns the send of half message `id` if its broker still has that message and all later
+/// records.
 fn whole<'a>(world: &World<'a>, id: Identity) -> Option<&'a Sent> {
     world.history.sent(id).filter(|sent| is_whole(world, sent))
 }

@@ -1,15 +1,14 @@
-//! T5: producers have their time to decide.
+//! T5: the broker sends no transaction check before the transaction timeout has passed.
 
 use super::checks;
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T5, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct NotAskedEarly;
 
-/// What T5 claims.
 const CLAIM: Claim = Claim {
     id: "T5",
     sentence: "Nobody is asked about a half message before transactionTimeOut has passed since it was \
@@ -51,13 +50,13 @@ mod tests {
     }
 
     #[test]
-    fn in_time_is_fine() {
+    fn check_after_the_timeout_passes() {
         asked(6_000, None).0.assert_green();
         asked(2_000, Some(2_000)).0.assert_green();
     }
 
     #[test]
-    fn too_early_is_caught() {
+    fn early_check_fails() {
         for (after_ms, immunity_ms) in [(5_999, None), (9_999, Some(10_000))] {
             let (run, event) = asked(after_ms, immunity_ms);
             run.assert_red(&[event]);

@@ -1,4 +1,4 @@
-//! T11: a half message is committed once, together with the record that says so.
+//! T11: a half message is committed at most once, in the same append as its op record.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,10 @@ use crate::ledger::{Entry, Fault};
 use crate::taken::may_take;
 use crate::world::{Recovery, World};
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T11, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct OneAppend;
 
-/// What T11 claims.
 const CLAIM: Claim = Claim {
     id: "T11",
     sentence: "Of a half message at most one committed message is in a log, behind it, and the record \
@@ -37,7 +36,8 @@ impl Invariant for OneAppend {
     }
 }
 
-/// `is_complete` when the broker has had the time to write what a crash has cut off.
+/// Checks the commits in one log. `is_complete` is true if the broker has had time to rewrite the
+/// op records that a crash removed.
 fn check(world: &World<'_>, disk: &NodeDisk, is_complete: bool, found: &mut Found) {
     let (ledger, log) = (world.ledger, &disk.log);
     if ledger.log_rot(&disk.node).is_some() {
@@ -88,7 +88,7 @@ mod tests {
         run
     }
 
-    /// Two half messages, of which the first is committed.
+    /// Returns a log with two half messages, of which the first is committed but has no op record.
     fn committed() -> HalfLog {
         let mut log = HalfLog::default();
         let half = log.half(0, 1_000);
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn one_message_and_its_record_are_fine_also_when_the_power_failed_between() {
+    fn commit_with_its_op_record_passes_even_across_a_power_loss() {
         let half = HalfLog::default().half(0, 0);
         let mut log = committed();
         log.op(half, 2_000);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_message_and_a_record_apart_are_caught() {
+    fn duplicate_commit_or_separated_op_record_fails() {
         let half = HalfLog::default().half(0, 0);
         let mut log = committed();
         log.op(half, 2_000);

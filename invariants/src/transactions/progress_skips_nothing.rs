@@ -1,20 +1,20 @@
-//! T13: the next start finds every undecided half message, and no more than it must read.
+//! T13: the persisted transaction progress lets recovery find every pending half message, without
+//! rereading resolved ones.
 
 use crate::disk::{HALF, Halves, NodeDisk, OP, consumer_offsets};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{Recovery, World};
 
-/// The consumer group as which brokers keep the progress of transactions.
+/// The consumer group under which brokers store their transaction progress.
 const GROUP: &str = "CID_RMQ_SYS_TRANS";
-/// How long the progress may take to be written, in ms by the node's clock.
+/// The maximum time until the progress is persisted, in ms by the node's clock.
 const WRITTEN_WITHIN_MS: u64 = 15_000;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T13, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct ProgressSkipsNothing;
 
-/// What T13 claims.
 const CLAIM: Claim = Claim {
     id: "T13",
     sentence: "The progress of transactions on disk never passes a half message that is undecided, nor \
@@ -90,7 +90,8 @@ mod tests {
     use crate::promise::Flush;
     use crate::testing::Run;
 
-    /// Two half messages, the second decided, the first perhaps.
+    /// Returns a run with two half messages. The second is resolved, and so is the first if `both`
+    /// is true.
     fn run(both: bool, progress: (u64, u64)) -> Run {
         let mut log = HalfLog::default();
         let (first, second) = (log.half(0, 1_000), log.half(1, 1_000));
@@ -105,13 +106,13 @@ mod tests {
     }
 
     #[test]
-    fn progress_up_to_the_first_undecided_one_is_fine() {
+    fn progress_up_to_the_first_pending_message_passes() {
         run(false, (0, 0)).assert_green();
         run(true, (2, 2)).assert_green();
     }
 
     #[test]
-    fn progress_that_passes_one_or_stands_still_is_caught() {
+    fn progress_that_skips_a_message_or_stalls_fails() {
         run(false, (1, 0)).assert_red(&[]);
         run(false, (0, 1)).assert_red(&[]);
         run(true, (0, 0)).assert_red(&[]);

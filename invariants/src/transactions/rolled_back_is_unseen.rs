@@ -1,4 +1,4 @@
-//! T2: what was rolled back is never seen.
+//! T2: a rolled-back message is never delivered.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,14 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct RolledBackIsUnseen {
     decisions: Decisions,
-    /// The first time that each transactional message was seen.
+    /// The index of the event in which each transactional message was first read.
     seen: BTreeMap<Identity, usize>,
 }
 
-/// What T2 claims.
 const CLAIM: Claim = Claim {
     id: "T2",
     sentence: "A half message whose rollback was answered as the decision that stands is seen by \
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_stays_away_is_fine_and_a_lost_decision_excuses() {
+    fn undelivered_rollback_and_lost_rollback_pass() {
         rolled_back(Flush::Sync).0.assert_green();
         let (mut run, id, _) = rolled_back(Flush::Async);
         run.fault(Fault::PowerLoss);
@@ -102,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_seen_before_or_after_or_stands_in_the_log_is_caught() {
+    fn delivered_or_committed_rollback_fails() {
         let (mut run, id, decided) = rolled_back(Flush::Sync);
         let shown = run.deliver(seen(id, 0));
         run.assert_red(&[decided, shown]);

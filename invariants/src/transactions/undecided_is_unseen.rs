@@ -1,17 +1,16 @@
-//! T3: nobody sees a half message before it is committed.
+//! T3: a transactional message is invisible until it is committed.
 
 use super::decisions::Decisions;
 use crate::history::{Event, Kind};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The property; [`Invariant::claim`] says it in words.
+/// The checker for invariant T3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct UndecidedIsUnseen {
     decisions: Decisions,
 }
 
-/// What T3 claims.
 const CLAIM: Claim = Claim {
     id: "T3",
     sentence: "A client sees a transactional message only after somebody began to commit it.",
@@ -53,12 +52,12 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_message_may_be_seen() {
+    fn committed_message_may_be_delivered() {
         decided(true).0.assert_green();
     }
 
     #[test]
-    fn one_that_nobody_committed_is_caught() {
+    fn delivery_without_a_commit_fails() {
         let (run, events) = decided(false);
         run.assert_red(&events);
     }
