@@ -12,10 +12,10 @@ pub fn derive(world: &World<'_>, sent: &Sent, epoch_ms: u64) -> Vec<String> {
     let said = world.said(sent);
     let broker = sent.placed().and_then(|at| world.cluster.get(&at.queue.broker_name));
     let copies = broker.map_or(&[][..], |broker| &broker.copies);
-    let mut lines: Vec<String> = copies.iter().map(configured).collect();
-    lines.extend(broker.and_then(|broker| replicated(broker.replication)));
+    let mut lines: Vec<String> = copies.iter().map(describe_replica).collect();
+    lines.extend(broker.and_then(|broker| describe_replication(broker.replication)));
     let server = broker.map(|broker| broker.served_by(said.at_ms, world.ledger));
-    lines.push(promised(sent, server.map_or(Flush::Sync, |copy| copy.flush)));
+    lines.push(describe_guarantee(sent, server.map_or(Flush::Sync, |copy| copy.flush)));
     let is_stored = matches!(said.class, Class::Ok | Class::Weak);
     let mut ledger = Ledger::new();
     for entry in world.ledger.entries() {
@@ -29,7 +29,11 @@ pub fn derive(world: &World<'_>, sent: &Sent, epoch_ms: u64) -> Vec<String> {
         if !(takes || lasts_until(entry) >= said.from_ms) {
             continue;
         }
-        lines.push(format!("{}: {}", told(entry, epoch_ms), verdict(entry, takes.then_some(fate))));
+        lines.push(format!(
+            "{}: {}",
+            told(entry, epoch_ms),
+            describe_effect(entry, takes.then_some(fate))
+        ));
     }
     lines.push(match world.owed(sent) {
         Owed::Must => "so it is still owed".to_owned(),
@@ -58,7 +62,7 @@ pub fn told(entry: &Entry, epoch_ms: u64) -> String {
     format!("ledger {index} at {seconds:.3} s on {node}, {} {fault:?}", fault.code())
 }
 
-fn configured(copy: &Replica) -> String {
+fn describe_replica(copy: &Replica) -> String {
     let Replica { node, flush, horizon_ms, commit_ms } = copy;
     let answers = match flush {
         Flush::Sync => "SYNC_FLUSH: it answers when the log is synced".to_owned(),
@@ -71,7 +75,7 @@ fn configured(copy: &Replica) -> String {
 }
 
 /// Describes which replicas a response waits for, or returns `None` for a standalone broker.
-fn replicated(replication: Replication) -> Option<String> {
+fn describe_replication(replication: Replication) -> Option<String> {
     match replication {
         Replication::Alone => None,
         Replication::AsyncMaster => Some("ASYNC_MASTER: other copies follow".to_owned()),
@@ -82,7 +86,7 @@ fn replicated(replication: Replication) -> Option<String> {
     }
 }
 
-fn promised(sent: &Sent, flush: Flush) -> String {
+fn describe_guarantee(sent: &Sent, flush: Flush) -> String {
     let id = sent.id;
     match (sent.class(), flush) {
         (Class::Unknown, _) => format!("{id} was not answered, which promises nothing"),
@@ -97,7 +101,7 @@ fn promised(sent: &Sent, flush: Flush) -> String {
     }
 }
 
-fn verdict(entry: &Entry, taken: Option<Fate>) -> &'static str {
+fn describe_effect(entry: &Entry, taken: Option<Fate>) -> &'static str {
     match (&entry.fault, taken) {
         (_, Some(Fate::Gone(_))) => "took it",
         (_, Some(_)) => "may have taken it",

@@ -155,7 +155,7 @@ fn first_loss(
 ) -> Fate {
     let struck = |entry: &Entry| entry.index >= held && entry.at_ms >= said.from_ms;
     let mut since =
-        ledger.of(&replica.node).filter(|entry| struck(entry) || lies_in_wait(entry, ledger, said));
+        ledger.of(&replica.node).filter(|entry| struck(entry) || is_latent(entry, ledger, said));
     match since.find(|entry| applies(&entry.fault) && excuses(entry, said, replica, ledger)) {
         None => Fate::Kept,
         Some(entry) if matches!(entry.fault, Fault::DiskLost | Fault::Deleted(_)) => {
@@ -170,9 +170,9 @@ fn first_loss(
 /// tail truncates it at the corruption, including later appends. Whatever that recovery keeps is
 /// valid or quarantined, and is never truncated again. The page cache can hide a misdirected write
 /// until the next power loss.
-fn lies_in_wait(entry: &Entry, ledger: &Ledger, said: &Said) -> bool {
+fn is_latent(entry: &Entry, ledger: &Ledger, said: &Said) -> bool {
     if entry.fault == Fault::PagesEvicted {
-        return stands_behind_hole(entry, said, ledger);
+        return follows_hole(entry, said, ledger);
     }
     let shows = |fault: &Fault| match &entry.fault {
         Fault::BitRot { .. } => fault.ends(),
@@ -193,7 +193,7 @@ fn excuses(entry: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> bo
         // Retention removes exactly the messages below the end of the deleted segment.
         Fault::Deleted(deletion) => said.address.is_some_and(|at| at.0 < deletion.end),
         Fault::BitRot { path, offset, .. } | Fault::Misdirected { path, offset, .. } => {
-            rots(path, *offset, said.address)
+            corruption_affects(path, *offset, said.address)
         }
         Fault::PowerLoss => match (said.class, said.flush(replica)) {
             (Class::Weak, _) => true,
@@ -211,7 +211,7 @@ fn excuses(entry: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> bo
             (Class::Ok, Flush::Sync) => false,
             _ => {
                 matches!(flush(entry, said, replica, ledger), Flushed::Failed)
-                    || stands_behind_hole(entry, said, ledger)
+                    || follows_hole(entry, said, ledger)
             }
         },
         Fault::SyncError { .. }
@@ -237,12 +237,12 @@ enum Flushed {
     Failed,
 }
 
-/// Returns the result of a message's flush, given the faults up to `strike`.
-fn flush(strike: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> Flushed {
+/// Returns the result of a message's flush, given the faults up to `loss`.
+fn flush(loss: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> Flushed {
     let horizon_ms = replica.horizon_ms + said.commit_ms(replica).unwrap_or(0);
     let mut due_ms = said.at_ms.saturating_add(horizon_ms);
     let mut stalled_to_ms = 0;
-    for entry in ledger.of(&replica.node).filter(|entry| entry.at_ms <= strike.at_ms) {
+    for entry in ledger.of(&replica.node).filter(|entry| entry.at_ms <= loss.at_ms) {
         let is_within = entry.at_ms <= due_ms;
         match &entry.fault {
             Fault::Stall { for_ms } => {
@@ -273,7 +273,7 @@ fn flush(strike: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> Flu
 /// 2. A message is appended.
 /// 3. The pages before the message are evicted. This can also happen before step 2.
 /// 4. An fsync finally fails, the broker exits, and its next recovery truncates the log at the hole.
-fn stands_behind_hole(eviction: &Entry, said: &Said, ledger: &Ledger) -> bool {
+fn follows_hole(eviction: &Entry, said: &Said, ledger: &Ledger) -> bool {
     let (at, from_ms) = (eviction.index, said.from_ms);
     let until = |entry: &&Entry| entry.index < at || entry.at_ms <= from_ms;
     let until = ledger.of(&eviction.node).take_while(until);
@@ -288,16 +288,16 @@ fn stands_behind_hole(eviction: &Entry, said: &Said, ledger: &Ledger) -> bool {
 }
 
 /// Returns the true time in ms by which the message has moved from the buffer pool to a file, given
-/// the faults up to `strike`.
+/// the faults up to `loss`.
 fn committed_by(
-    strike: &Entry,
+    loss: &Entry,
     said: &Said,
     commit_ms: u64,
     replica: &Replica,
     ledger: &Ledger,
 ) -> u64 {
     let due_ms = said.at_ms.saturating_add(commit_ms);
-    let before = ledger.of(&replica.node).filter(|entry| entry.at_ms <= strike.at_ms);
+    let before = ledger.of(&replica.node).filter(|entry| entry.at_ms <= loss.at_ms);
     before.fold(due_ms, |due_ms, entry| match &entry.fault {
         Fault::Stall { for_ms } => stalled(entry, *for_ms, said, due_ms),
         _ => due_ms,
@@ -314,7 +314,7 @@ fn stalled(entry: &Entry, for_ms: u64, said: &Said, due_ms: u64) -> u64 {
 /// Returns true if corruption at `offset` of the file `path` may affect the record at `address`. It
 /// affects the record that it hits and all later records, because recovery stops at the first
 /// corrupt record.
-fn rots(path: &str, offset: u64, address: Option<PhysicalOffset>) -> bool {
+fn corruption_affects(path: &str, offset: u64, address: Option<PhysicalOffset>) -> bool {
     let mut parts = path.rsplit('/');
     let (name, dir) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     if dir != "commitlog" {

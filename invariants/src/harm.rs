@@ -60,7 +60,7 @@ fn unserved_ms(world: &World<'_>) -> u64 {
 }
 
 /// A change in the queue assignment of a consumer's node.
-struct Turn<'a> {
+struct AssignmentChange<'a> {
     at_ms: u64,
     node: &'a str,
     /// The queues that the consumer now owns, or `None` if it has left the group or died.
@@ -70,7 +70,7 @@ struct Turn<'a> {
 /// Returns the time for which non-empty queues had no owner in a group with running consumers, in
 /// ms, summed over all queues and groups.
 fn without_owner_ms(world: &World<'_>) -> u64 {
-    let mut turns: BTreeMap<&str, Vec<Turn<'_>>> = BTreeMap::new();
+    let mut turns: BTreeMap<&str, Vec<AssignmentChange<'_>>> = BTreeMap::new();
     let mut topics: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let mut end_ms = world.now_ms();
     // A consumer that leaves records an empty assignment as its last event.
@@ -89,7 +89,7 @@ fn without_owner_ms(world: &World<'_>) -> u64 {
                 let node = consumer.split('.').next().unwrap_or(consumer);
                 let has_left = queues.is_empty() && last[consumer.as_str()] == event.index;
                 let queues = (!has_left).then_some(&queues[..]);
-                let turn = Turn { at_ms: event.at_ms, node, queues };
+                let turn = AssignmentChange { at_ms: event.at_ms, node, queues };
                 turns.entry(group).or_default().push(turn);
             }
             What::Drained => end_ms = event.at_ms,
@@ -109,7 +109,7 @@ fn without_owner_ms(world: &World<'_>) -> u64 {
     for (group, mut turns) in turns {
         let members: BTreeSet<&str> = turns.iter().map(|turn| turn.node).collect();
         let dead = deaths.iter().filter(|entry| members.contains(entry.node.as_str()));
-        turns.extend(dead.map(|entry| Turn {
+        turns.extend(dead.map(|entry| AssignmentChange {
             at_ms: entry.at_ms,
             node: &entry.node,
             queues: None,

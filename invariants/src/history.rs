@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use message::{Message, MessageExt, MessageQueue, PhysicalOffset, QueueOffset, property};
 
-pub use crate::answer::{Outcome, Placed};
 use crate::digest::Digest;
 pub use crate::due::Delay;
 use crate::identity::Identity;
 use crate::outcome::Class;
+pub use crate::send_result::{Outcome, Placed};
 
 /// The type of a message. Only a plain message is readable at the location in its send response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -135,7 +135,7 @@ impl Fault {
     }
 
     /// Returns true if this fault corrupts any part of the given CommitLog range.
-    pub(crate) fn strikes(&self, log: &Range<u64>) -> bool {
+    pub(crate) fn corrupts_log(&self, log: &Range<u64>) -> bool {
         let Some((path, range)) = self.damage().filter(|(path, _)| is_log(path)) else {
             return false;
         };
@@ -146,14 +146,17 @@ impl Fault {
     }
 
     /// Returns true if this fault corrupts the ConsumeQueue entry at queue offset `place`.
-    fn strikes_entry(&self, queue: (&str, u32), place: u64) -> bool {
+    fn corrupts_entry(&self, queue: (&str, u32), place: u64) -> bool {
         let entry = place * ENTRY_LEN..(place + 1) * ENTRY_LEN;
-        let struck = self.struck_bytes(queue);
+        let struck = self.corrupted_queue_bytes(queue);
         struck.is_some_and(|struck| struck.start < entry.end && entry.start < struck.end)
     }
 
     /// Returns the byte range of the given queue that this fault corrupts, if any.
-    pub(crate) fn struck_bytes(&self, (topic, queue_id): (&str, u32)) -> Option<Range<u64>> {
+    pub(crate) fn corrupted_queue_bytes(
+        &self,
+        (topic, queue_id): (&str, u32),
+    ) -> Option<Range<u64>> {
         let (path, range) = self.damage()?;
         let mut parts = path.rsplit('/');
         let base = parts.next().and_then(|name| name.parse::<u64>().ok());
@@ -292,7 +295,7 @@ impl Ledger {
 
     /// Returns true if `entry` is a normal part of a startup or a leader change rather than a
     /// fault. On a role change, a broker stops and immediately restarts in its new role.
-    pub(crate) fn is_change_of_role(&self, entry: &Entry) -> bool {
+    pub(crate) fn is_role_change(&self, entry: &Entry) -> bool {
         let is_start = |it: &Entry| it.fault == Fault::Started && it.at_ms == entry.at_ms;
         match entry.fault {
             Fault::Started | Fault::Leads { .. } | Fault::SteppedDown { .. } => true,
@@ -340,25 +343,25 @@ impl Ledger {
 
     /// Returns true if a fault corrupted any part of the given range of `node`'s CommitLog.
     pub fn is_struck(&self, node: &str, log: &Range<u64>) -> bool {
-        self.of(node).any(|entry| entry.fault.strikes(log))
+        self.of(node).any(|entry| entry.fault.corrupts_log(log))
     }
 
     /// Returns true if a fault corrupted the given CommitLog range since `node`'s last process
     /// exited. During a startup, this covers the faults of that startup.
     pub fn is_struck_since_end(&self, node: &str, log: &Range<u64>) -> bool {
         let mut since = self.of(node).rev().take_while(|entry| !entry.fault.ends());
-        since.any(|entry| entry.fault.strikes(log))
+        since.any(|entry| entry.fault.corrupts_log(log))
     }
 
     /// Returns true if a fault corrupted `node`'s ConsumeQueue entry at queue offset `place`.
     pub fn is_entry_struck(&self, node: &str, queue: (&str, u32), place: u64) -> bool {
-        self.of(node).any(|entry| entry.fault.strikes_entry(queue, place))
+        self.of(node).any(|entry| entry.fault.corrupts_entry(queue, place))
     }
 
     /// Returns true if a fault corrupted the queue entry at `place` or an earlier entry. Recovery
     /// rebuilds the queue from the corrupt entry onward.
     pub fn is_made_anew(&self, node: &str, queue: (&str, u32), place: u64) -> bool {
-        let strikes = |fault: &Fault| fault.struck_bytes(queue);
+        let strikes = |fault: &Fault| fault.corrupted_queue_bytes(queue);
         let mut struck = self.of(node).filter_map(|entry| strikes(&entry.fault));
         struck.any(|struck| struck.start < (place + 1) * ENTRY_LEN)
     }
@@ -367,7 +370,7 @@ impl Ledger {
     /// exited.
     pub fn is_entry_struck_since_end(&self, node: &str, queue: (&str, u32), place: u64) -> bool {
         let mut since = self.of(node).rev().take_while(|entry| !entry.fault.ends());
-        since.any(|entry| entry.fault.strikes_entry(queue, place))
+        since.any(|entry| entry.fault.corrupts_entry(queue, place))
     }
 
     /// Returns the first fault that corrupted `node`'s CommitLog.

@@ -15,8 +15,8 @@
 //!
 //! `README.md` lists all invariants. Each family of invariants has its own directory.
 
-mod answer;
 mod consumer;
+mod data_loss;
 mod delay;
 pub mod derivation;
 pub mod digest;
@@ -46,8 +46,8 @@ pub mod recovery;
 mod replication;
 mod retention;
 pub mod retry;
-mod reused_place;
-mod taken;
+mod reused_offset;
+mod send_result;
 mod transactions;
 pub mod violation;
 pub mod world;

@@ -28,17 +28,17 @@ enum Bug {
     AcksBeforeFlush,
     ShowsBeforeFlush,
     NeverFlushes,
-    CutsTooMuch,
+    TruncatesTooMuch,
     LeavesAHole,
     AcksAfterFailedSync,
-    StoresWhatItRefuses,
-    NamesTheNextOffset,
+    StoresRejected,
+    ReportsNextOffset,
     StoresTwice,
-    SpoilsBodies,
+    CorruptsBodies,
     ForgetsToDispatch,
-    AnswersBeforeItIsReady,
+    RespondsDuringStartup,
     SkipsADelivery,
-    VouchesTooEarly,
+    CheckpointsTooEarly,
     ForgetsTheAbortFile,
     LosesTheCache,
     FindsNothing,
@@ -76,7 +76,7 @@ struct Model {
     /// Whether an fsync has failed since the last startup.
     poisoned: bool,
     /// The responses and deliveries that are in flight.
-    on_their_way: Vec<What>,
+    in_flight: Vec<What>,
     processed: BTreeSet<Identity>,
 }
 
@@ -98,7 +98,7 @@ impl Model {
             durable: 0,
             waiting_since_ms: 0,
             poisoned: false,
-            on_their_way: Vec::new(),
+            in_flight: Vec::new(),
             processed: BTreeSet::new(),
         }
     }
@@ -146,15 +146,15 @@ impl Model {
     fn tell(&mut self, what: What) {
         match self.draw.below(8) {
             0 => {}
-            1 | 2 => self.on_their_way.push(what),
+            1 | 2 => self.in_flight.push(what),
             _ => self.record(what),
         }
     }
 
     fn arrive(&mut self) {
-        if !self.on_their_way.is_empty() {
-            let at = self.draw.below(self.on_their_way.len() as u64) as usize;
-            let what = self.on_their_way.remove(at);
+        if !self.in_flight.is_empty() {
+            let at = self.draw.below(self.in_flight.len() as u64) as usize;
+            let what = self.in_flight.remove(at);
             self.record(what);
         }
     }
@@ -176,13 +176,13 @@ impl Model {
         self.record(What::send_started(&message(id), Kind::Plain));
         let refuses = self.draw.one_in(8);
         let outcome = if (self.poisoned && self.bug != Bug::AcksAfterFailedSync) || refuses {
-            if self.bug == Bug::StoresWhatItRefuses {
+            if self.bug == Bug::StoresRejected {
                 self.append(id);
             }
             Outcome::Rejected { code: 14 }
         } else {
             self.append(id);
-            let wrong = u64::from(self.bug == Bug::NamesTheNextOffset);
+            let wrong = u64::from(self.bug == Bug::ReportsNextOffset);
             let place = placed(self.log.len() as u64 - 1 + wrong);
             let is_late = self.flush == Flush::Sync && self.durable < self.log.len();
             if self.bug == Bug::StoresTwice && self.draw.one_in(4) {
@@ -220,7 +220,7 @@ impl Model {
         let max = self.visible();
         let seen = (from..max).map(|n| {
             let mut seen = seen(self.log[n], n as u64);
-            if self.bug == Bug::SpoilsBodies {
+            if self.bug == Bug::CorruptsBodies {
                 seen.digest.0 ^= 1;
             }
             seen
@@ -271,7 +271,7 @@ impl Model {
                 before = wiped(before.image, n as u64);
             }
         }
-        let kept = if self.bug == Bug::CutsTooMuch { kept.saturating_sub(1) } else { kept };
+        let kept = if self.bug == Bug::TruncatesTooMuch { kept.saturating_sub(1) } else { kept };
         self.restart(Fault::PowerLoss, before, kept);
     }
 
@@ -292,7 +292,7 @@ impl Model {
         }
         let again = Some(after.clone());
         self.watch.recovered(&Recovery { end: RecoveryEnd::Started, before, after, again });
-        if self.bug == Bug::AnswersBeforeItIsReady {
+        if self.bug == Bug::RespondsDuringStartup {
             self.pass(1);
             let (max, seen) = (QueueOffset(0), Vec::new());
             let status = PullStatus::NotFound;
@@ -304,7 +304,7 @@ impl Model {
     fn disk(&self, len: usize) -> NodeDisk {
         let mut image = image(&self.log[..len]);
         // With this bug, the checkpoint covers a record that is not durable yet.
-        let ahead = usize::from(self.bug == Bug::VouchesTooEarly);
+        let ahead = usize::from(self.bug == Bug::CheckpointsTooEarly);
         let vouched = address((self.durable.min(len) + ahead) as u64);
         image.insert("store/checkpoint".to_owned(), checkpoint(vouched, 7).into());
         image.insert("store/config/topics.json".to_owned(), Bytes::from("{\"t\":{}}"));
@@ -325,7 +325,7 @@ impl Model {
         }
         self.pass(2 * HORIZON_MS);
         self.flush_all();
-        while !self.on_their_way.is_empty() {
+        while !self.in_flight.is_empty() {
             self.arrive();
         }
         if self.bug != Bug::SkipsADelivery {
@@ -416,19 +416,19 @@ mod tests {
             (Bug::AcksBeforeFlush, Flush::Sync, "D4"),
             (Bug::ShowsBeforeFlush, Flush::Sync, "D6"),
             (Bug::NeverFlushes, Flush::Async, "D4"),
-            (Bug::CutsTooMuch, Flush::Sync, "D4"),
-            (Bug::CutsTooMuch, Flush::Async, "D4"),
+            (Bug::TruncatesTooMuch, Flush::Sync, "D4"),
+            (Bug::TruncatesTooMuch, Flush::Async, "D4"),
             (Bug::LeavesAHole, Flush::Async, "D5"),
             (Bug::AcksAfterFailedSync, Flush::Sync, "D7"),
-            (Bug::StoresWhatItRefuses, Flush::Sync, "D3"),
-            (Bug::StoresWhatItRefuses, Flush::Sync, "P2"),
-            (Bug::NamesTheNextOffset, Flush::Sync, "Q5"),
+            (Bug::StoresRejected, Flush::Sync, "D3"),
+            (Bug::StoresRejected, Flush::Sync, "P2"),
+            (Bug::ReportsNextOffset, Flush::Sync, "Q5"),
             (Bug::StoresTwice, Flush::Async, "Q5"),
-            (Bug::SpoilsBodies, Flush::Sync, "I1"),
+            (Bug::CorruptsBodies, Flush::Sync, "I1"),
             (Bug::ForgetsToDispatch, Flush::Sync, "S2"),
-            (Bug::AnswersBeforeItIsReady, Flush::Sync, "Q3"),
+            (Bug::RespondsDuringStartup, Flush::Sync, "Q3"),
             (Bug::SkipsADelivery, Flush::Sync, "C3"),
-            (Bug::VouchesTooEarly, Flush::Async, "S6"),
+            (Bug::CheckpointsTooEarly, Flush::Async, "S6"),
             (Bug::ForgetsTheAbortFile, Flush::Sync, "S7"),
             (Bug::LosesTheCache, Flush::Sync, "D2"),
             (Bug::FindsNothing, Flush::Sync, "Q8"),

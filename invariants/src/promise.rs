@@ -154,11 +154,11 @@ pub fn owes(said: &Said, broker: &Broker, ledger: &Ledger) -> Owed {
             let is_damage = |index: &usize| ledger.entries()[*index].fault.damage().is_some();
             here.filter(is_damage)
                 .or_else(|| lost_by(in_sync, said, broker, ledger))
-                .or_else(|| left_behind(said, broker, ledger))
+                .or_else(|| lost_on_master_restart(said, broker, ledger))
                 .or_else(|| {
                     // Without the promoted slave, an old master needs a spare one to acknowledge.
                     let has_spare = broker.copies.len() > in_sync;
-                    Some(two_served(said.at_ms, broker, ledger).filter(|_| has_spare)?.index)
+                    Some(find_split_brain(said.at_ms, broker, ledger).filter(|_| has_spare)?.index)
                 })
         }
         (Class::Ok, Replication::Raft) if said.waits => {
@@ -183,7 +183,7 @@ fn lost_by(count: usize, said: &Said, broker: &Broker, ledger: &Ledger) -> Optio
 /// Returns the fault log entry for the documented exception of a synchronous master: under
 /// ASYNC_FLUSH it lost the unflushed message, restarted, waited in vain for a slave, and began to
 /// lead without the message.
-fn left_behind(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize> {
+fn lost_on_master_restart(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize> {
     let lacks = |held_to: u64| said.address.is_none_or(|address| address.0 >= held_to);
     let mut leads = broker.leads(ledger).filter(|(lead, copy, held_to)| {
         if lead.at_ms <= said.at_ms || !lacks(*held_to) || copy.flush == Flush::Sync {
@@ -228,8 +228,9 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
     let (mut said, mut server) = (*said, broker.served_by(since_ms, ledger));
     let mut held = 0;
     if broker.copies.len() > 1 {
-        if let Some(entry) =
-            [said.at_ms, since_ms].into_iter().find_map(|at_ms| two_served(at_ms, broker, ledger))
+        if let Some(entry) = [said.at_ms, since_ms]
+            .into_iter()
+            .find_map(|at_ms| find_split_brain(at_ms, broker, ledger))
         {
             return Some(entry.index);
         }
@@ -240,7 +241,7 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
             if said.address.is_some_and(|address| address.0 < held_to) {
                 let excuse = fate_since(&said, server, ledger, held).excuse();
                 if let Some(index) = excuse.filter(|index| *index < lead.index)
-                    && had_left_behind(&said, broker, ledger)
+                    && led_without_peer_tail(&said, broker, ledger)
                 {
                     return Some(index);
                 }
@@ -275,7 +276,7 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
 /// Returns true if the replica that accepted the message had become leader without a log tail that
 /// another replica may have. If both later lose their newer data, that old tail can occupy the
 /// message's log offset.
-fn had_left_behind(said: &Said, broker: &Broker, ledger: &Ledger) -> bool {
+fn led_without_peer_tail(said: &Said, broker: &Broker, ledger: &Ledger) -> bool {
     let Some(address) = said.address else { return false };
     let last = broker.leads(ledger).take_while(|(lead, ..)| lead.at_ms <= said.at_ms).last();
     last.is_some_and(|(lead, _, held_to)| {
@@ -287,7 +288,7 @@ fn had_left_behind(said: &Said, broker: &Broker, ledger: &Ledger) -> bool {
 
 /// Returns the step-down that ended a split brain covering `at_ms`. During a split brain it is
 /// unknown which replica sent a response.
-fn two_served<'l>(at_ms: u64, broker: &Broker, ledger: &'l Ledger) -> Option<&'l Entry> {
+fn find_split_brain<'l>(at_ms: u64, broker: &Broker, ledger: &'l Ledger) -> Option<&'l Entry> {
     ledger.entries().iter().find(|entry| match entry.fault {
         Fault::SteppedDown { both_since_ms } => {
             let is_copy = broker.copies.iter().any(|copy| copy.node == entry.node);

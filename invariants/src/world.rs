@@ -240,7 +240,7 @@ impl World<'_> {
 
     /// Returns true if another replica became leader after `at_ms` without the data at `address`.
     /// `node` must then truncate that data to follow the new leader.
-    fn is_cut_off(&self, node: &str, address: Option<PhysicalOffset>, at_ms: u64) -> bool {
+    fn is_superseded(&self, node: &str, address: Option<PhysicalOffset>, at_ms: u64) -> bool {
         let mut others = self.copies_with(node).iter().filter(|copy| copy.node != node);
         others.any(|copy| {
             self.ledger.of(&copy.node).any(|entry| match entry.fault {
@@ -260,7 +260,7 @@ impl World<'_> {
         let is_stored = matches!(sent.class(), Class::Ok | Class::Weak);
         let said = self.said(sent);
         let fate = copy.map_or(Fate::Kept, |copy| fate(&said, copy, self.ledger));
-        is_stored && fate == Fate::Kept && !self.is_cut_off(node, said.address, said.from_ms)
+        is_stored && fate == Fate::Kept && !self.is_superseded(node, said.address, said.from_ms)
     }
 
     /// Returns what the durability guarantee requires for a message that a client read at `at_ms`.
@@ -282,7 +282,7 @@ impl World<'_> {
         let copy = self.copies_of(&seen.queue).iter().find(|copy| copy.node == node);
         let said = shown(from_ms, at_ms, Some(seen.address));
         copy.is_none_or(|copy| fate(&said, copy, self.ledger) == Fate::Kept)
-            && !self.is_cut_off(node, said.address, said.from_ms)
+            && !self.is_superseded(node, said.address, said.from_ms)
     }
 
     /// Returns what the durability guarantee requires for the queue contents that a response
@@ -309,7 +309,7 @@ impl World<'_> {
     fn owed_by(&self, broker_name: &str, said: &Said) -> Owed {
         match self.cluster.get(broker_name) {
             Some(broker) => owes(said, broker, self.ledger),
-            None => owes(said, &stranger(broker_name), self.ledger),
+            None => owes(said, &unknown_broker(broker_name), self.ledger),
         }
     }
 }
@@ -321,7 +321,7 @@ fn shown(from_ms: u64, at_ms: u64, address: Option<PhysicalOffset>) -> Said {
 
 /// Returns a configuration for an unknown broker that excuses no loss, so that the mistake causes a
 /// violation.
-fn stranger(broker_name: &str) -> Broker {
+fn unknown_broker(broker_name: &str) -> Broker {
     let node = broker_name.to_owned();
     Broker::alone(Replica { node, flush: Flush::Sync, horizon_ms: 0, commit_ms: None })
 }

@@ -14,7 +14,7 @@ use runtime::{Boxed, Rng, sometimes};
 use serde::{Deserialize, Serialize};
 
 use crate::scenario::Span;
-use crate::smaller::{Number, Operation, Planned, thin};
+use crate::smaller::{Number, Operation, Planned, remove_ops};
 use crate::stage::{Stage, Workload};
 
 /// The probes of this workload that at least one run must reach.
@@ -117,8 +117,8 @@ impl Planned for Plan {
         self.creators.iter().map(|each| each.ops.len()).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        self.creators.iter_mut().for_each(|each| thin(&mut each.ops, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        self.creators.iter_mut().for_each(|each| remove_ops(&mut each.ops, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, _kept: &[bool]) {}

@@ -19,7 +19,7 @@ use runtime::{Boxed, Rng, sometimes};
 use serde::{Deserialize, Serialize};
 
 use crate::scenario::Span;
-use crate::smaller::{Number, Operation, Planned, thin};
+use crate::smaller::{Number, Operation, Planned, remove_ops};
 use crate::stage::{Stage, Workload};
 
 /// The probes of this workload that at least one run must reach.
@@ -95,21 +95,21 @@ pub struct Delete {
     plan: Arc<Plan>,
     /// The progress of each operator. A restarted operator continues after the last operation that
     /// it began.
-    done: Arc<Vec<Done>>,
+    done: Arc<Vec<Progress>>,
 }
 
-type Known = (BTreeMap<u32, String>, BTreeSet<u32>);
+type KnownMessages = (BTreeMap<u32, String>, BTreeSet<u32>);
 
 /// The progress of one operator. It survives restarts of the operator's process.
 #[derive(Default)]
-struct Done {
+struct Progress {
     /// The index of the next deletion.
     next: AtomicUsize,
     /// The number of the next message.
     message: AtomicU32,
     /// The acknowledged messages that are still in the topic, each with its broker name, and the
     /// messages that were deleted with the topic.
-    known: Mutex<Known>,
+    known: Mutex<KnownMessages>,
     /// The queues in which the operator's group has committed an offset. The value is whether the
     /// group was deleted afterwards, or `None` if the commit got no response.
     committed: Mutex<BTreeMap<MessageQueue, Option<bool>>>,
@@ -118,7 +118,7 @@ struct Done {
 impl Delete {
     /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
-        let done = plan.operators.iter().map(|_| Done::default()).collect();
+        let done = plan.operators.iter().map(|_| Progress::default()).collect();
         Self { plan: Arc::new(plan), done: Arc::new(done) }
     }
 }
@@ -142,8 +142,8 @@ impl Planned for Plan {
         self.operators.iter().map(|each| each.ops.len()).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        self.operators.iter_mut().for_each(|each| thin(&mut each.ops, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        self.operators.iter_mut().for_each(|each| remove_ops(&mut each.ops, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, _kept: &[bool]) {}
@@ -213,8 +213,8 @@ impl Workload for Delete {
     }
 }
 
-impl Done {
-    fn known(&self) -> MutexGuard<'_, Known> {
+impl Progress {
+    fn known(&self) -> MutexGuard<'_, KnownMessages> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -225,7 +225,7 @@ impl Done {
 
 /// Sends the next message. An unacknowledged message is not tracked, because it may be stored at
 /// any later time.
-async fn send(producer: &Producer, topic: &str, done: &Done) {
+async fn send(producer: &Producer, topic: &str, done: &Progress) {
     let number = done.message.fetch_add(1, Ordering::Relaxed);
     let sent = producer.send(Message::new(topic.to_owned(), number.to_string())).await;
     if let Ok(sent) = sent {
@@ -234,7 +234,7 @@ async fn send(producer: &Producer, topic: &str, done: &Done) {
 }
 
 /// Deletes the topic on all registered brokers. A broker that is down keeps its messages.
-async fn delete(client: &Client, topic: &str, done: &Done) -> Result<(), ClientError> {
+async fn delete(client: &Client, topic: &str, done: &Progress) -> Result<(), ClientError> {
     let admin = client.admin();
     let mut there = done.known().0.clone();
     let masters = admin.masters().await?;
@@ -253,7 +253,7 @@ async fn group(
     stage: &Stage,
     client: &Client,
     (producer, number): (&Producer, u32),
-    done: &Done,
+    done: &Progress,
 ) -> Result<(), ClientError> {
     let name = format!("gone-{number}");
     let puller = PullConsumer::new(client, &name)?;

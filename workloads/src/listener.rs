@@ -87,7 +87,7 @@ impl Listener {
     }
 
     /// Returns true if this delivery must fail deliberately, and counts the failure.
-    fn fails_again(&self, seen: &Seen) -> bool {
+    fn fails_deliberately(&self, seen: &Seen) -> bool {
         let Some(id) = seen.id.filter(|id| seen.failures < failures_of(&self.group, *id)) else {
             return false;
         };
@@ -122,7 +122,7 @@ impl MessageListener for Listener {
                 self.clock.sleep(Duration::from_millis(takes_ms)).await;
             }
             let is_hard = self.behaviour.stubborn
-                && all.iter().filter(|seen| self.fails_again(seen)).count() > 0;
+                && all.iter().filter(|seen| self.fails_deliberately(seen)).count() > 0;
             if is_hard || fails && failures < FAILURES_MAX {
                 for seen in &all {
                     let (group, consumer) = (self.group.clone(), self.consumer.clone());

@@ -21,7 +21,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::attempts::Attempts;
 use crate::scenario::Span;
-use crate::smaller::{AboutTopic, Number, Operation, Planned, retain, thin, without_topics};
+use crate::smaller::{
+    Number, Operation, Planned, TopicOperation, remove_ops, remove_topic_ops, retain,
+};
 use crate::stage::{Stage, Workload};
 
 /// The probes of this workload that at least one run must reach.
@@ -155,7 +157,7 @@ impl Operation for Op {
     }
 }
 
-impl AboutTopic for Op {
+impl TopicOperation for Op {
     fn topic(&mut self) -> &mut usize {
         &mut self.topic
     }
@@ -174,12 +176,12 @@ impl Planned for Plan {
         self.users.iter().map(|user| user.ops.len()).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        self.users.iter_mut().for_each(|user| thin(&mut user.ops, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        self.users.iter_mut().for_each(|user| remove_ops(&mut user.ops, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, kept: &[bool]) {
-        self.users.iter_mut().for_each(|user| without_topics(&mut user.ops, kept));
+        self.users.iter_mut().for_each(|user| remove_topic_ops(&mut user.ops, kept));
         retain(&mut self.topics, kept);
     }
 
@@ -207,16 +209,16 @@ impl Workload for Lookup {
             let hook = Some(Arc::new(Attempts::new(stage.recorder.clone())) as _);
             let config = ProducerConfig { hook, ..ProducerConfig::default() };
             let producer = Producer::start(&client_of_node, "users", config).expect("a valid name");
-            let at_work = AtWork {
+            let at_work = Session {
                 stage: &stage,
                 client: &client_of_node,
                 producer: &producer,
                 topics: &plan.topics,
                 keys: &keys[client],
             };
-            at_work.follow(user, &next[client]).await;
+            at_work.run_plan(user, &next[client]).await;
             stage.leave.stopped().await;
-            at_work.ask_for_all().await;
+            at_work.query_all_keys().await;
             producer.shutdown().await;
             client_of_node.shutdown().await;
         })
@@ -231,7 +233,7 @@ impl Workload for Lookup {
     }
 }
 
-struct AtWork<'a> {
+struct Session<'a> {
     stage: &'a Stage,
     client: &'a Client,
     producer: &'a Producer,
@@ -239,8 +241,8 @@ struct AtWork<'a> {
     keys: &'a Keys,
 }
 
-impl AtWork<'_> {
-    async fn follow(&self, user: &User, next: &AtomicUsize) {
+impl Session<'_> {
+    async fn run_plan(&self, user: &User, next: &AtomicUsize) {
         while let Some(op) = user.ops.get(next.load(Ordering::Relaxed)) {
             let pause = self.stage.runtime.clock.sleep(Duration::from_millis(op.pause_ms));
             if let Either::Left(()) = race(self.stage.quiet.stopped(), pause).await {
@@ -274,7 +276,7 @@ impl AtWork<'_> {
         }
     }
 
-    async fn ask_for_all(&self) {
+    async fn query_all_keys(&self) {
         let keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for (topic, key, is_unique) in keys.iter().rev().take(LAST_KEYS_MAX) {
             self.ask(*topic, key, *is_unique).await;

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// The fields of a `GET_BROKER_HA_STATUS` response that the operator uses.
 #[derive(Debug, Deserialize)]
-struct Answer {
+struct StatusResponse {
     hotfire: Status,
 }
 
@@ -42,11 +42,11 @@ fn start(stage: &Stage) -> Client {
 }
 
 /// Returns the replication status of each member that responds.
-async fn ask<'a>(client: &Client, members: &'a [String]) -> Vec<(Status, &'a String)> {
+async fn query_status<'a>(client: &Client, members: &'a [String]) -> Vec<(Status, &'a String)> {
     let mut found = Vec::new();
     for member in members {
         let Ok(body) = client.copies(member).await else { continue };
-        let Ok(answer) = serde_json::from_slice::<Answer>(&body) else { continue };
+        let Ok(answer) = serde_json::from_slice::<StatusResponse>(&body) else { continue };
         found.push((answer.hotfire, member));
     }
     found
@@ -67,7 +67,7 @@ pub async fn leave_until(
     // Only the leader knows the current voters. A deposed leader may still claim to lead, so use
     // the highest epoch.
     let counts = async || {
-        let found = ask(&client, brokers).await;
+        let found = query_status(&client, brokers).await;
         let leader = found.iter().filter(|(it, _)| it.leads).max_by_key(|(it, _)| it.epoch)?;
         let standing = leader.0.members.iter().find(|member| member.id == number);
         let standing = standing.and_then(|member| member.standing.clone());
@@ -116,7 +116,7 @@ pub async fn promote(stage: &Stage, members: &[String]) -> Option<String> {
     let client = start(stage);
     let trying = async {
         loop {
-            let found = ask(&client, members).await;
+            let found = query_status(&client, members).await;
             if found.iter().any(|(status, _)| status.leads) {
                 return None;
             }

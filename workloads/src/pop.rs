@@ -194,7 +194,7 @@ impl Workload for Pop {
             let client = stage.client(consumer.clone());
             let mut seed = [0; 32];
             seed[..8].copy_from_slice(&member.seed.to_le_bytes());
-            let at_work = AtWork {
+            let at_work = Session {
                 popper: PopConsumer::new(&client, &group.group).expect("the name is valid"),
                 rng: Rng::from_seed(seed).stream(&consumer),
                 stage: &stage,
@@ -218,7 +218,7 @@ impl Workload for Pop {
 }
 
 /// The state of a pop consumer from process start to exit.
-struct AtWork<'a> {
+struct Session<'a> {
     popper: PopConsumer,
     rng: Rng,
     stage: &'a Stage,
@@ -227,7 +227,7 @@ struct AtWork<'a> {
     consumer: String,
 }
 
-impl AtWork<'_> {
+impl Session<'_> {
     /// Pops and processes messages until all groups have drained.
     async fn pop(&self, topics: &[String]) {
         let clock = &self.stage.runtime.clock;

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hotfire_client::{ClientError, PullConsumer, PullOptions, PullStatus};
-use invariants::history::{Asked, Boundary, Pull, PullStatus as Noted, Question, Seen, What};
+use invariants::history::{
+    Asked, Boundary, Pull, PullStatus as RecordedStatus, Question, Seen, What,
+};
 use message::{MessageQueue, QueueOffset};
 use runtime::sync::{Either, race};
 use runtime::{Monotonic, Rng, sometimes};
@@ -55,10 +57,11 @@ pub(crate) async fn read(stage: &Stage, plan: &ReaderPlan, topics: &[String]) {
     let name = format!("{}.{}", plan.name, stage.incarnation);
     let client = stage.client(name);
     let puller = PullConsumer::new(&client, "readers").expect("the name is valid");
-    let mut read = Read { found_at: stage.runtime.clock.monotonic(), ..Read::default() };
+    let mut read =
+        ReaderState { found_at: stage.runtime.clock.monotonic(), ..ReaderState::default() };
     loop {
         let quiet = stage.runtime.clock.monotonic().since(read.found_at);
-        let pause = Duration::from_millis(rng.below(plan.pause_ms_max + 1)) + tired(quiet);
+        let pause = Duration::from_millis(rng.below(plan.pause_ms_max + 1)) + idle_backoff(quiet);
         let one = async {
             stage.runtime.clock.sleep(pause).await;
             let topic = &topics[rng.below(topics.len() as u64) as usize];
@@ -76,7 +79,7 @@ pub(crate) async fn read(stage: &Stage, plan: &ReaderPlan, topics: &[String]) {
 
 /// The reader's progress in all queues.
 #[derive(Default)]
-struct Read {
+struct ReaderState {
     /// The next offset to pull from each queue.
     places: BTreeMap<MessageQueue, QueueOffset>,
     /// The store timestamps of the most recently read messages, in ms.
@@ -89,7 +92,7 @@ struct Read {
 
 /// Returns the extra delay for a reader that has found no new messages for the duration `quiet`.
 /// Without it, a run whose traffic ended hours ago would spend most of its time on empty pulls.
-fn tired(quiet: Duration) -> Duration {
+fn idle_backoff(quiet: Duration) -> Duration {
     if quiet < QUIET_MIN { Duration::ZERO } else { (quiet / 16).min(PAUSE_MAX) }
 }
 
@@ -106,7 +109,7 @@ async fn one_pull(
     stage: &Stage,
     plan: &ReaderPlan,
     (puller, topic): (&PullConsumer, &str),
-    (rng, read): (&Rng, &mut Read),
+    (rng, read): (&Rng, &mut ReaderState),
 ) -> Result<(), ClientError> {
     let queues = puller.queues(topic).await?;
     let Some(queue) = queues.get(rng.below(queues.len().max(1) as u64) as usize) else {
@@ -124,7 +127,7 @@ async fn one_pull(
     let from = if plan.odd && rng.chance(0.2) { draw_odd(rng, from) } else { from };
     let hold = Duration::from_millis(rng.below(plan.hold_ms_max + 1));
     let options = PullOptions { hold, ..PullOptions::default() };
-    let pull = noted_pull(&stage.recorder, puller, (queue, from), &options).await?;
+    let pull = recorded_pull(&stage.recorder, puller, (queue, from), &options).await?;
     read.times_ms.extend(pull.seen.iter().map(|seen| seen.store_timestamp));
     let skip = read.times_ms.len().saturating_sub(TIMES_MAX);
     read.times_ms.drain(..skip);
@@ -147,7 +150,7 @@ fn draw_odd(rng: &Rng, from: QueueOffset) -> QueueOffset {
     }
 }
 
-fn draw_question(rng: &Rng, read: &Read) -> Question {
+fn draw_question(rng: &Rng, read: &ReaderState) -> Question {
     let boundary = if rng.chance(0.5) { Boundary::Lower } else { Boundary::Upper };
     let seen = read.times_ms.get(rng.below(read.times_ms.len().max(1) as u64) as usize);
     match (rng.below(6), seen) {
@@ -182,7 +185,7 @@ pub(crate) async fn ask(
 }
 
 /// Sends one pull request and records the response.
-pub(crate) async fn noted_pull(
+pub(crate) async fn recorded_pull(
     recorder: &Recorder,
     puller: &PullConsumer,
     (queue, from): (&MessageQueue, QueueOffset),
@@ -191,13 +194,13 @@ pub(crate) async fn noted_pull(
     let started_ms = recorder.now_ms();
     let answer = puller.pull(queue, from, 32, options).await?;
     let status = match answer.status {
-        PullStatus::Found => Noted::Found,
-        PullStatus::NoNewMessage => Noted::NotFound,
-        PullStatus::NoMatch => Noted::NoMatch,
-        PullStatus::OffsetMoved => Noted::Illegal,
+        PullStatus::Found => RecordedStatus::Found,
+        PullStatus::NoNewMessage => RecordedStatus::NotFound,
+        PullStatus::NoMatch => RecordedStatus::NoMatch,
+        PullStatus::OffsetMoved => RecordedStatus::Illegal,
     };
-    sometimes!("a reader found messages", status == Noted::Found);
-    sometimes!("a reader's offset was not in the queue", status == Noted::Illegal);
+    sometimes!("a reader found messages", status == RecordedStatus::Found);
+    sometimes!("a reader's offset was not in the queue", status == RecordedStatus::Illegal);
     let pull = Pull {
         started_ms,
         queue: queue.clone(),

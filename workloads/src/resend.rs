@@ -52,8 +52,8 @@ impl Planned for Plan {
         self.messages as usize
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        self.messages = (0..self.messages).filter(|_| !goes()).count() as u64;
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        self.messages = (0..self.messages).filter(|_| !should_remove()).count() as u64;
     }
 
     fn retain_topics(&mut self, _kept: &[bool]) {}

@@ -7,7 +7,7 @@ use hotfire_client::{Client, ClientError, PullConsumer, PullOptions};
 use invariants::history::{Boundary, PullStatus, Question, Seen, What};
 use message::MessageQueue;
 
-use crate::reader::{ask, noted_pull};
+use crate::reader::{ask, recorded_pull};
 use crate::stage::Stage;
 
 /// The time that routes need to converge. Brokers register within 30 s and clients refresh routes
@@ -15,7 +15,7 @@ use crate::stage::Stage;
 pub(crate) const ROUTES_SETTLE: Duration = Duration::from_secs(65);
 
 /// The interval between progress checks.
-const LOOK_PAUSE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reason why draining or the final read did not finish in time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -57,17 +57,17 @@ pub async fn drain(
     clock.sleep(ROUTES_SETTLE).await;
     let client = client(stage, "drain");
     let stuck = loop {
-        let stuck = look(&client, groups).await;
+        let stuck = find_undrained(&client, groups).await;
         if stuck.is_empty() || clock.monotonic() >= deadline {
             break stuck;
         }
-        clock.sleep(LOOK_PAUSE).await;
+        clock.sleep(POLL_INTERVAL).await;
     };
     client.shutdown().await;
     if stuck.is_empty() { Ok(()) } else { Err(stuck) }
 }
 
-async fn look(client: &Client, groups: &[(String, Vec<String>)]) -> Vec<Stuck> {
+async fn find_undrained(client: &Client, groups: &[(String, Vec<String>)]) -> Vec<Stuck> {
     let mut stuck = Vec::new();
     for (group, topics) in groups {
         let puller = PullConsumer::new(client, group).expect("it consumed under that name");
@@ -80,14 +80,14 @@ async fn look(client: &Client, groups: &[(String, Vec<String>)]) -> Vec<Stuck> {
                 }
             };
             for queue in queues {
-                stuck.extend(look_at(&puller, group, queue).await);
+                stuck.extend(check_queue(&puller, group, queue).await);
             }
         }
     }
     stuck
 }
 
-async fn look_at(puller: &PullConsumer, group: &str, queue: MessageQueue) -> Option<Stuck> {
+async fn check_queue(puller: &PullConsumer, group: &str, queue: MessageQueue) -> Option<Stuck> {
     let asked = async {
         let max = puller.max_offset(&queue).await?;
         Ok::<_, ClientError>((puller.committed(&queue).await?, max))
@@ -141,7 +141,7 @@ pub async fn read_back(
                             stuck.push(question(&queue, &error));
                             break;
                         }
-                        stage.runtime.clock.sleep(LOOK_PAUSE).await;
+                        stage.runtime.clock.sleep(POLL_INTERVAL).await;
                     }
                 }
             }
@@ -161,7 +161,7 @@ async fn read_queue(
     let (mut at, max) = (puller.min_offset(queue).await?, puller.max_offset(queue).await?);
     let mut all = Vec::new();
     while at < max {
-        let pull = noted_pull(&stage.recorder, puller, (queue, at), &options).await?;
+        let pull = recorded_pull(&stage.recorder, puller, (queue, at), &options).await?;
         let moves = matches!(pull.status, PullStatus::Found | PullStatus::NoMatch);
         if !moves || pull.next <= at {
             let reason = format!("a pull at {at} of {max} says {:?}", pull.status);

@@ -32,10 +32,10 @@ pub trait Planned {
     /// and leave cycles. A consumer's final stay is not counted.
     fn operations(&self) -> usize;
 
-    /// Removes the operations for which `goes` returns true. `goes` is called once per operation,
+    /// Removes the operations for which `should_remove` returns true. `should_remove` is called once per operation,
     /// in the order that [`Planned::operations`] counts them. Delays are adjusted so that the
     /// remaining operations keep their scheduled times.
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool);
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool);
 
     /// Removes topics together with their sends and queries. `kept` has one flag per topic, and at
     /// least one flag is true.
@@ -55,18 +55,21 @@ pub(crate) trait Operation {
 }
 
 /// An operation that refers to one of the plan's topics.
-pub(crate) trait AboutTopic: Operation {
+pub(crate) trait TopicOperation: Operation {
     /// Returns the operation's index into the plan's topics.
     fn topic(&mut self) -> &mut usize;
 }
 
-/// Removes the operations for which `goes` returns true, and adds their delays to the next
+/// Removes the operations for which `should_remove` returns true, and adds their delays to the next
 /// remaining operation.
-pub(crate) fn thin<O: Operation>(ops: &mut Vec<O>, mut goes: impl FnMut(&mut O) -> bool) {
+pub(crate) fn remove_ops<O: Operation>(
+    ops: &mut Vec<O>,
+    mut should_remove: impl FnMut(&mut O) -> bool,
+) {
     let mut waited_ms = 0;
     ops.retain_mut(|op| {
         waited_ms += *op.pause_ms();
-        let stays = !goes(op);
+        let stays = !should_remove(op);
         if stays {
             *op.pause_ms() = std::mem::take(&mut waited_ms);
         }
@@ -76,8 +79,8 @@ pub(crate) fn thin<O: Operation>(ops: &mut Vec<O>, mut goes: impl FnMut(&mut O) 
 
 /// Removes the operations on topics that are not `kept`, and renumbers the topic indexes of the
 /// remaining operations.
-pub(crate) fn without_topics<O: AboutTopic>(ops: &mut Vec<O>, kept: &[bool]) {
-    thin(ops, |op| !kept[*op.topic()]);
+pub(crate) fn remove_topic_ops<O: TopicOperation>(ops: &mut Vec<O>, kept: &[bool]) {
+    remove_ops(ops, |op| !kept[*op.topic()]);
     for op in ops {
         let topic = op.topic();
         *topic = kept[..*topic].iter().filter(|is_kept| **is_kept).count();

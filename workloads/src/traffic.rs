@@ -79,7 +79,7 @@ impl Traffic {
     pub fn stores_later(&self) -> bool {
         match self {
             Self::Delay(_) | Self::Transact(_) => true,
-            Self::Consume(plan) => plan.groups.iter().any(consume::GroupPlan::hands_back),
+            Self::Consume(plan) => plan.groups.iter().any(consume::GroupPlan::sends_back),
             _ => false,
         }
     }

@@ -9,13 +9,13 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::{Recovery, World};
 
-use crate::reused_place::{Cuts, Reach};
+use crate::reused_offset::{ObservedQueues, Truncations};
 
 /// The checker for invariant C3, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct AtLeastOnce {
     processed: BTreeSet<(String, Identity)>,
-    cuts: Cuts,
+    cuts: Truncations,
 }
 
 const CLAIM: Claim = Claim {
@@ -55,7 +55,7 @@ impl Invariant for AtLeastOnce {
                     if (g, t) == (group, topic))
             })
         };
-        let reach = Reach::of(world.history.events(), &self.cuts);
+        let reach = ObservedQueues::of(world.history.events(), &self.cuts);
         for event in world.history.events() {
             let What::Subscribed { group, topic, tags } = &event.what else { continue };
             if left(event, group, topic) {

@@ -10,22 +10,22 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
 /// The delivery state of one consumer. `at` contains the positions of its in-flight messages, and
-/// `done` its processed messages with their event indexes. `untold` counts deliveries whose
+/// `done` its processed messages with their event indexes. `unattributed` counts deliveries whose
 /// completion cannot be attributed to a position, because they were in flight during a rewind or
 /// the message arrived from two queues (such as its topic and the retry topic).
 #[derive(Debug, Default)]
-struct Member {
-    at: BTreeMap<Identity, BTreeSet<Place>>,
-    untold: BTreeMap<Identity, usize>,
-    done: BTreeMap<Place, (Identity, usize)>,
+struct ConsumerState {
+    at: BTreeMap<Identity, BTreeSet<Position>>,
+    unattributed: BTreeMap<Identity, usize>,
+    done: BTreeMap<Position, (Identity, usize)>,
 }
 
-type Place = (MessageQueue, QueueOffset);
+type Position = (MessageQueue, QueueOffset);
 
 /// The checker for invariant C4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
 pub(crate) struct DuplicatesAreExplained {
-    members: BTreeMap<(String, String), Member>,
+    members: BTreeMap<(String, String), ConsumerState>,
     /// The groups that consume with pop, which R9 checks instead.
     popping: BTreeSet<String>,
 }
@@ -63,13 +63,13 @@ impl Invariant for DuplicatesAreExplained {
             What::Processed { group, consumer, id } => {
                 let key = (group.clone(), consumer.clone());
                 let Some(member) = self.members.get_mut(&key) else { return };
-                if let Some(attempts) = member.untold.get_mut(id).filter(|left| **left > 0) {
+                if let Some(attempts) = member.unattributed.get_mut(id).filter(|left| **left > 0) {
                     *attempts -= 1;
                     return;
                 }
                 let mut places = member.at.remove(id).unwrap_or_default();
                 if places.len() > 1 {
-                    member.untold.insert(*id, places.len() - 1);
+                    member.unattributed.insert(*id, places.len() - 1);
                 } else if let Some(place) = places.pop_first() {
                     member.done.insert(place, (*id, event.index));
                 }
@@ -89,11 +89,11 @@ impl Invariant for DuplicatesAreExplained {
                 let key = (group.clone(), consumer.clone());
                 let Some(member) = self.members.get_mut(&key) else { return };
                 // An in-flight message may complete after the rewind and still be redelivered.
-                let Member { at, untold, .. } = member;
+                let ConsumerState { at, unattributed, .. } = member;
                 for (id, places) in at {
                     let before = places.len();
                     places.retain(|(at, _)| at != queue);
-                    *untold.entry(*id).or_default() += before - places.len();
+                    *unattributed.entry(*id).or_default() += before - places.len();
                 }
                 member.done.retain(|(at, _), _| at != queue);
             }

@@ -35,7 +35,7 @@ impl Invariant for ResetTakesEffect {
             let before = before.take_while(|it| it.at_ms + SETTLE_MS >= event.at_ms);
             let after = events[at..].iter().take_while(|it| it.at_ms <= until_ms);
             let around: Vec<&Event> = before.chain(after).collect();
-            if !is_calm || until_ms > world.now_ms() || changes_hands(&around, group) {
+            if !is_calm || until_ms > world.now_ms() || was_rebalanced(&around, group) {
                 continue;
             }
             // The queue has no owner while the group has no running consumer.
@@ -50,7 +50,7 @@ impl Invariant for ResetTakesEffect {
     }
 }
 
-fn changes_hands(around: &[&Event], group: &String) -> bool {
+fn was_rebalanced(around: &[&Event], group: &String) -> bool {
     around.iter().any(|it| matches!(&it.what, What::Rebalanced { group: of, .. } if of == group))
 }
 

@@ -11,9 +11,9 @@ use crate::world::{Recovery, World};
 const ILLEGAL: i32 = 13;
 /// The clock difference between client and broker that the check of the maximum delay tolerates, in
 /// ms.
-const APART_MS_MAX: i64 = 366 * 24 * 3_600_000;
+const CLOCK_SKEW_MS_MAX: i64 = 366 * 24 * 3_600_000;
 /// The maximum time from the start of a request until its message is stored, in ms.
-const UNDER_WAY_MS_MAX: u64 = 120_000;
+const IN_FLIGHT_MS_MAX: u64 = 120_000;
 
 /// The checker for invariant Y4, which [`CLAIM`] states.
 #[derive(Debug, Default)]
@@ -46,8 +46,8 @@ impl Invariant for LevelsAndLimits {
         let is_illegal = matches!(outcome, Outcome::Rejected { code } if *code == ILLEGAL);
         let is_stored = matches!(outcome.class(), Class::Ok | Class::Weak);
         let holds = match wait_ms {
-            _ if wait_ms > WAIT_MS_MAX.saturating_add(APART_MS_MAX) => !is_stored,
-            _ if wait_ms < WAIT_MS_MAX - APART_MS_MAX => !is_illegal,
+            _ if wait_ms > WAIT_MS_MAX.saturating_add(CLOCK_SKEW_MS_MAX) => !is_stored,
+            _ if wait_ms < WAIT_MS_MAX - CLOCK_SKEW_MS_MAX => !is_illegal,
             _ => true,
         };
         found.check(holds, sent.indices(), || format!("{id} with {delay:?} ended {outcome:?}"));
@@ -82,7 +82,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
                 // The delay counts from when the broker received the request, shortly before it
                 // stored the message.
                 let latest_ms = stored_ms.saturating_add_signed(ms);
-                (latest_ms.saturating_sub(UNDER_WAY_MS_MAX)..=latest_ms).contains(&waiting.due_ms)
+                (latest_ms.saturating_sub(IN_FLIGHT_MS_MAX)..=latest_ms).contains(&waiting.due_ms)
             }
             Delay::At(ms) => u64::try_from(ms) == Ok(waiting.due_ms),
         };

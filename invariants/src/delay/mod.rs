@@ -1,16 +1,16 @@
 //! The Y family: delayed messages are delivered on time and exactly once.
 
+mod delivered_once;
+mod delivered_unchanged;
 mod due_order;
-mod in_time;
+mod eventual_delivery;
 mod levels_and_limits;
-mod made_as_meant;
-mod made_once;
 mod never_early;
-mod none_forgotten;
-mod outlives_its_file;
-mod own_place;
 mod reaches_groups;
-mod recalled_is_gone;
+mod recalled_is_not_delivered;
+mod survives_retention;
+mod timely_delivery;
+mod unique_pending_offset;
 
 use crate::invariant::Invariant;
 
@@ -18,15 +18,15 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<never_early::NeverEarly>::default(),
-        Box::<in_time::InTime>::default(),
-        Box::<made_as_meant::MadeAsMeant>::default(),
+        Box::<timely_delivery::TimelyDelivery>::default(),
+        Box::<delivered_unchanged::DeliveredUnchanged>::default(),
         Box::<levels_and_limits::LevelsAndLimits>::default(),
-        Box::<made_once::MadeOnce>::default(),
+        Box::<delivered_once::DeliveredOnce>::default(),
         Box::<due_order::DueOrder>::default(),
-        Box::<outlives_its_file::OutlivesItsFile>::default(),
-        Box::<none_forgotten::NoneForgotten>::default(),
+        Box::<survives_retention::SurvivesRetention>::default(),
+        Box::<eventual_delivery::EventualDelivery>::default(),
         Box::<reaches_groups::ReachesGroups>::default(),
-        Box::<own_place::OwnPlace>::default(),
-        Box::<recalled_is_gone::RecalledIsGone>::default(),
+        Box::<unique_pending_offset::UniquePendingOffset>::default(),
+        Box::<recalled_is_not_delivered::RecalledIsNotDelivered>::default(),
     ]
 }

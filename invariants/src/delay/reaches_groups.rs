@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::data_loss::may_lose_data;
 use crate::disk::{Delayed, NodeDisk};
 use crate::history::{Event, Kind, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::taken::may_take;
 use crate::world::World;
 
 /// How long before the groups drained a message must have been in its queue, in ms. The drain check
@@ -51,10 +51,9 @@ impl Invariant for ReachesGroups {
         for disk in disks {
             let Some(clock_ms) = world.clock_at(disk, drained_ms) else { continue };
             // A slave replicates the offsets that its master reused after a loss.
-            let has_lost = world
-                .copies_with(&disk.node)
-                .iter()
-                .any(|replica| world.ledger.of(&replica.node).any(|entry| may_take(world, entry)));
+            let has_lost = world.copies_with(&disk.node).iter().any(|replica| {
+                world.ledger.of(&replica.node).any(|entry| may_lose_data(world, entry))
+            });
             if world.ledger.down(&disk.node).is_some() || has_lost {
                 continue;
             }

@@ -8,27 +8,27 @@
 
 mod checkpoint;
 mod crc;
+mod delayed_messages;
 mod deleted;
 mod durable;
-mod halves;
+mod half_messages;
+mod identity_scan;
 mod image;
 mod index;
 mod log;
-mod marks;
 mod node;
 mod offsets;
 mod properties;
 mod queue;
-mod waiting;
 
 pub use checkpoint::Checkpoint;
+pub use delayed_messages::{Delayed, Waiting};
 pub use durable::missing;
-pub use halves::{HALF, Halves, OP};
+pub use half_messages::{HALF, Halves, OP};
+pub use identity_scan::identities;
 pub use image::{DiskImage, QueueKey};
 pub use index::{IndexEntry, IndexFile, IndexScan, IndexVouched, key_hash};
 pub use log::{Blank, LogScan, Record, Stop};
-pub use marks::identities;
 pub use node::{NodeDisk, Room};
 pub use offsets::{GroupOffsets, OffsetsError, consumer_offsets, is_whole_json};
 pub use queue::{QueueEntry, QueueScan};
-pub use waiting::{Delayed, Waiting};

@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use super::checkpoint::{self, Checkpoint};
 use super::deleted;
+use super::identity_scan::identities;
 use super::image::{DiskImage, QueueKey, number, segments};
 use super::index::IndexScan;
 use super::log::{LogScan, Record};
-use super::marks::identities;
 use super::queue::{QueueScan, scan_all};
 use crate::identity::Identity;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use message::MessageQueue;
 
-use super::kept::{at, on_disk, owed_on};
+use super::required_messages::{at, on_disk, required_on};
 use crate::disk::NodeDisk;
 use crate::history::{Seen, What};
 use crate::invariant::{Claim, Found, Invariant};
@@ -37,7 +37,7 @@ impl Invariant for AckedIsReadable {
             }
         }
         for disk in disks {
-            for (sent, placed) in owed_on(world, &disk.node, Class::Ok) {
+            for (sent, placed) in required_on(world, &disk.node, Class::Ok) {
                 found.about(Some(&disk.node));
                 let missing = on_disk(world, disk, sent, placed).err();
                 let holds = missing.is_none();

@@ -62,7 +62,7 @@ impl Invariant for NoSpaceIsAllOrNothing {
             }
             found.about(Some(&disk.node));
             self.check_batches(world, disk, found);
-            check_lives(world, &disk.node, found);
+            check_fatal_exits(world, &disk.node, found);
             found.about(None);
         }
     }
@@ -94,7 +94,7 @@ impl NoSpaceIsAllOrNothing {
 
 /// Checks that the node never exited with a fatal error when its only disk fault was a lack of
 /// space.
-fn check_lives(world: &World<'_>, node: &str, found: &mut Found) {
+fn check_fatal_exits(world: &World<'_>, node: &str, found: &mut Found) {
     for entry in world.ledger.of(node).filter(|entry| entry.fault == Fault::GaveUp) {
         let since = world.ledger.since_start(node, entry.at_ms);
         let was_full = since.iter().any(|entry| entry.fault == Fault::NoSpace);

@@ -1,10 +1,10 @@
 //! The L family: leader election in replica groups.
 
-mod leader_holds_what_was_shown;
-mod leader_stays;
-mod one_leader_a_round;
-mod own_epoch_first;
-mod shown_is_held;
+mod commit_reaches_own_epoch;
+mod commit_within_log;
+mod leader_completeness;
+mod leader_stability;
+mod one_leader_per_term;
 mod stalled_leader_is_replaced;
 
 use crate::invariant::Invariant;
@@ -12,11 +12,11 @@ use crate::invariant::Invariant;
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<one_leader_a_round::OneLeaderARound>::default(),
-        Box::<leader_holds_what_was_shown::LeaderHoldsWhatWasShown>::default(),
-        Box::<own_epoch_first::OwnEpochFirst>::default(),
-        Box::new(shown_is_held::ShownIsHeld),
-        Box::<leader_stays::LeaderStays>::default(),
+        Box::<one_leader_per_term::OneLeaderPerTerm>::default(),
+        Box::<leader_completeness::LeaderCompleteness>::default(),
+        Box::<commit_reaches_own_epoch::CommitReachesOwnEpoch>::default(),
+        Box::new(commit_within_log::CommitWithinLog),
+        Box::<leader_stability::LeaderStability>::default(),
         Box::new(stalled_leader_is_replaced::StalledLeaderIsReplaced),
     ]
 }

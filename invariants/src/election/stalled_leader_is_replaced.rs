@@ -31,7 +31,7 @@ impl Invariant for StalledLeaderIsReplaced {
 
     fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
         let mut faults =
-            world.ledger.entries().iter().filter(|entry| !world.ledger.is_change_of_role(entry));
+            world.ledger.entries().iter().filter(|entry| !world.ledger.is_role_change(entry));
         let Some(stall @ Entry { fault: Fault::Stall { .. }, .. }) = faults.next() else { return };
         let alone_to_ms = faults.next().map_or(u64::MAX, |next| next.at_ms).min(stall.ends_ms());
         let events = world.history.events();

@@ -1,11 +1,11 @@
 //! The I family: data is read exactly as it was written.
 
-mod checksum_is_the_bodys;
+mod checksum_matches_body;
 mod content_is_as_sent;
-mod damage_is_reported;
-mod key_finds_its_messages;
-mod place_reads_the_same;
-mod store_time_rises;
+mod corruption_is_reported;
+mod key_query_is_exact;
+mod monotonic_store_time;
+mod repeatable_reads;
 
 use crate::invariant::Invariant;
 
@@ -13,10 +13,10 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<content_is_as_sent::ContentIsAsSent>::default(),
-        Box::<place_reads_the_same::PlaceReadsTheSame>::default(),
-        Box::<store_time_rises::StoreTimeRises>::default(),
-        Box::<checksum_is_the_bodys::ChecksumIsTheBodys>::default(),
-        Box::<key_finds_its_messages::KeyFindsItsMessages>::default(),
-        Box::<damage_is_reported::DamageIsReported>::default(),
+        Box::<repeatable_reads::RepeatableReads>::default(),
+        Box::<monotonic_store_time::MonotonicStoreTime>::default(),
+        Box::<checksum_matches_body::ChecksumMatchesBody>::default(),
+        Box::<key_query_is_exact::KeyQueryIsExact>::default(),
+        Box::<corruption_is_reported::CorruptionIsReported>::default(),
     ]
 }

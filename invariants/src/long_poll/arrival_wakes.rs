@@ -42,14 +42,14 @@ impl Invariant for ArrivalWakes {
                 let acked = self.acked.entry(placed.queue.clone()).or_default();
                 acked.push((event.at_ms, placed.offset, *id));
             }
-            What::Pulled(pull) if pull.hold_ms > 0 => self.look(world, (event, pull), found),
+            What::Pulled(pull) if pull.hold_ms > 0 => self.check_pull(world, (event, pull), found),
             _ => {}
         }
     }
 }
 
 impl ArrivalWakes {
-    fn look(&self, world: &World<'_>, (event, pull): (&Event, &Pull), found: &mut Found) {
+    fn check_pull(&self, world: &World<'_>, (event, pull): (&Event, &Pull), found: &mut Found) {
         let calm_ms = world.undisturbed_since(event.at_ms).saturating_add(WAKE_MS_MAX);
         if calm_ms > pull.started_ms || !world.clocks_hold(event.at_ms) {
             return;

@@ -1,7 +1,7 @@
 //! The LP family: suspended pulls (long polling) are woken and completed on time.
 
 mod arrival_wakes;
-mod held_in_bounds;
+mod suspend_time_is_honored;
 
 use crate::invariant::Invariant;
 
@@ -9,6 +9,6 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<arrival_wakes::ArrivalWakes>::default(),
-        Box::<held_in_bounds::HeldInBounds>::default(),
+        Box::<suspend_time_is_honored::SuspendTimeIsHonored>::default(),
     ]
 }

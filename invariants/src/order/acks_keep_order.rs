@@ -2,14 +2,14 @@
 
 use message::MessageQueue;
 
-use super::answered::Answered;
+use super::ack_order::AckOrder;
 use crate::history::{Event, Sent};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
 /// The checker for invariant O2, which [`CLAIM`] states.
 #[derive(Debug, Default)]
-pub(crate) struct AcksKeepOrder(Answered<(u32, MessageQueue)>);
+pub(crate) struct AcksKeepOrder(AckOrder<(u32, MessageQueue)>);
 
 const CLAIM: Claim = Claim {
     id: "O2",

@@ -3,7 +3,7 @@
 mod deleted_stays_gone;
 mod delivered_was_sent;
 mod filter_is_sound;
-mod refused_is_not_delivered;
+mod rejected_is_not_delivered;
 
 use crate::invariant::Invariant;
 
@@ -11,7 +11,7 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<delivered_was_sent::DeliveredWasSent>::default(),
-        Box::<refused_is_not_delivered::RefusedIsNotDelivered>::default(),
+        Box::<rejected_is_not_delivered::RejectedIsNotDelivered>::default(),
         Box::<filter_is_sound::FilterIsSound>::default(),
         Box::<deleted_stays_gone::DeletedStaysGone>::default(),
     ]

@@ -1,8 +1,8 @@
 //! R8 and R9: a popped message is leased to one consumer until it is acknowledged or the lease
 //! expires.
 
-mod done_is_done;
-mod one_member_has_it;
+mod acked_is_not_redelivered;
+mod lease_is_exclusive;
 
 use message::MessageQueue;
 
@@ -13,14 +13,14 @@ use crate::world::World;
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<one_member_has_it::OneMemberHasIt>::default(),
-        Box::<done_is_done::DoneIsDone>::default(),
+        Box::<lease_is_exclusive::LeaseIsExclusive>::default(),
+        Box::<acked_is_not_redelivered::AckedIsNotRedelivered>::default(),
     ]
 }
 
 /// Returns true if the queue's broker still has the pop state from `since_ms`. The state is kept
 /// only in memory.
-fn remembers(world: &World<'_>, queue: &MessageQueue, since_ms: u64) -> bool {
+fn has_pop_state(world: &World<'_>, queue: &MessageQueue, since_ms: u64) -> bool {
     let forgets = |fault: &Fault| {
         fault.ends() || matches!(fault, Fault::Leads { .. } | Fault::SteppedDown { .. })
     };

@@ -1,12 +1,12 @@
 //! The Q family: each queue behaves as an append-only log.
 
-mod ack_names_the_place;
-mod max_never_falls;
-mod min_never_falls;
+mod ack_matches_offset;
+mod monotonic_max_offset;
+mod monotonic_min_offset;
+mod offset_is_immutable;
 mod offsets_are_dense;
-mod place_is_immutable;
-mod pull_tells_the_truth;
-mod search_brackets;
+mod pull_status_is_consistent;
+mod search_by_time;
 mod visible_in_time;
 
 pub(crate) use visible_in_time::VISIBLE_MS_MAX;
@@ -17,12 +17,12 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<offsets_are_dense::OffsetsAreDense>::default(),
-        Box::<place_is_immutable::PlaceIsImmutable>::default(),
-        Box::<max_never_falls::MaxNeverFalls>::default(),
-        Box::<min_never_falls::MinNeverFalls>::default(),
-        Box::<ack_names_the_place::AckNamesThePlace>::default(),
-        Box::<pull_tells_the_truth::PullTellsTheTruth>::default(),
-        Box::<search_brackets::SearchBrackets>::default(),
+        Box::<offset_is_immutable::OffsetIsImmutable>::default(),
+        Box::<monotonic_max_offset::MonotonicMaxOffset>::default(),
+        Box::<monotonic_min_offset::MonotonicMinOffset>::default(),
+        Box::<ack_matches_offset::AckMatchesOffset>::default(),
+        Box::<pull_status_is_consistent::PullStatusIsConsistent>::default(),
+        Box::<search_by_time::SearchByTime>::default(),
         Box::<visible_in_time::VisibleInTime>::default(),
     ]
 }

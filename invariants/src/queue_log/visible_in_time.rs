@@ -54,7 +54,7 @@ impl Invariant for VisibleInTime {
                 let highest = acked.last().map_or(offset, |last| last.highest.max(offset));
                 acked.push(Acked { at_ms, offset, id: *id, highest });
             }
-            What::Pulled(pull) if is_empty(pull) => self.look(world, (event, pull), found),
+            What::Pulled(pull) if is_empty(pull) => self.check_pull(world, (event, pull), found),
             _ => {}
         }
     }
@@ -71,7 +71,7 @@ fn is_empty(pull: &Pull) -> bool {
 }
 
 impl VisibleInTime {
-    fn look(&self, world: &World<'_>, (event, pull): (&Event, &Pull), found: &mut Found) {
+    fn check_pull(&self, world: &World<'_>, (event, pull): (&Event, &Pull), found: &mut Found) {
         let Some(acked) = self.acked.get(&pull.queue) else { return };
         let Some(since_ms) = pull.started_ms.checked_sub(VISIBLE_MS_MAX + 1) else { return };
         // A slave that responds while its master is down may lag.

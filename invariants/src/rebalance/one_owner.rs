@@ -11,16 +11,16 @@ use crate::world::World;
 
 /// The time without faults or assignment changes that is required before ownership is checked, in
 /// ms. It covers two rebalances (20 s each) and a heartbeat in between.
-const DEALING_MS_MAX: u64 = 60_000;
+const REBALANCE_MS_MAX: u64 = 60_000;
 
 /// How long a silent consumer can affect the assignment, in ms. This happens if its machine lost
 /// power or its unregister request was lost. The broker expires it after 120 s without a heartbeat,
 /// and a rebalance follows.
-const SILENT_MS_MAX: u64 = 120_000 + 10_000 + DEALING_MS_MAX;
+const SILENT_MS_MAX: u64 = 120_000 + 10_000 + REBALANCE_MS_MAX;
 
 /// The latest queue assignment of a consumer.
 #[derive(Debug)]
-struct Told {
+struct Assignment {
     event: usize,
     at_ms: u64,
     queues: Vec<MessageQueue>,
@@ -30,7 +30,7 @@ struct Told {
 #[derive(Debug, Default)]
 pub(crate) struct OneOwner {
     /// The latest assignments, by group and then by the consumer's node.
-    owned: BTreeMap<String, BTreeMap<String, Told>>,
+    owned: BTreeMap<String, BTreeMap<String, Assignment>>,
     /// The topics that each group subscribes to.
     topics: BTreeMap<String, BTreeSet<String>>,
 }
@@ -59,9 +59,9 @@ impl Invariant for OneOwner {
             What::Rebalanced { group, consumer, queues } => {
                 let (event, at_ms, queues) = (event.index, event.at_ms, queues.clone());
                 let members = self.owned.entry(group.clone()).or_default();
-                members.insert(node_of(consumer).to_owned(), Told { event, at_ms, queues });
+                members.insert(node_of(consumer).to_owned(), Assignment { event, at_ms, queues });
             }
-            What::Drained => self.look(world, event, found),
+            What::Drained => self.check_owners(world, event, found),
             _ => {}
         }
     }
@@ -73,8 +73,8 @@ fn node_of(consumer: &str) -> &str {
 }
 
 impl OneOwner {
-    fn look(&self, world: &World<'_>, event: &Event, found: &mut Found) {
-        let is_calm = |since_ms: u64| since_ms.saturating_add(DEALING_MS_MAX) <= event.at_ms;
+    fn check_owners(&self, world: &World<'_>, event: &Event, found: &mut Found) {
+        let is_calm = |since_ms: u64| since_ms.saturating_add(REBALANCE_MS_MAX) <= event.at_ms;
         if !is_calm(world.undisturbed_since(event.at_ms)) {
             return;
         }
@@ -95,7 +95,7 @@ impl OneOwner {
                 continue;
             }
             let lives = |node: &&String| world.ledger.down(node).is_none();
-            let living: Vec<&Told> =
+            let living: Vec<&Assignment> =
                 members.iter().filter(|(node, _)| lives(node)).map(|(_, told)| told).collect();
             if living.is_empty() || !living.iter().all(|told| is_calm(told.at_ms)) {
                 continue;
@@ -152,12 +152,12 @@ mod tests {
         told(&mut run, "b.0.0", &[queue()]);
         run.event(What::Drained);
         told(&mut run, "a.1.0", &[]);
-        run.pass(DEALING_MS_MAX);
+        run.pass(REBALANCE_MS_MAX);
         run.event(What::Drained);
         run.assert_green();
         run.fault(Fault::Network { what: "cut".into(), for_ms: 5 });
         told(&mut run, "b.0.0", &[]);
-        run.pass(2 * DEALING_MS_MAX);
+        run.pass(2 * REBALANCE_MS_MAX);
         run.event(What::Drained);
         run.assert_green();
     }
@@ -169,11 +169,11 @@ mod tests {
         run.fault(Fault::Started);
         let a = told(&mut run, "a.0.0", &[queue()]);
         let b = told(&mut run, "b.0.0", &[queue()]);
-        run.pass(DEALING_MS_MAX);
+        run.pass(REBALANCE_MS_MAX);
         run.event(What::Drained);
         run.assert_no_violation();
         run.send(1, 0);
-        run.pass(DEALING_MS_MAX);
+        run.pass(REBALANCE_MS_MAX);
         let drained = run.event(What::Drained);
         run.assert_red(&[a, b, drained]);
     }
@@ -183,13 +183,13 @@ mod tests {
         let mut both = run();
         let a = told(&mut both, "a.0.0", &[queue()]);
         let b = told(&mut both, "b.0.0", &[queue()]);
-        both.pass(DEALING_MS_MAX);
+        both.pass(REBALANCE_MS_MAX);
         let drained = both.event(What::Drained);
         both.assert_red(&[a, b, drained]);
 
         let mut none = run();
         told(&mut none, "a.0.0", &[]);
-        none.pass(DEALING_MS_MAX);
+        none.pass(REBALANCE_MS_MAX);
         let drained = none.event(What::Drained);
         none.assert_red(&[drained]);
     }

@@ -66,7 +66,7 @@ fn check(disk: &NodeDisk, vouched: Option<IndexVouched>, found: &mut Found) {
             Some(vouched) if file.name == vouched.file => vouched.count,
             _ => file.entries.len() as u64,
         };
-        let sound = sound_entries(disk, file, (limit, last));
+        let sound = first_invalid_entry(disk, file, (limit, last));
         let entries = &file.entries[1..sound as usize];
         indexed.extend(entries.iter().map(|entry| (entry.hash, entry.address)));
         last = entries.last().map_or(last, |entry| entry.address);
@@ -102,7 +102,7 @@ fn told(record: &Record) -> String {
 /// Returns the number of the first invalid entry, from 1 to `limit`. An entry is invalid if its
 /// record lacks the key, it is out of log order, or it does not link to the previous entry of its
 /// slot. Entries of deleted records are assumed to be correct.
-fn sound_entries(disk: &NodeDisk, file: &IndexFile, (limit, last): (u64, u64)) -> u64 {
+fn first_invalid_entry(disk: &NodeDisk, file: &IndexFile, (limit, last): (u64, u64)) -> u64 {
     let mut heads = vec![0; file.slots.len()];
     let mut last = last;
     for number in 1..limit.min(file.entries.len() as u64) {
@@ -265,7 +265,7 @@ mod tests {
         let sound = |entries: &[(u64, u64, u64)]| {
             let mut disk = changed(FIRST, |bytes| *bytes = file(entries));
             disk.log.start = 1_000;
-            sound_entries(&disk, &disk.index.files[0], (4, 0))
+            first_invalid_entry(&disk, &disk.index.files[0], (4, 0))
         };
         assert_eq!(sound(&[(1, 100, 7_000), (0, 200, 7_000), (2, 300, 7_000)]), 4);
         assert_eq!(sound(&[(1, 0, 7_000), (0, 0, 7_000), (2, 300, 7_000)]), 4);

@@ -92,7 +92,8 @@ fn check(
         }
         // A queue rebuild skips a corrupt record. That includes a record that one misdirected write
         // overwrote and a later one restored.
-        let strikes = world.ledger.of(&disk.node).filter(|it| it.fault.strikes(&record.span()));
+        let strikes =
+            world.ledger.of(&disk.node).filter(|it| it.fault.corrupts_log(&record.span()));
         let is_damaged = strikes.count() > usize::from(record.is_sound());
         let key = (record.topic.clone(), record.queue_id);
         let leads_astray = is_entry_struck(&key, record.queue_offset)

@@ -1,10 +1,10 @@
 //! The E family: retention deletes the right data, and queues and readers stay consistent with it.
 
 mod deletion_is_due;
-mod head_goes_first;
-mod lagging_reader_is_told;
+mod lagging_reader_is_redirected;
+mod oldest_is_deleted_first;
+mod pull_has_no_gap;
 mod queues_follow_the_log;
-mod reader_meets_no_gap;
 mod space_is_freed;
 
 use crate::invariant::Invariant;
@@ -13,10 +13,10 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<deletion_is_due::DeletionIsDue>::default(),
-        Box::<head_goes_first::HeadGoesFirst>::default(),
-        Box::<lagging_reader_is_told::LaggingReaderIsTold>::default(),
+        Box::<oldest_is_deleted_first::OldestIsDeletedFirst>::default(),
+        Box::<lagging_reader_is_redirected::LaggingReaderIsRedirected>::default(),
         Box::<queues_follow_the_log::QueuesFollowTheLog>::default(),
-        Box::<reader_meets_no_gap::ReaderMeetsNoGap>::default(),
+        Box::<pull_has_no_gap::PullHasNoGap>::default(),
         Box::<space_is_freed::SpaceIsFreed>::default(),
     ]
 }

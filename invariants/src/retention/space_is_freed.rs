@@ -38,7 +38,7 @@ impl Invariant for SpaceIsFreed {
     fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         let now_ms = world.history.events().last().map_or(0, |event| event.at_ms);
         for disk in disks {
-            let Some(room) = disk.room.filter(|_| can_be_judged(world, &disk.node, now_ms)) else {
+            let Some(room) = disk.room.filter(|_| can_be_checked(world, &disk.node, now_ms)) else {
                 continue;
             };
             found.about(Some(&disk.node));
@@ -61,7 +61,7 @@ impl Invariant for SpaceIsFreed {
     }
 }
 
-fn can_be_judged(world: &World<'_>, node: &str, now_ms: u64) -> bool {
+fn can_be_checked(world: &World<'_>, node: &str, now_ms: u64) -> bool {
     let runs = world.ledger.down(node).is_none();
     let since = world.ledger.since_start(node, u64::MAX);
     let is_calm = since.iter().all(|entry| {

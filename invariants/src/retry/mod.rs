@@ -1,11 +1,11 @@
 //! The R family: a failed message is redelivered, and finally becomes a dead letter.
 
-mod dead_after_all;
-mod failures_count;
-mod nothing_lost;
-mod own_group;
-mod own_limit;
-mod waits_its_level;
+mod dead_letter_after_retries;
+mod group_retry_limit;
+mod retry_backoff;
+mod retry_count_increments;
+mod retry_is_not_lost;
+mod retry_stays_in_group;
 
 use crate::invariant::Invariant;
 
@@ -36,11 +36,11 @@ fn attempts(group: &str) -> u32 {
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<waits_its_level::WaitsItsLevel>::default(),
-        Box::<failures_count::FailuresCount>::default(),
-        Box::<dead_after_all::DeadAfterAll>::default(),
-        Box::<own_group::OwnGroup>::default(),
-        Box::<own_limit::OwnLimit>::default(),
-        Box::<nothing_lost::NothingLost>::default(),
+        Box::<retry_backoff::RetryBackoff>::default(),
+        Box::<retry_count_increments::RetryCountIncrements>::default(),
+        Box::<dead_letter_after_retries::DeadLetterAfterRetries>::default(),
+        Box::<retry_stays_in_group::RetryStaysInGroup>::default(),
+        Box::<group_retry_limit::GroupRetryLimit>::default(),
+        Box::<retry_is_not_lost::RetryIsNotLost>::default(),
     ]
 }

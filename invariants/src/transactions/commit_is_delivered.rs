@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::decisions::Decisions;
 use super::whole;
+use crate::data_loss::may_lose_data;
 use crate::disk::{Delayed, NodeDisk};
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
-use crate::taken::may_take;
 use crate::world::World;
 
 /// How long before the groups drained a message must have been in its queue, in ms. The drain check
@@ -89,7 +89,7 @@ impl Invariant for CommitIsDelivered {
             let copies = world.copies_of(&placed.queue);
             let of_it = |at: &&Entry| copies.iter().any(|copy| copy.node == at.node);
             let mut faults = world.ledger.entries().iter().filter(of_it);
-            if is_early != Some(true) || faults.any(|at| may_take(world, at)) {
+            if is_early != Some(true) || faults.any(|at| may_lose_data(world, at)) {
                 continue;
             }
             for event in &world.history.events()[..sent.started] {

@@ -1,45 +1,45 @@
 //! The T family: a half message is resolved exactly once by its producers, and is invisible until
 //! it is committed.
 
-mod asked_in_the_end;
-mod asked_no_more;
-mod asked_once_per_interval;
-mod asked_really;
-mod asked_so_often;
+mod check_interval;
+mod check_limit;
+mod checks_continue;
+mod checks_survive_corruption;
+mod commit_is_atomic;
 mod commit_is_delivered;
-mod damage_blocks_nobody;
 mod decisions;
+mod discard_only_after_checks;
+mod due_checks;
 mod first_decision_wins;
-mod forgotten;
-mod not_asked_early;
-mod one_append;
+mod no_check_after_decision;
+mod no_early_check;
+mod pending_is_invisible;
 mod progress_skips_nothing;
-mod rolled_back_is_unseen;
-mod undecided_is_unseen;
+mod rolled_back_is_invisible;
 
+use crate::data_loss::may_lose_data;
 use crate::history::Sent;
 use crate::identity::Identity;
 use crate::invariant::Invariant;
 use crate::ledger::Fault;
 use crate::promise::Checks;
-use crate::taken::may_take;
 use crate::world::World;
 
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<undecided_is_unseen::UndecidedIsUnseen>::default(),
-        Box::<rolled_back_is_unseen::RolledBackIsUnseen>::default(),
-        Box::<one_append::OneAppend>::default(),
+        Box::<pending_is_invisible::PendingIsInvisible>::default(),
+        Box::<rolled_back_is_invisible::RolledBackIsInvisible>::default(),
+        Box::<commit_is_atomic::CommitIsAtomic>::default(),
         Box::<first_decision_wins::FirstDecisionWins>::default(),
         Box::<commit_is_delivered::CommitIsDelivered>::default(),
-        Box::<not_asked_early::NotAskedEarly>::default(),
-        Box::<asked_no_more::AskedNoMore>::default(),
-        Box::<asked_so_often::AskedSoOften>::default(),
-        Box::<asked_once_per_interval::AskedOncePerInterval>::default(),
-        Box::<asked_really::AskedReally>::default(),
-        Box::<asked_in_the_end::AskedInTheEnd>::default(),
-        Box::<damage_blocks_nobody::DamageBlocksNobody>::default(),
+        Box::<no_early_check::NoEarlyCheck>::default(),
+        Box::<no_check_after_decision::NoCheckAfterDecision>::default(),
+        Box::<check_limit::CheckLimit>::default(),
+        Box::<check_interval::CheckInterval>::default(),
+        Box::<discard_only_after_checks::DiscardOnlyAfterChecks>::default(),
+        Box::<checks_continue::ChecksContinue>::default(),
+        Box::<checks_survive_corruption::ChecksSurviveCorruption>::default(),
         Box::<progress_skips_nothing::ProgressSkipsNothing>::default(),
     ]
 }
@@ -58,7 +58,7 @@ fn is_whole(world: &World<'_>, sent: &Sent) -> bool {
         world.ledger.entries().iter().filter(|at| copies.iter().any(|copy| copy.node == at.node));
     // Earlier corruption also counts, because it stays latent until the next recovery.
     let is_since = |at_ms: u64, fault: &Fault| at_ms >= sent.started_ms || fault.damage().is_some();
-    !of_it.any(|at| may_take(world, at) && is_since(at.at_ms, &at.fault))
+    !of_it.any(|at| may_lose_data(world, at) && is_since(at.at_ms, &at.fault))
 }
 
 /// Returns the send of half message `id` if its broker still has that message and all later

@@ -19,7 +19,7 @@ use runtime::{Boxed, Clock, sometimes};
 use crate::listener::Listener;
 use crate::reader;
 use crate::recorder::Recorder;
-use crate::smaller::{Number, Planned, retain, thin};
+use crate::smaller::{Number, Planned, remove_ops, retain};
 use crate::stage::{Stage, Workload};
 pub use plan::{GroupPlan, Knobs, MemberPlan, Plan, plan};
 pub use reset::{MovePlan, OperatorPlan, Where};
@@ -27,7 +27,7 @@ pub use reset::{MovePlan, OperatorPlan, Where};
 /// The maximum time that a broadcast consumer gets to catch up before its final shutdown.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 /// The interval between progress checks while a broadcast consumer catches up.
-const LOOK_PAUSE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 8] = [
@@ -88,9 +88,11 @@ impl Planned for Plan {
         members.map(|member| member.stays.len()).chain(moves).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        members(&mut self.groups).for_each(|member| member.stays.retain(|_| !goes()));
-        self.operator.iter_mut().for_each(|operator| thin(&mut operator.moves, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        members(&mut self.groups).for_each(|member| member.stays.retain(|_| !should_remove()));
+        self.operator
+            .iter_mut()
+            .for_each(|operator| remove_ops(&mut operator.moves, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, kept: &[bool]) {
@@ -158,13 +160,13 @@ impl Workload for Consume {
                         group.names().flat_map(|name| plan.topics.iter().map(move |at| (name, at)))
                     {
                         stage.recorder.record(What::Subscribed {
-                            group: group.noted_as(name, &group.members[of]),
+                            group: group.history_name(name, &group.members[of]),
                             topic: topic.clone(),
                             tags: group.tags.clone(),
                         });
                     }
                 }
-                come_and_go(&stage, &plan.topics, group, of).await;
+                run_consumer(&stage, &plan.topics, group, of).await;
             }),
             None => {
                 let (is_reader, next) = (client == self.members().len(), self.next_move.clone());
@@ -187,7 +189,7 @@ impl Workload for Consume {
         // instead.
         for group in self.plan.groups.iter().filter(|group| !group.broadcast) {
             for name in group.names() {
-                let retries = group.hands_back().then(|| topic::retry(name));
+                let retries = group.sends_back().then(|| topic::retry(name));
                 let topics = self.plan.topics.iter().cloned().chain(retries).collect();
                 all.push((name.clone(), topics));
             }
@@ -202,7 +204,7 @@ impl Workload for Consume {
 
 /// Runs one consumer. It repeatedly leaves the group gracefully and rejoins until sending stops,
 /// and then stays until all groups have drained.
-async fn come_and_go(stage: &Stage, topics: &[String], group: &GroupPlan, of: usize) {
+async fn run_consumer(stage: &Stage, topics: &[String], group: &GroupPlan, of: usize) {
     let (plan, clock) = (&group.members[of], &stage.runtime.clock);
     // A consumer that restarts after a kill skips the initial join delay.
     if stage.incarnation == 0 {
@@ -243,15 +245,15 @@ async fn member(
         false => name.clone(),
     });
     let watcher = |of: &String| {
-        Arc::new(Watcher {
+        Arc::new(RecordingObserver {
             recorder: stage.recorder.clone(),
-            group: group.noted_as(of, plan),
+            group: group.history_name(of, plan),
             consumer: name.clone(),
             written: group.broadcast.then(Mutex::default),
         })
     };
-    let watchers: Vec<Arc<Watcher>> = group.names().map(watcher).collect();
-    let join = |(of, watcher): (&String, &Arc<Watcher>)| {
+    let watchers: Vec<Arc<RecordingObserver>> = group.names().map(watcher).collect();
+    let join = |(of, watcher): (&String, &Arc<RecordingObserver>)| {
         if group.late {
             stage.recorder.record(What::JoinedLate {
                 group: watcher.group.clone(),
@@ -263,7 +265,7 @@ async fn member(
             from: if group.late { ConsumeFrom::Last } else { ConsumeFrom::First },
             from_is_exact: group.late,
             concurrency_max: plan.concurrency_max as usize,
-            hand_back: group.hands_back(),
+            hand_back: group.sends_back(),
             orderly: group.orderly,
             broadcast: group.broadcast,
             observer: Some(watcher.clone()),
@@ -290,21 +292,26 @@ async fn member(
 }
 
 /// Waits until the broadcast consumers have persisted the end offset of every queue.
-async fn catch_up(clock: &Clock, client: &Client, topics: &[String], watchers: &[Arc<Watcher>]) {
+async fn catch_up(
+    clock: &Clock,
+    client: &Client,
+    topics: &[String],
+    watchers: &[Arc<RecordingObserver>],
+) {
     let puller = PullConsumer::new(client, "catching-up").expect("the name is valid");
     for topic in topics {
         for queue in puller.queues(topic).await.unwrap_or_default() {
             while let Ok(max) = puller.max_offset(&queue).await
                 && watchers.iter().any(|watcher| !watcher.has_written(&queue, max))
             {
-                clock.sleep(LOOK_PAUSE).await;
+                clock.sleep(POLL_INTERVAL).await;
             }
         }
     }
 }
 
 /// Records the queue assignments, start offsets and offset commits of one consumer.
-struct Watcher {
+struct RecordingObserver {
     recorder: Recorder,
     group: String,
     consumer: String,
@@ -312,7 +319,7 @@ struct Watcher {
     written: Option<Mutex<BTreeMap<MessageQueue, QueueOffset>>>,
 }
 
-impl Watcher {
+impl RecordingObserver {
     fn has_written(&self, queue: &MessageQueue, max: QueueOffset) -> bool {
         let Some(written) = &self.written else { return true };
         let written = written.lock().unwrap_or_else(PoisonError::into_inner);
@@ -320,7 +327,7 @@ impl Watcher {
     }
 }
 
-impl GroupObserver for Watcher {
+impl GroupObserver for RecordingObserver {
     fn rebalanced(&self, queues: &[MessageQueue]) {
         let (group, consumer) = (self.group.clone(), self.consumer.clone());
         self.recorder.record(What::Rebalanced { group, consumer, queues: queues.to_vec() });

@@ -118,7 +118,7 @@ impl GroupPlan {
     /// Returns the group name that the history uses for `member` of group `name`. A broadcast
     /// consumer is recorded as a group of its own, because it must receive every message and
     /// resumes from its own offsets.
-    pub(crate) fn noted_as(&self, name: &str, member: &MemberPlan) -> String {
+    pub(crate) fn history_name(&self, name: &str, member: &MemberPlan) -> String {
         if self.broadcast { member.name(name) } else { name.to_owned() }
     }
 
@@ -147,7 +147,7 @@ pub struct MemberPlan {
 
 impl GroupPlan {
     /// Returns true if the group's consumers send failed messages back to the broker for retry.
-    pub(crate) fn hands_back(&self) -> bool {
+    pub(crate) fn sends_back(&self) -> bool {
         self.members.iter().any(|member| member.behaviour.stubborn)
     }
 }

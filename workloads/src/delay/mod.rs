@@ -13,7 +13,7 @@ use runtime::sync::{Either, race};
 use runtime::{Boxed, sometimes};
 
 use crate::attempts::Attempts;
-use crate::smaller::{Number, Planned, retain, thin, without_topics};
+use crate::smaller::{Number, Planned, remove_ops, remove_topic_ops, retain};
 use crate::stage::{Stage, Workload};
 pub use plan::{Knobs, Op, Plan, ProducerPlan, When, plan};
 
@@ -57,12 +57,14 @@ impl Planned for Plan {
         self.producers.iter().map(|producer| producer.ops.len()).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        self.producers.iter_mut().for_each(|producer| thin(&mut producer.ops, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        self.producers
+            .iter_mut()
+            .for_each(|producer| remove_ops(&mut producer.ops, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, kept: &[bool]) {
-        self.producers.iter_mut().for_each(|producer| without_topics(&mut producer.ops, kept));
+        self.producers.iter_mut().for_each(|producer| remove_topic_ops(&mut producer.ops, kept));
         retain(&mut self.topics, kept);
     }
 
@@ -92,7 +94,7 @@ impl Workload for Delay {
             let producer =
                 Producer::start(&client_of_node, "delayers", config).expect("a valid name");
             let clients = (&client_of_node, &producer);
-            follow(&stage, clients, mine, (&plan.topics, &next[client])).await;
+            run_plan(&stage, clients, mine, (&plan.topics, &next[client])).await;
             producer.shutdown().await;
             client_of_node.shutdown().await;
         })
@@ -107,7 +109,7 @@ impl Workload for Delay {
     }
 }
 
-async fn follow(
+async fn run_plan(
     stage: &Stage,
     (client, producer): (&Client, &Producer),
     mine: &ProducerPlan,

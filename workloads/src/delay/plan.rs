@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::body;
 use crate::produce::TAGS;
 use crate::scenario::Span;
-use crate::smaller::{AboutTopic, Operation};
+use crate::smaller::{Operation, TopicOperation};
 
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
@@ -129,7 +129,7 @@ impl Operation for Op {
     }
 }
 
-impl AboutTopic for Op {
+impl TopicOperation for Op {
     fn topic(&mut self) -> &mut usize {
         &mut self.topic
     }

@@ -15,7 +15,9 @@ use runtime::sync::{Either, race};
 use runtime::{Boxed, sometimes};
 
 use crate::attempts::Attempts;
-use crate::smaller::{AboutTopic, Number, Operation, Planned, retain, thin, without_topics};
+use crate::smaller::{
+    Number, Operation, Planned, TopicOperation, remove_ops, remove_topic_ops, retain,
+};
 use crate::stage::{Stage, Workload};
 pub use plan::{Knobs, MessagePlan, Op, OpKind, Plan, ProducerPlan, TAGS, plan};
 
@@ -58,7 +60,7 @@ impl Operation for Op {
     }
 }
 
-impl AboutTopic for Op {
+impl TopicOperation for Op {
     fn topic(&mut self) -> &mut usize {
         &mut self.topic
     }
@@ -77,12 +79,12 @@ impl Planned for Plan {
         self.producers.iter().map(|each| each.ops.len()).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        self.producers.iter_mut().for_each(|each| thin(&mut each.ops, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        self.producers.iter_mut().for_each(|each| remove_ops(&mut each.ops, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, kept: &[bool]) {
-        self.producers.iter_mut().for_each(|each| without_topics(&mut each.ops, kept));
+        self.producers.iter_mut().for_each(|each| remove_topic_ops(&mut each.ops, kept));
         retain(&mut self.topics, kept);
     }
 

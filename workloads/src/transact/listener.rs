@@ -10,8 +10,8 @@ use invariants::identity::Identity;
 use message::{Message, MessageExt, property};
 use runtime::{Boxed, Clock, Tasks, sometimes};
 
-use super::book::{Book, Half};
 use super::plan::{End, Other, Plan};
+use super::table::{HalfMessage, TransactionTable};
 use crate::recorder::Recorder;
 use crate::stage::Stage;
 
@@ -25,7 +25,7 @@ pub(super) struct Listener {
     /// The producer's own client, and a second client with separate connections.
     clients: [Client; 2],
     plan: Arc<Plan>,
-    book: Arc<Book>,
+    transactions: Arc<TransactionTable>,
 }
 
 impl Listener {
@@ -33,14 +33,14 @@ impl Listener {
         stage: &Stage,
         name: String,
         clients: [Client; 2],
-        (plan, book): (Arc<Plan>, Arc<Book>),
+        (plan, transactions): (Arc<Plan>, Arc<TransactionTable>),
     ) -> Self {
         let (clock, tasks) = (stage.runtime.clock.clone(), stage.runtime.tasks.clone());
-        Self { recorder: stage.recorder.clone(), clock, tasks, name, clients, plan, book }
+        Self { recorder: stage.recorder.clone(), clock, tasks, name, clients, plan, transactions }
     }
 
     /// Sends the competing commit or rollback `other` after its planned delay.
-    fn decide_later(&self, half: Half, other: Other) {
+    fn decide_later(&self, half: HalfMessage, other: Other) {
         let (recorder, clock) = (self.recorder.clone(), self.clock.clone());
         let client = self.clients[usize::from(other.elsewhere)].clone();
         self.tasks.detach("workload.decide", async move {
@@ -75,11 +75,11 @@ impl TransactionListener for Listener {
             if op.end == End::Abandoned {
                 std::future::pending::<()>().await;
             }
-            let half = self.book.half(id).expect("it is stored");
+            let half = self.transactions.half(id).expect("it is stored");
             for other in &op.others {
                 self.decide_later(half.clone(), *other);
             }
-            let state = self.book.ran(id, op);
+            let state = self.transactions.complete(id, op);
             self.note(half.id, state);
             state
         })
@@ -101,7 +101,7 @@ impl TransactionListener for Listener {
             sometimes!("a producer was asked about its own half message", is_own);
             sometimes!("a producer was asked about another's half message", !is_own);
             let Some(op) = self.plan.op(id) else { return TransactionState::Unknown };
-            let (asked, state) = self.book.asked(id, op);
+            let (asked, state) = self.transactions.asked(id, op);
             let is_known = state != TransactionState::Unknown;
             sometimes!("a producer was asked again and knew", asked > 1 && is_known);
             self.note(id, state);

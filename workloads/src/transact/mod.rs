@@ -2,9 +2,9 @@
 //! abandoned, or resolve only after transaction checks. Some also get competing commits or
 //! rollbacks.
 
-mod book;
 mod listener;
 mod plan;
+mod table;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,11 +16,11 @@ use invariants::identity::Identity;
 use runtime::sync::{Either, race};
 use runtime::{Boxed, sometimes};
 
-use crate::smaller::{Number, Planned, retain, thin, without_topics};
+use crate::smaller::{Number, Planned, remove_ops, remove_topic_ops, retain};
 use crate::stage::{Stage, Workload};
-use book::{Book, Halves};
 use listener::Listener;
 pub use plan::{End, Knobs, Op, Other, Plan, ProducerPlan, plan};
+use table::{HalfMessageHook, TransactionTable};
 
 /// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 7] = [
@@ -34,7 +34,7 @@ pub const GOALS: [&str; 7] = [
 ];
 
 /// How long a producer waits before it abandons a local transaction that never completes.
-const FORGETS_AFTER: Duration = Duration::from_secs(5);
+const ABANDON_AFTER: Duration = Duration::from_secs(5);
 
 /// A workload that runs the transactional producer group of a [`Plan`].
 pub struct Transact {
@@ -42,14 +42,14 @@ pub struct Transact {
     /// The index of each producer's next message. A restarted producer continues after the last
     /// send that it began.
     next: Arc<Vec<AtomicUsize>>,
-    book: Arc<Book>,
+    transactions: Arc<TransactionTable>,
 }
 
 impl Transact {
     /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let next = plan.producers.iter().map(|_| AtomicUsize::new(0)).collect();
-        Self { plan: Arc::new(plan), next: Arc::new(next), book: Arc::default() }
+        Self { plan: Arc::new(plan), next: Arc::new(next), transactions: Arc::default() }
     }
 }
 
@@ -66,12 +66,14 @@ impl Planned for Plan {
         self.producers.iter().map(|producer| producer.ops.len()).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        self.producers.iter_mut().for_each(|producer| thin(&mut producer.ops, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        self.producers
+            .iter_mut()
+            .for_each(|producer| remove_ops(&mut producer.ops, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, kept: &[bool]) {
-        self.producers.iter_mut().for_each(|producer| without_topics(&mut producer.ops, kept));
+        self.producers.iter_mut().for_each(|producer| remove_topic_ops(&mut producer.ops, kept));
         retain(&mut self.topics, kept);
     }
 
@@ -103,21 +105,23 @@ impl Workload for Transact {
     }
 
     fn drive(&self, client: usize, stage: Stage) -> Boxed<'static, ()> {
-        let (plan, next, book) = (self.plan.clone(), self.next.clone(), self.book.clone());
+        let (plan, next, transactions) =
+            (self.plan.clone(), self.next.clone(), self.transactions.clone());
         let name = format!("{}.{}", self.clients()[client], stage.incarnation);
         Box::pin(async move {
             let start = |instance_name: String| stage.client(instance_name);
             let (own, other) = (start(name.clone()), start(format!("{name}.other")));
-            let hook = Halves::new(&stage.recorder, &book);
+            let hook = HalfMessageHook::new(&stage.recorder, &transactions);
             let config = ProducerConfig { hook: Some(Arc::new(hook)), ..ProducerConfig::default() };
             let clients = [own.clone(), other.clone()];
-            let listener = Listener::new(&stage, name.clone(), clients, (plan.clone(), book));
+            let listener =
+                Listener::new(&stage, name.clone(), clients, (plan.clone(), transactions));
             let producer =
                 TransactionProducer::start(&own, &plan.group, config, Arc::new(listener));
             let producer = producer.expect("the name is valid and new to the client");
             match plan.producers.get(client) {
                 Some(mine) => {
-                    follow(&stage, &producer, mine, (&plan.topics, &next[client])).await;
+                    run_plan(&stage, &producer, mine, (&plan.topics, &next[client])).await;
                     stage.quiet.stopped().await;
                     stage.runtime.clock.sleep(Duration::from_millis(mine.lingers_ms)).await;
                 }
@@ -141,7 +145,7 @@ impl Workload for Transact {
     }
 }
 
-async fn follow(
+async fn run_plan(
     stage: &Stage,
     producer: &TransactionProducer,
     mine: &ProducerPlan,
@@ -157,7 +161,7 @@ async fn follow(
         let id = Identity::new(mine.number, number, 0);
         let sending = producer.send(op.message(&topics[op.topic], id));
         let sent = if op.end == End::Abandoned {
-            match race(sending, clock.sleep(FORGETS_AFTER)).await {
+            match race(sending, clock.sleep(ABANDON_AFTER)).await {
                 Either::Left(sent) => sent,
                 Either::Right(()) => {
                     sometimes!("a producer forgot about its half message");

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::body;
 use crate::produce::TAGS;
 use crate::scenario::Span;
-use crate::smaller::{AboutTopic, Operation};
+use crate::smaller::{Operation, TopicOperation};
 
 /// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
@@ -161,7 +161,7 @@ impl Operation for Op {
     }
 }
 
-impl AboutTopic for Op {
+impl TopicOperation for Op {
     fn topic(&mut self) -> &mut usize {
         &mut self.topic
     }

@@ -1,0 +1,88 @@
+//! C5: a broadcast consumer resumes from its locally persisted offsets.
+
+use std::collections::BTreeMap;
+
+use message::{MessageQueue, QueueOffset};
+
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::Fault;
+use crate::world::World;
+
+/// The checker for invariant C5, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct BroadcastResumes {
+    /// The last persisted offset and its event index, by consumer and queue.
+    written: BTreeMap<(String, MessageQueue), (QueueOffset, usize)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "C5",
+    sentence: "A member of a broadcast begins a queue again where it had written down that it was, \
+               whatever ended it.",
+    source: "RocketMQ's clients: a member keeps its offsets in offsets.json",
+    limits: "Not where the queue's log may have lost its end: power, disk, damage, another master. That \
+             each member gets every message is C3's, for which it is a group of its own.",
+};
+
+impl Invariant for BroadcastResumes {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        match &event.what {
+            What::WrittenDown { group, queue, offset } => {
+                self.written.insert((group.clone(), queue.clone()), (*offset, event.index));
+            }
+            What::Rewound { group, queue, to, .. } => {
+                let Some((offset, written)) = self.written.get(&(group.clone(), queue.clone()))
+                else {
+                    return;
+                };
+                if !world.has_struck(queue, may_lose_tail) {
+                    found.check(to >= offset, [*written, event.index], || {
+                        format!("{group} was at {offset} of {queue}, begins at {to}")
+                    });
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns true if the fault may remove the log tail, so that its offsets can be reused.
+fn may_lose_tail(fault: &Fault) -> bool {
+    matches!(fault, Fault::PowerLoss | Fault::DiskLost | Fault::Leads { .. })
+        || fault.damage().is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::promise::Flush;
+    use crate::testing::{Run, queue};
+
+    fn begins_again(loss: Option<Fault>, to: u64) -> (Run, [usize; 2]) {
+        let mut run = Run::new(BroadcastResumes::default(), Flush::Async);
+        let (group, offset) = ("g-member-0".to_owned(), QueueOffset(5));
+        let written = run.event(What::WrittenDown { group: group.clone(), queue: queue(), offset });
+        loss.into_iter().for_each(|fault| run.fault(fault));
+        let (consumer, to) = ("g-member-0.1.0".to_owned(), QueueOffset(to));
+        let begins = run.event(What::Rewound { group, consumer, queue: queue(), to });
+        (run, [written, begins])
+    }
+
+    #[test]
+    fn resuming_at_the_persisted_offset_or_after_a_lost_tail_passes() {
+        begins_again(None, 5).0.assert_green();
+        begins_again(Some(Fault::ProcessKill), 6).0.assert_green();
+        begins_again(Some(Fault::PowerLoss), 2).0.assert_no_violation();
+    }
+
+    #[test]
+    fn resuming_before_the_persisted_offset_fails() {
+        let (run, events) = begins_again(Some(Fault::ProcessKill), 4);
+        run.assert_red(&events);
+    }
+}

@@ -1,0 +1,77 @@
+//! C10: each consumer receives only its own tags, even if its group has mixed subscriptions.
+
+use std::collections::BTreeMap;
+
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The checker for invariant C10, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct MixedSubscriptions {
+    /// The subscribed tags and the index of the join event, by consumer.
+    wants: BTreeMap<String, (Option<Vec<String>>, usize)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "C10",
+    sentence: "When the members of a group want different tags, none of them gets a message with a tag that \
+               it does not want itself.",
+    source: "RocketMQ: the newest heartbeat says what a broker sends to the whole group",
+    limits: "What passes such a group by is nobody's: its messages go to whoever owns the queue, or are \
+             passed over. That the group comes to the end of its queues is LIVE.",
+};
+
+impl Invariant for MixedSubscriptions {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        match &event.what {
+            What::JoinedLate { consumer, tags, .. } => {
+                self.wants.insert(consumer.clone(), (tags.clone(), event.index));
+            }
+            What::Delivered { consumer, seen, .. } => {
+                let Some((wanted, joined)) = self.wants.get(consumer) else { return };
+                let Some(sent) = seen.id.and_then(|id| world.history.sent(id)) else { return };
+                let is_wanted = match (wanted, &sent.tag) {
+                    (None, _) => true,
+                    (Some(wanted), Some(tag)) => wanted.contains(tag),
+                    (Some(_), None) => false,
+                };
+                found.check(is_wanted, [*joined, event.index], || {
+                    format!("{consumer} wants {wanted:?} and got {}, {:?}", sent.id, sent.tag)
+                });
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::promise::Flush;
+    use crate::testing::{Run, seen};
+
+    /// Returns a run in which a consumer that subscribes to `tag` receives a message with tag `x`.
+    fn gets(tag: &str) -> (Run, usize, usize) {
+        let mut run = Run::new(MixedSubscriptions::default(), Flush::Sync);
+        let joined = run.event(What::JoinedLate {
+            group: "g".to_owned(),
+            consumer: "c".to_owned(),
+            tags: Some(vec![tag.to_owned()]),
+        });
+        let id = run.send(0, 0);
+        let event = run.deliver(seen(id, 0));
+        (run, joined, event)
+    }
+
+    #[test]
+    fn subscribed_tag_passes_and_other_tag_fails() {
+        gets("x").0.assert_green();
+        let (run, joined, event) = gets("w");
+        run.assert_red(&[joined, event]);
+    }
+}

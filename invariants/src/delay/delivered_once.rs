@@ -1,0 +1,89 @@
+//! Y5: a delayed message is delivered at most once, even across crashes.
+
+use std::collections::BTreeMap;
+
+use crate::disk::{Delayed, NodeDisk};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::{Recovery, World};
+
+/// The checker for invariant Y5, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct DeliveredOnce;
+
+const CLAIM: Claim = Claim {
+    id: "Y5",
+    sentence: "Of a delayed message at most one record is made, behind the one that it was made of, \
+               and none of one that was taken back.",
+    source: "RocketMQ #3473, #1869, #6881, #7077: progress that is lost delivers again; #6984: one \
+             failed put repeats a batch",
+    limits: "Within one log. What lies below the log's start was deleted.",
+};
+
+impl Invariant for DeliveredOnce {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        check(world, &recovery.after, found);
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        disks.iter().for_each(|disk| check(world, disk, found));
+    }
+}
+
+fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+    // After corruption, the broker may deliver later messages again.
+    if world.ledger.log_rot(&disk.node).is_some() {
+        return;
+    }
+    let mut made: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+    let delayed = Delayed::of(&disk.log);
+    for (of, record) in &delayed.made {
+        made.entry(*of).or_default().push(record.address);
+    }
+    for (of, copies) in made {
+        let is_known = of < disk.log.start || disk.log.at(of).is_some();
+        let is_behind = copies.iter().all(|copy| *copy > of);
+        found.check(
+            copies.len() == 1 && is_known && is_behind && !delayed.recalled.contains(&of),
+            [],
+            || {
+                let id = disk.log.at(of).map(|record| record.id);
+                format!("{}: of {id:?} at {of} was made what stands at {copies:?}", disk.node)
+            },
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::delayed_log::{DelayedLog, Put};
+    use crate::promise::Flush;
+    use crate::testing::Run;
+
+    fn made_of(all: &[u64]) -> Run {
+        let mut log = DelayedLog::default();
+        log.put(Put::level(0, 1, 1_000));
+        for of in all {
+            log.put(Put { made_of: Some(*of), ..Put::plain(0, 2_000) });
+        }
+        let mut run = Run::new(DeliveredOnce, Flush::Sync);
+        run.quiet(&[log.disk()]);
+        run
+    }
+
+    #[test]
+    fn single_delivery_passes() {
+        made_of(&[0]).assert_green();
+    }
+
+    #[test]
+    fn duplicate_delivery_or_delivery_without_a_source_fails() {
+        made_of(&[0, 0]).assert_red(&[]);
+        made_of(&[7]).assert_red(&[]);
+        made_of(&[60_000]).assert_red(&[]);
+    }
+}

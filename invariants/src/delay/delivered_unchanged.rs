@@ -1,0 +1,81 @@
+//! Y3: a delayed message is delivered unchanged to its destination queue.
+
+use crate::disk::{Delayed, NodeDisk};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::{Recovery, World};
+
+/// The checker for invariant Y3, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct DeliveredUnchanged;
+
+const CLAIM: Claim = Claim {
+    id: "Y3",
+    sentence: "What is made of a delayed message has its body, its flag, its properties and its \
+               count of failures, and stands in the topic and queue that it was meant for.",
+    source: "internals.md §10.1: REAL_TOPIC and REAL_QID",
+    limits: "Properties of the system do not count. That a client sees what was sent is I1's.",
+};
+
+impl Invariant for DeliveredUnchanged {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_recovery(&mut self, _world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        check(&recovery.after, found);
+    }
+
+    fn when_quiet(&mut self, _world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        disks.iter().for_each(|disk| check(disk, found));
+    }
+}
+
+fn check(disk: &NodeDisk, found: &mut Found) {
+    let delayed = Delayed::of(&disk.log);
+    for (of, record) in &delayed.made {
+        let Some(meant) = delayed.waiting.get(of) else { continue };
+        // A pending message that was rewritten to a new record must keep its destination.
+        let (topic, queue_id) = match delayed.waiting.get(&record.address) {
+            Some(on) => (on.topic, on.queue_id),
+            None => (record.topic.as_str(), record.queue_id),
+        };
+        let is_there = (topic, queue_id) == (meant.topic, meant.queue_id);
+        let held = |record: &crate::disk::Record| (record.id, record.digest, record.failures);
+        found.check(is_there && held(record) == held(meant.record), [], || {
+            let (node, id, meant) = (&disk.node, meant.record.id, (meant.topic, meant.queue_id));
+            format!("{node}: {id:?} for {meant:?} became {:?} in {topic}/{queue_id}", record.id)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::delayed_log::{DelayedLog, Put};
+    use crate::promise::Flush;
+    use crate::testing::Run;
+
+    fn made(made: Put) -> Run {
+        let mut log = DelayedLog::default();
+        let of = log.put(Put::level(0, 1, 1_000));
+        log.put(Put { made_of: Some(of), ..made });
+        let mut run = Run::new(DeliveredUnchanged, Flush::Sync);
+        run.quiet(&[log.disk()]);
+        run
+    }
+
+    #[test]
+    fn unchanged_message_in_its_destination_passes() {
+        made(Put::plain(0, 2_000)).assert_green();
+        made(Put::timer(0, 9_000, 2_000)).assert_green();
+    }
+
+    #[test]
+    fn changed_content_destination_or_retry_count_fails() {
+        made(Put::plain(1, 2_000)).assert_red(&[]);
+        made(Put { topic: "u".into(), ..Put::plain(0, 2_000) }).assert_red(&[]);
+        made(Put { queue_id: 1, ..Put::plain(0, 2_000) }).assert_red(&[]);
+        made(Put { failures: 1, ..Put::plain(0, 2_000) }).assert_red(&[]);
+        made(Put::plain(0, 2_000).with("a", "b")).assert_red(&[]);
+    }
+}

@@ -1,0 +1,88 @@
+//! Y11: each pending retry or delayed message has a unique offset in the correct internal queue.
+
+use std::collections::BTreeMap;
+
+use crate::disk::{Delayed, NodeDisk, Waiting};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::{Recovery, World};
+
+/// The checker for invariant Y11, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct UniquePendingOffset;
+
+const CLAIM: Claim = Claim {
+    id: "Y11",
+    sentence: "Whatever waits, a retry or a delayed message, stands in the queue of its level, or in \
+               that of the timer, and shares its place there with no other.",
+    source: "internals.md §10: RocketMQ finds a waiting message by its level and its place",
+    limits: "Within one log that has not rotted. Levels above 18 count as 18.",
+};
+
+impl Invariant for UniquePendingOffset {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        check(world, &recovery.after, found);
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        disks.iter().for_each(|disk| check(world, disk, found));
+    }
+}
+
+fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+    // After corruption, later messages may reuse the offsets of lost messages.
+    if world.ledger.log_rot(&disk.node).is_some() {
+        return;
+    }
+    let delayed = Delayed::of(&disk.log);
+    let mut places: BTreeMap<(Option<u32>, u64), &Waiting<'_>> = BTreeMap::new();
+    for waiting in delayed.waiting.values() {
+        let record = waiting.record;
+        let queue_id = waiting.level.map_or(0, |level| level - 1);
+        let other = places.insert((waiting.level, record.queue_offset), waiting);
+        found.check(record.queue_id == queue_id && other.is_none(), [], || {
+            let (node, id, place) = (&disk.node, record.id, record.queue_offset);
+            let (queue_id, other) = (record.queue_id, other.map(|other| other.record.id));
+            let level = waiting.level;
+            format!("{node}: {id:?} of level {level:?} waits in queue {queue_id} at {place} with {other:?}")
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::delayed_log::{DelayedLog, Put};
+    use crate::promise::Flush;
+    use crate::testing::Run;
+
+    fn waiting(all: &[Put]) -> Run {
+        let mut log = DelayedLog::default();
+        all.iter().for_each(|put| {
+            log.put(put.clone());
+        });
+        let mut run = Run::new(UniquePendingOffset, Flush::Sync);
+        run.quiet(&[log.disk()]);
+        run
+    }
+
+    /// Returns a retry that is pending at delay level 3.
+    fn retry() -> Put {
+        Put { failures: 1, ..Put::level(1, 3, 1_000).meant_for("%RETRY%g") }
+    }
+
+    #[test]
+    fn retry_delayed_message_and_timer_with_distinct_offsets_pass() {
+        waiting(&[Put::level(0, 3, 1_000), retry(), Put::timer(2, 9_000, 1_000)]).assert_green();
+    }
+
+    #[test]
+    fn shared_offset_or_wrong_level_queue_fails() {
+        let same = Put { place: Some(0), ..retry() };
+        waiting(&[Put::level(0, 3, 1_000), same]).assert_red(&[]);
+        waiting(&[Put { queue_id: 3, ..retry() }]).assert_red(&[]);
+    }
+}

@@ -1,0 +1,235 @@
+//! D11: topics, and committed offsets that are old enough, survive a crash.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use message::MessageQueue;
+
+use crate::disk::{DiskImage, NodeDisk, consumer_offsets};
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::{Entry, Fault};
+use crate::outcome::Class;
+use crate::world::{Recovery, World};
+
+/// The maximum time until a committed offset is on disk, in ms: `flushConsumerOffsetInterval` plus
+/// an allowance for disk latency.
+pub(crate) const PERSIST_MS_MAX: u64 = 5_000 + 5_000;
+
+/// An acknowledged offset commit, or an offset reset.
+#[derive(Clone, Copy, Debug)]
+struct Commit {
+    at_ms: u64,
+    offset: u64,
+    event: usize,
+    /// Whether this is an operator's reset, which may not have taken effect yet.
+    is_reset: bool,
+}
+
+/// The checker for invariant D11, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct MetadataIsDurable {
+    /// The commits of each group and queue since the node last started, oldest first.
+    commits: BTreeMap<(String, MessageQueue), Vec<Commit>>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "D11",
+    sentence: "After any crash a group's offset is not behind what it was 10 s before, and every \
+               topic is known that holds a message that is owed.",
+    source: "RocketMQ #5905, #2708; flushConsumerOffsetInterval; a topic is \
+             written before it is in force",
+    limits: "The files as the start finds them, each or the version before where it is missing. \
+             Offsets not where a stall, an error or a lack of space may have kept the file from \
+             being written, nor when a disk was lost or rots. Of a broker with several copies: those \
+             of commits around which nothing was struck for 10 s.",
+};
+
+impl Invariant for MetadataIsDurable {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, _world: &World<'_>, event: &Event, _found: &mut Found) {
+        let (group, queue, offset, is_reset) = match &event.what {
+            What::Committed { group, queue, offset } => (group, queue, offset, false),
+            What::Reset { group, queue, to } => (group, queue, to, true),
+            _ => return,
+        };
+        let commit = Commit { at_ms: event.at_ms, offset: offset.0, event: event.index, is_reset };
+        self.commits.entry((group.clone(), queue.clone())).or_default().push(commit);
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        let disk = &recovery.before;
+        let lost = |fault: &Fault| matches!(fault, Fault::DiskLost | Fault::BitRot { .. });
+        if !world.ledger.of(&disk.node).any(|entry| lost(&entry.fault)) {
+            self.check_offsets(world, disk, found);
+            check_topics(world, disk, found);
+        }
+        self.commits.retain(|(_, queue), _| !is_on(world, queue, disk));
+    }
+}
+
+impl MetadataIsDurable {
+    fn check_offsets(&self, world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+        let image = table(disk, "consumerOffset.json");
+        // S14 reports a file that cannot be parsed.
+        let Ok(known) = consumer_offsets(&image) else { return };
+        let known = known.unwrap_or_default();
+        let entries: Vec<&Entry> = world.ledger.of(&disk.node).collect();
+        for ((group, queue), commits) in &self.commits {
+            if !is_on(world, queue, disk) {
+                continue;
+            }
+            let must_be_known = |commit: &Commit| is_known(world, queue, commit.at_ms);
+            let is_due = |commit: &Commit| is_due(commit, &entries) && must_be_known(commit);
+            let Some(due) = commits.iter().rposition(is_due) else {
+                continue;
+            };
+            let stored = known
+                .get(&(queue.topic.clone(), group.clone()))
+                .and_then(|queues| queues.get(&queue.queue_id));
+            // A later commit or reset may have lowered the offset.
+            let least = commits[due..].iter().map(|commit| commit.offset).min().unwrap_or(0);
+            let holds = stored.is_some_and(|stored| *stored >= least);
+            found.check(holds, [commits[due].event], || {
+                format!("{group} had committed {least} of {queue}, and {stored:?} is stored")
+            });
+        }
+    }
+}
+
+/// Returns true if the disk's node serves the queue and therefore receives its offset commits.
+fn is_on(world: &World<'_>, queue: &MessageQueue, disk: &NodeDisk) -> bool {
+    world.served_by(queue, u64::MAX).is_some_and(|copy| copy.node == disk.node)
+}
+
+/// Returns true if every replica must have received a commit made at `at_ms`, because there is only
+/// one replica or no fault occurred around that time.
+fn is_known(world: &World<'_>, queue: &MessageQueue, at_ms: u64) -> bool {
+    world.copies_of(queue).len() == 1
+        || world.undisturbed_since(at_ms + PERSIST_MS_MAX) + PERSIST_MS_MAX <= at_ms
+}
+
+/// Returns true if the commit must be on disk: the process ran long enough after it, and no fault
+/// prevented the write.
+fn is_due(commit: &Commit, entries: &[&Entry]) -> bool {
+    let mut later = entries.iter().filter(|entry| entry.at_ms >= commit.at_ms);
+    let ends = |fault: &Fault| {
+        matches!(fault, Fault::ProcessKill | Fault::PowerLoss | Fault::Stopped | Fault::GaveUp)
+    };
+    let Some(end) = later.find(|entry| ends(&entry.fault)) else { return false };
+    let hinders = |entry: &&&Entry| match entry.fault {
+        Fault::Stall { for_ms } => entry.at_ms.saturating_add(for_ms) >= commit.at_ms,
+        _ => entry.fault.is_disk_error() || entry.fault == Fault::NoSpace,
+    };
+    let is_hindered = entries.iter().filter(|entry| entry.at_ms <= end.at_ms).any(|e| hinders(&e));
+    !commit.is_reset && !is_hindered && commit.at_ms + PERSIST_MS_MAX < end.at_ms
+}
+
+/// Checks that `topics.json` lists every topic that contains a guaranteed message.
+fn check_topics(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+    let image = table(disk, "topics.json");
+    let text = image.values().next().map(|text| String::from_utf8_lossy(text).into_owned());
+    let mut known = BTreeSet::new();
+    for (sent, placed) in world.stored_on(&disk.node) {
+        let topic = &placed.queue.topic;
+        if sent.class() != Class::Ok || known.contains(topic) || !world.must_hold(&disk.node, sent)
+        {
+            continue;
+        }
+        known.insert(topic.clone());
+        let holds = text.as_ref().is_some_and(|text| text.contains(&format!("\"{topic}\"")));
+        found.check(holds, sent.indices(), || format!("topics.json does not know {topic}"));
+    }
+}
+
+/// Returns an image that contains only the metadata table `name`. If the table is missing, its
+/// `.bak` file is returned under the table's name.
+pub(crate) fn table(disk: &NodeDisk, name: &str) -> DiskImage {
+    let find = |end: &str| disk.image.iter().find(|(path, _)| path.ends_with(end));
+    let (main, backup) = (format!("/config/{name}"), format!("/config/{name}.bak"));
+    let (_, bytes) = match find(&main).or_else(|| find(&backup)) {
+        Some(found) => found,
+        None => return DiskImage::new(),
+    };
+    DiskImage::from([(format!("store{main}"), bytes.clone())])
+}
+
+#[cfg(test)]
+mod tests {
+    use message::QueueOffset;
+
+    use super::*;
+    use crate::promise::Flush;
+    use crate::testing::{Run, disk, queue};
+
+    fn commit(run: &mut Run, offset: u64) -> usize {
+        let (group, offset) = ("g".to_owned(), QueueOffset(offset));
+        run.event(What::Committed { group, queue: queue(), offset })
+    }
+
+    /// Returns a disk that contains the given metadata tables.
+    fn with(tables: &[(&str, &str)]) -> NodeDisk {
+        let mut disk = disk(&[]);
+        for (name, text) in tables {
+            disk.image.insert(format!("store/config/{name}"), text.as_bytes().to_vec().into());
+        }
+        disk
+    }
+
+    fn offsets(offset: u64) -> String {
+        format!("{{\"offsetTable\":{{\"t@g\":{{0:{offset}}}}}}}")
+    }
+
+    #[test]
+    fn persisted_recent_or_unwritable_commit_passes() {
+        let mut run = Run::new(MetadataIsDurable::default(), Flush::Sync);
+        run.fault(Fault::Started);
+        commit(&mut run, 7);
+        run.pass(PERSIST_MS_MAX);
+        commit(&mut run, 9);
+        let bak = with(&[("consumerOffset.json.bak", &offsets(7))]);
+        run.restart(Fault::PowerLoss, bak, disk(&[]));
+        commit(&mut run, 12);
+        run.fault(Fault::NoSpace);
+        run.pass(PERSIST_MS_MAX);
+        run.restart(Fault::ProcessKill, with(&[]), disk(&[]));
+        run.assert_green();
+    }
+
+    #[test]
+    fn offset_lowered_by_a_later_reset_passes() {
+        let mut run = Run::new(MetadataIsDurable::default(), Flush::Sync);
+        run.fault(Fault::Started);
+        commit(&mut run, 7);
+        run.event(What::Reset { group: "g".into(), queue: queue(), to: QueueOffset(2) });
+        run.pass(PERSIST_MS_MAX);
+        let stored = with(&[("consumerOffset.json", &offsets(2))]);
+        run.restart(Fault::ProcessKill, stored, disk(&[]));
+        run.assert_green();
+    }
+
+    #[test]
+    fn losing_an_old_commit_fails() {
+        for tables in [&[("consumerOffset.json", &*offsets(6))][..], &[]] {
+            let mut run = Run::new(MetadataIsDurable::default(), Flush::Sync);
+            run.fault(Fault::Started);
+            let event = commit(&mut run, 7);
+            run.pass(PERSIST_MS_MAX);
+            run.restart(Fault::PowerLoss, with(tables), disk(&[]));
+            run.assert_red(&[event]);
+        }
+    }
+
+    #[test]
+    fn losing_a_topic_fails() {
+        let mut run = Run::new(MetadataIsDurable::default(), Flush::Sync);
+        run.send(0, 0);
+        let known = with(&[("topics.json", "{\"topicConfigTable\":{\"t\":{}}}")]);
+        run.restart(Fault::PowerLoss, known, disk(&[]));
+        run.assert_green();
+        run.restart(Fault::PowerLoss, with(&[("topics.json", "{\"tt\":{}}")]), disk(&[]));
+        run.assert_red(&[0, 1]);
+    }
+}

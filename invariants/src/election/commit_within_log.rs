@@ -1,0 +1,47 @@
+//! L8: a replica's commit point never exceeds the end of its own log.
+
+use crate::history::{Event, Standing, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The checker for invariant L8, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct CommitWithinLog;
+
+const CLAIM: Claim = Claim {
+    id: "L8",
+    sentence: "No broker that elects shows more of the log than it holds.",
+    source: "dledger #316: a committed index beyond the end of a log that was cut",
+    limits: "At the start of a member and early in each round.",
+};
+
+impl Invariant for CommitWithinLog {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, _world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Stands { node, standing: Standing { shown, held, .. }, .. } = &event.what else {
+            return;
+        };
+        found.check(shown <= held, [event.index], || {
+            format!("{node} shows {shown} and holds {held}")
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Run, stands};
+
+    #[test]
+    fn commit_point_beyond_the_local_log_fails() {
+        let mut run = Run::elected(CommitWithinLog);
+        let whole = Standing { shown: 100, held: 100, ..Standing::default() };
+        run.event(stands("slave", whole));
+        run.assert_green();
+        let beyond = run.event(stands("slave", Standing { shown: 101, ..whole }));
+        run.assert_red(&[beyond]);
+    }
+}

@@ -1,0 +1,93 @@
+//! L4: every later leader contains all data that any replica has made visible.
+
+use std::collections::BTreeMap;
+
+use crate::history::{Event, Standing, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::Fault;
+use crate::promise::{Flush, Replica};
+use crate::world::World;
+
+/// The checker for invariant L4, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderCompleteness {
+    /// The observed replica states with their event indexes, by broker name.
+    seen: BTreeMap<String, Vec<(Standing, usize)>>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "L4",
+    sentence: "The epoch of an elected leader begins behind all that any member has shown in an \
+               earlier round.",
+    source: "Raft's leader completeness; RocketMQ #6609: an unconfirmed tail is shown after a start",
+    limits: "By offsets, at the start of a member and early in each round. Not once two members may \
+             have lost what they had confirmed.",
+};
+
+impl Invariant for LeaderCompleteness {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Stands { broker, standing, .. } = &event.what else { return };
+        let copies = world.cluster.get(broker).into_iter().flat_map(|broker| &broker.copies);
+        if copies.filter(|copy| may_have_lost(world, copy)).count() > 1 {
+            return;
+        }
+        let seen = self.seen.entry(broker.clone()).or_default();
+        // A partitioned replica may report an older term after a newer term was observed.
+        for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {
+            let (earlier, later) =
+                if other.round < standing.round { (other, standing) } else { (standing, other) };
+            if earlier.round == 0 && later.start == 0 {
+                // The first epoch of a converted broker includes its existing log, so it starts at 0.
+                continue;
+            }
+            found.check(earlier.shown <= later.start, [*index, event.index], || {
+                let (shown, start) = (earlier.shown, later.start);
+                format!(
+                    "{broker} showed its log up to {shown}, and a later leader began at {start}"
+                )
+            });
+        }
+        seen.push((*standing, event.index));
+    }
+}
+
+fn may_have_lost(world: &World<'_>, copy: &Replica) -> bool {
+    world.ledger.of(&copy.node).any(|entry| {
+        let takes_unsynced = entry.fault == Fault::PowerLoss || entry.fault.is_log_sync_error();
+        entry.fault == Fault::DiskLost
+            || entry.fault.is_log_damage()
+            || takes_unsynced && copy.flush == Flush::Async
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Run, stands};
+
+    #[test]
+    fn the_log_of_a_converted_broker_may_start_the_first_epoch_but_must_not_be_lost() {
+        let mut run = Run::elected(LeaderCompleteness::default());
+        let converted = run.event(stands("n", Standing { shown: 100, ..Standing::default() }));
+        run.event(stands("n", Standing { round: 1, ..Standing::default() }));
+        run.assert_no_violation();
+        let short = Standing { round: 2, start: 30, ..Standing::default() };
+        let short = run.event(stands("slave", short));
+        run.assert_red(&[converted, short]);
+    }
+
+    #[test]
+    fn old_leader_that_exposes_its_uncommitted_tail_fails() {
+        let mut run = Run::elected(LeaderCompleteness::default());
+        let old = Standing { round: 1, shown: 100, held: 200, ..Standing::default() };
+        run.event(stands("n", old));
+        let next = run.event(stands("slave", Standing { round: 2, start: 100, ..old }));
+        run.assert_green();
+        let back = run.event(stands("n", Standing { shown: 200, ..old }));
+        run.assert_red(&[next, back]);
+    }
+}

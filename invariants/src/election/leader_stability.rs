@@ -1,0 +1,90 @@
+//! L10: a replica group does not replace a healthy leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::Entry;
+use crate::promise::Replication;
+use crate::world::World;
+
+/// The required fault-free time, in ms. It exceeds every lease, election timeout and leadership
+/// transfer.
+const CALM_MS: u64 = 60_000;
+/// The maximum age of the fault log entries that a leader change itself produces, in ms.
+const CHANGE_MS_MAX: u64 = 10_000;
+
+/// The checker for invariant L10, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderStability {
+    /// The index of the last event in which a replica became leader, by broker name.
+    last: BTreeMap<String, usize>,
+    /// Preferred leaders that were last seen as followers.
+    waiting: BTreeSet<String>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "L10",
+    sentence: "Brokers that elect their leader keep it as long as nothing strikes: a minute after the last \
+               fault no other one begins to lead.",
+    source: "dledger #37: needless elections after a partition has healed; dledger #85: a preferred leader \
+             that is behind",
+    limits: "As each says it when it has begun; the first leader of a run needs no cause, nor does a \
+             preferred one that takes the lead back.",
+};
+
+impl Invariant for LeaderStability {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        if let What::Stands { node, standing, .. } = &event.what
+            && standing.is_preferred
+            && !standing.leads
+        {
+            self.waiting.insert(node.clone());
+        }
+        let What::Led { broker, node, .. } = &event.what else { return };
+        if world.cluster.get(broker).is_none_or(|it| it.replication != Replication::Raft) {
+            return;
+        }
+        let before = self.last.insert(broker.clone(), event.index);
+        let change_ms = event.at_ms.saturating_sub(CHANGE_MS_MAX);
+        let (recent, earlier): (Vec<&Entry>, Vec<&Entry>) =
+            world.ledger.entries().iter().partition(|entry| entry.at_ms > change_ms);
+        let was_calm = earlier.iter().all(|entry| entry.ends_ms() + CALM_MS <= change_ms)
+            && recent.iter().all(|entry| world.ledger.is_role_change(entry));
+        let takes_back = self.waiting.remove(node);
+        found.check(
+            before.is_none() || takes_back || !was_calm,
+            before.into_iter().chain([event.index]),
+            || format!("{node} began to lead {broker} although nothing had struck for a minute"),
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Fault;
+    use crate::testing::{Run, led};
+
+    #[test]
+    fn replacing_a_dead_leader_passes_and_replacing_a_healthy_leader_fails() {
+        let mut run = Run::elected(LeaderStability::default());
+        run.event(led("n", 1));
+        run.pass(2 * CALM_MS);
+        run.fault(Fault::ProcessKill);
+        let second = run.event(led("slave", 2));
+        run.assert_green();
+        run.pass(2 * CALM_MS);
+        run.fault(Fault::Stopped);
+        let needless = run.event(led("n", 3));
+        run.assert_green();
+        run.pass(2 * CALM_MS);
+        let again = run.event(led("slave", 4));
+        run.assert_red(&[needless, again]);
+        assert!(second < needless);
+    }
+}

@@ -1,0 +1,59 @@
+//! L1: each term has at most one leader.
+
+use std::collections::BTreeMap;
+
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::promise::Replication;
+use crate::world::World;
+
+/// The checker for invariant L1, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct OneLeaderPerTerm {
+    /// The leader's node and event index, by broker name and term.
+    led: BTreeMap<(String, u64), (String, usize)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "L1",
+    sentence: "Of the brokers that elect their leader no two lead in one round, nor one of them twice after \
+               it ended.",
+    source: "Raft's election safety; Camunda's two leaders in one term",
+    limits: "As each says it of itself when it has begun.",
+};
+
+impl Invariant for OneLeaderPerTerm {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Led { broker, node, round } = &event.what else { return };
+        if world.cluster.get(broker).is_none_or(|it| it.replication != Replication::Raft) {
+            return;
+        }
+        let place = (broker.clone(), *round);
+        let before = self.led.insert(place, (node.clone(), event.index));
+        let events = before.iter().map(|(_, index)| *index).chain([event.index]);
+        found.check(before.is_none(), events, || {
+            let other = before.as_ref().map_or("", |(node, _)| node);
+            format!("{node} leads {broker} in round {round}, and {other} did")
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Run, led};
+
+    #[test]
+    fn new_term_passes_and_a_second_leader_in_a_term_fails() {
+        let mut run = Run::elected(OneLeaderPerTerm::default());
+        let first = run.event(led("n", 3));
+        run.event(led("slave", 5));
+        run.assert_green();
+        let again = run.event(led("slave", 3));
+        run.assert_red(&[first, again]);
+    }
+}

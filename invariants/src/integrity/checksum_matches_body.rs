@@ -1,0 +1,102 @@
+//! I6: each stored checksum matches the stored body, and the body matches what was sent.
+
+use crate::disk::NodeDisk;
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::{Recovery, RecoveryEnd, World};
+
+/// The checker for invariant I6, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct ChecksumMatchesBody;
+
+const CLAIM: Claim = Claim {
+    id: "I6",
+    sentence: "Each record's stored CRC equals the CRC of its body, 0 included, and body, flag and \
+               properties are those that were sent.",
+    source: "RocketMQ #9121: a checksum that is 0 by right was read as none",
+    limits: "Records of a log that serves, after each start and at the end. A compressed body is \
+             not compared with what was sent. A node whose log the ledger says has rotted, or, at \
+             the end, met an error since its start, is not judged.",
+};
+
+impl ChecksumMatchesBody {
+    fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+        if world.ledger.log_rot(&disk.node).is_some() {
+            return;
+        }
+        for record in &disk.log.records {
+            found.check(record.crc_is_exact, [], || {
+                format!("the record at {} holds another checksum than its body's", record.address)
+            });
+            let sent = record.id.and_then(|id| world.history.sent(id));
+            let (Some(sent), Some(digest)) = (sent, record.digest) else { continue };
+            found.check(digest == sent.digest, sent.indices(), || {
+                format!("the record at {} is not {} as it was sent", record.address, sent.id)
+            });
+        }
+    }
+}
+
+impl Invariant for ChecksumMatchesBody {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        if recovery.end == RecoveryEnd::Started {
+            Self::check(world, &recovery.after, found);
+        }
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        for disk in disks.iter().filter(|disk| world.serves_soundly(&disk.node)) {
+            found.about(Some(&disk.node));
+            Self::check(world, disk, found);
+            found.about(None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::Identity;
+    use crate::ledger::Fault;
+    use crate::promise::Flush;
+    use crate::testing::{LOG, Run, changed, disk, image, record};
+
+    fn id() -> Identity {
+        Identity::new(1, 0, 0)
+    }
+
+    #[test]
+    fn intact_record_passes_and_injected_corruption_is_skipped() {
+        let mut run = Run::new(ChecksumMatchesBody, Flush::Sync);
+        let a = run.send(0, 0);
+        run.restart(Fault::ProcessKill, disk(&[a]), disk(&[a]));
+        run.fault(Fault::BitRot { path: LOG.into(), offset: 88, len: 1 });
+        run.quiet(&[changed(image(&[a]), LOG, |bytes| bytes[88] ^= 1)]);
+        run.assert_green();
+    }
+
+    #[test]
+    fn wrong_checksum_fails() {
+        let mut run = Run::new(ChecksumMatchesBody, Flush::Sync);
+        run.quiet(&[changed(image(&[id()]), LOG, |bytes| bytes[11] ^= 1)]);
+        run.assert_red(&[]);
+    }
+
+    #[test]
+    fn wrong_body_with_a_valid_checksum_fails() {
+        let mut run = Run::new(ChecksumMatchesBody, Flush::Sync);
+        let (a, other) = (run.send(0, 0), Identity::new(1, 1, 0));
+        let swapped = changed(image(&[a]), LOG, |bytes| {
+            let (of_a, mut of_other) = (record(a, 0, 0), record(other, 0, 0));
+            // Give the other record the identity of `a`.
+            let at = of_a.windows(6).position(|six| six == a.to_string().as_bytes()).unwrap();
+            of_other[at..at + 6].copy_from_slice(&of_a[at..at + 6]);
+            bytes[..of_other.len()].copy_from_slice(&of_other);
+        });
+        run.quiet(&[swapped]);
+        run.assert_red(&[0, 1]);
+    }
+}

@@ -1,0 +1,120 @@
+//! LP2 and LP4: a pull that finds no messages is suspended for the requested time, and no longer.
+
+use crate::disk::NodeDisk;
+use crate::history::{Event, PullStatus, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The tolerance for a late response, in ms. RocketMQ rechecks every 5 s, and the network adds
+/// latency.
+const LATE_MS_MAX: u64 = 6_000;
+/// The tolerance for an early response, in ms.
+const EARLY_MS_MAX: u64 = 100;
+/// The maximum duration of a graceful shutdown, which completes suspended pulls early, in ms.
+const STOP_MS_MAX: u64 = 10_000;
+
+/// The checker for invariant LP2, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct SuspendTimeIsHonored {
+    /// The early responses that are not checked yet: event index, time and violation message. A
+    /// broker that shuts down completes all suspended pulls, but the fault log records the shutdown
+    /// only when it ends.
+    early: Vec<(usize, u64, String)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "LP2",
+    sentence: "A pull that finds nothing is answered when the time is over for which it may be \
+               held: not before, and at most 6 s later.",
+    source: "suspendPullRequest; RocketMQ #8592: empty answers without a pause",
+    limits: "Readers without a group, in a calm world with sound clocks. Only NotFound waits. \
+             What a broker answers because it stops may come early.",
+};
+
+impl Invariant for SuspendTimeIsHonored {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        self.check_early_responses(world, event.at_ms, found);
+        let What::Pulled(pull) = &event.what else { return };
+        let calm_ms = world.undisturbed_since(event.at_ms).saturating_add(LATE_MS_MAX);
+        let is_calm = calm_ms <= pull.started_ms && world.clocks_hold(event.at_ms);
+        if pull.hold_ms == 0 || pull.status != PullStatus::NotFound || !is_calm {
+            return;
+        }
+        let (held_ms, hold_ms) = (event.at_ms - pull.started_ms, pull.hold_ms);
+        let text = || format!("an empty pull of {} took {held_ms} of {hold_ms} ms", pull.queue);
+        if held_ms + EARLY_MS_MAX < hold_ms {
+            self.early.push((event.index, event.at_ms, text()));
+        } else {
+            found.check(held_ms <= hold_ms + LATE_MS_MAX, [event.index], text);
+        }
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+        self.check_early_responses(world, u64::MAX, found);
+    }
+}
+
+impl SuspendTimeIsHonored {
+    /// Checks the early responses that are old enough for a shutdown to have appeared in the fault
+    /// log.
+    fn check_early_responses(&mut self, world: &World<'_>, now_ms: u64, found: &mut Found) {
+        let is_due = |at_ms: u64| at_ms.saturating_add(STOP_MS_MAX) < now_ms;
+        let due = self.early.iter().take_while(|(_, at_ms, _)| is_due(*at_ms)).count();
+        for (event, at_ms, text) in self.early.drain(..due) {
+            let struck = world.undisturbed_since(at_ms + STOP_MS_MAX) > at_ms;
+            found.check(struck, [event], || text);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Pull;
+    use crate::ledger::Fault;
+    use crate::promise::Flush;
+    use crate::testing::{Run, pull};
+
+    fn held(run: &mut Run, ms: u64) -> usize {
+        let started_ms = run.now_ms();
+        run.pass(ms - 1);
+        run.event(What::Pulled(Pull { started_ms, hold_ms: 3_000, ..pull(0) }))
+    }
+
+    #[test]
+    fn requested_duration_and_any_duration_during_a_fault_pass() {
+        let mut run = Run::new(SuspendTimeIsHonored::default(), Flush::Sync);
+        run.pass(LATE_MS_MAX);
+        held(&mut run, 3_000);
+        held(&mut run, 3_200);
+        run.assert_green();
+        run.fault(Fault::ProcessKill);
+        held(&mut run, 20);
+        run.assert_green();
+    }
+
+    #[test]
+    fn early_or_late_response_fails() {
+        for ms in [20, 3_000 + LATE_MS_MAX + 1] {
+            let mut run = Run::new(SuspendTimeIsHonored::default(), Flush::Sync);
+            run.pass(LATE_MS_MAX);
+            let event = held(&mut run, ms);
+            run.quiet(&[]);
+            run.assert_red(&[event]);
+        }
+    }
+
+    #[test]
+    fn early_response_during_a_shutdown_passes() {
+        let mut run = Run::new(SuspendTimeIsHonored::default(), Flush::Sync);
+        run.pass(LATE_MS_MAX);
+        held(&mut run, 20);
+        run.fault(Fault::Stopped);
+        run.quiet(&[]);
+        run.assert_green();
+    }
+}

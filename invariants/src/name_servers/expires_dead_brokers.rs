@@ -1,0 +1,74 @@
+//! N1 and N3: a name server stops listing a broker that is down.
+
+use std::collections::BTreeMap;
+
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::promise::Replica;
+use crate::world::World;
+
+/// The maximum time for which a name server lists a dead broker, in ms: the 120 s expiry, the 10 s
+/// scan interval, and 10 s for a registration that was still in flight.
+const SILENCE_MS_MAX: u64 = 120_000 + 10_000 + 10_000;
+
+/// The checker for invariant N3, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct ExpiresDeadBrokers;
+
+const CLAIM: Claim = Claim {
+    id: "N3",
+    sentence: "A name server lists no copy of a broker that has been down for 140 s.",
+    source: "RocketMQ's brokerChannelExpiredTime",
+    limits: "While nothing else has struck for so long: a clock that jumps or a name server that stands \
+             still counts other seconds.",
+};
+
+impl Invariant for ExpiresDeadBrokers {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Listed { namesrv, brokers } = &event.what else { return };
+        if world.undisturbed_since(event.at_ms) + SILENCE_MS_MAX > event.at_ms {
+            return;
+        }
+        for (name, broker) in world.cluster {
+            let is_gone = |copy: &&Replica| world.ledger.down(&copy.node).is_some();
+            let gone = broker.copies.iter().filter(is_gone).count();
+            if gone == 0 {
+                continue;
+            }
+            let (running, listed) =
+                (broker.copies.len() - gone, brokers.get(name).map_or(0, BTreeMap::len));
+            found.check(listed <= running, [event.index], || {
+                format!("{namesrv} lists {listed} addresses of {name}, of which {running} run")
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Fault;
+    use crate::testing::{Run, says};
+
+    /// Returns a run in which the master of a pair has been down for `for_ms` and a name server
+    /// lists `addresses` replicas.
+    fn listed(for_ms: u64, addresses: usize) -> (Run, usize) {
+        let mut run = Run::pair(ExpiresDeadBrokers);
+        run.fault(Fault::PowerLoss);
+        run.pass(for_ms);
+        let event = run.event(says(&["10.0.0.1:10911", "10.0.0.2:10911"][..addresses]));
+        (run, event)
+    }
+
+    #[test]
+    fn dead_broker_is_listed_only_until_it_expires() {
+        listed(SILENCE_MS_MAX, 1).0.assert_green();
+        listed(SILENCE_MS_MAX / 2, 2).0.assert_no_violation();
+        let (run, event) = listed(SILENCE_MS_MAX, 2);
+        run.assert_red(&[event]);
+    }
+}

@@ -1,0 +1,68 @@
+//! N2 and N7: a name server lists every running broker, including after either of them restarts.
+
+use std::collections::BTreeMap;
+
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The time after a fault for which a name server may lack a broker, in ms. Brokers register every
+/// 30 s.
+const REGISTER_MS_MAX: u64 = 30_000 + 30_000;
+
+/// The checker for invariant N2, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct ListsRunningBrokers;
+
+const CLAIM: Claim = Claim {
+    id: "N2",
+    sentence: "A name server that has run beside a broker for a minute lists it, with each of its copies \
+               that run.",
+    source: "internals.md §12: registration every 30 s",
+    limits: "Name servers that answer, once nothing has struck any node for a minute.",
+};
+
+impl Invariant for ListsRunningBrokers {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Listed { namesrv, brokers } = &event.what else { return };
+        if world.undisturbed_since(event.at_ms) + REGISTER_MS_MAX > event.at_ms {
+            return;
+        }
+        for (name, broker) in world.cluster {
+            let running = broker.copies.iter().filter(|it| world.ledger.down(&it.node).is_none());
+            let (running, listed) = (running.count(), brokers.get(name).map_or(0, BTreeMap::len));
+            found.check(listed >= running, [event.index], || {
+                format!("{namesrv} lists {listed} addresses of {name}, of which {running} run")
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Fault;
+    use crate::testing::{Run, says};
+
+    /// Returns a run in which a pair has been up for `for_ms` and a name server lists `addresses`
+    /// replicas.
+    fn listed(for_ms: u64, addresses: usize) -> (Run, usize) {
+        let mut run = Run::pair(ListsRunningBrokers);
+        run.fault(Fault::Started);
+        run.pass(for_ms);
+        let event = run.event(says(&["10.0.0.1:10911", "10.0.0.2:10911"][..addresses]));
+        (run, event)
+    }
+
+    #[test]
+    fn both_replicas_are_listed_after_a_minute() {
+        listed(REGISTER_MS_MAX, 2).0.assert_green();
+        listed(REGISTER_MS_MAX / 2, 0).0.assert_no_violation();
+        let (run, event) = listed(REGISTER_MS_MAX, 1);
+        run.assert_red(&[event]);
+    }
+}

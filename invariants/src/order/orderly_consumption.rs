@@ -1,0 +1,183 @@
+//! O5 and O7: an orderly group processes one message per queue at a time and skips none.
+
+use std::collections::BTreeMap;
+
+use message::{MessageQueue, QueueOffset};
+
+use crate::history::{Event, Seen, What};
+use crate::identity::Identity;
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::Fault;
+use crate::world::{SETTLE_MS, World};
+
+/// How long a broker keeps a consumer's queue lock, in ms. Only this lock excludes other consumers.
+const LOCK_MS: u64 = 60_000;
+
+/// A message that was delivered to a consumer but has not been processed successfully.
+#[derive(Clone, Debug)]
+struct Unprocessed {
+    consumer: String,
+    id: Option<Identity>,
+    offset: QueueOffset,
+    event: usize,
+    at_ms: u64,
+    /// True while the listener call is running, false after it has failed.
+    is_running: bool,
+}
+
+/// The checker for invariant O5, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct OrderlyConsumption {
+    open: BTreeMap<(String, MessageQueue), Unprocessed>,
+    /// When an operator last reset a group's offset, by group and queue, in ms.
+    moved_ms: BTreeMap<(String, MessageQueue), u64>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "O5",
+    sentence: "Of a queue that a group consumes in order, no member has a message while another one \
+               is at work on one, and none comes before the one before it is finished.",
+    source: "RocketMQ's queue locks; #1825",
+    limits: "Not where something struck the member or the queue's broker within the minute that a \
+             lock lasts, or an operator moved the group.",
+};
+
+impl Invariant for OrderlyConsumption {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        match &event.what {
+            What::Delivered { group, consumer, in_order: true, seen } => {
+                let key = (group.clone(), seen.queue.clone());
+                let Seen { id, offset, .. } = *seen;
+                let (consumer, at_ms) = (consumer.clone(), event.at_ms);
+                let now = Unprocessed {
+                    consumer,
+                    id,
+                    offset,
+                    event: event.index,
+                    at_ms,
+                    is_running: true,
+                };
+                let before = self.open.insert(key.clone(), now);
+                let moved_ms = self.moved_ms.get(&key).copied();
+                if moved_ms.is_some_and(|moved_ms| at_ms < moved_ms + SETTLE_MS) {
+                    return;
+                }
+                // The previous message was processed, or this is the first delivery.
+                let Some(before) = before else { return found.check(true, [], String::new) };
+                let consumer = &self.open[&key].consumer;
+                if is_disturbed(world, &seen.queue, [consumer, &before.consumer], before.at_ms) {
+                    return;
+                }
+                let is_fine = !before.is_running && offset <= before.offset;
+                found.check(is_fine, [before.event, event.index], || {
+                    let (first, at) = (&before.consumer, before.offset);
+                    format!("{consumer} got {offset} of {} while {first} had {at}", seen.queue)
+                });
+            }
+            What::Processed { group, consumer, id } => {
+                self.open.retain(|(of, _), open| {
+                    (of, &open.consumer, open.id) != (group, consumer, Some(*id))
+                });
+            }
+            What::Failed { group, consumer, id, .. } => {
+                for ((of, _), open) in &mut self.open {
+                    let is_it = (of, &open.consumer, open.id) == (group, consumer, Some(*id));
+                    open.is_running &= !is_it;
+                }
+            }
+            What::Reset { group, queue, .. } => {
+                let key = (group.clone(), queue.clone());
+                self.open.remove(&key);
+                self.moved_ms.insert(key, event.at_ms);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns true if a fault affected one of `consumers` or the queue's broker, at any time since one
+/// lock lifetime before `at_ms`.
+fn is_disturbed(
+    world: &World<'_>,
+    queue: &MessageQueue,
+    consumers: [&String; 2],
+    at_ms: u64,
+) -> bool {
+    let copies = world.copies_of(queue).iter().map(|copy| copy.node.as_str());
+    let members = consumers.into_iter().filter_map(|name| name.split('.').next());
+    copies.chain(members).any(|node| {
+        let mut entries = world.ledger.of(node).filter(|entry| entry.fault != Fault::Started);
+        entries.any(|entry| entry.ends_ms().saturating_add(LOCK_MS) >= at_ms)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::promise::Flush;
+    use crate::testing::{Run, queue, seen};
+
+    fn id(op: u32) -> Identity {
+        Identity::new(1, op, 0)
+    }
+
+    fn deliver(run: &mut Run, consumer: &str, offset: u64) -> usize {
+        let (group, consumer) = ("g".to_owned(), consumer.to_owned());
+        let seen = seen(id(offset as u32), offset);
+        run.event(What::Delivered { group, consumer, in_order: true, seen })
+    }
+
+    fn end(run: &mut Run, consumer: &str, op: u32, is_done: bool) {
+        let (group, consumer, id) = ("g".to_owned(), consumer.to_owned(), id(op));
+        run.event(match is_done {
+            true => What::Processed { group, consumer, id },
+            false => What::Failed { group, consumer, id, failures: 0 },
+        });
+    }
+
+    fn start() -> Run {
+        Run::new(OrderlyConsumption::default(), Flush::Sync)
+    }
+
+    #[test]
+    fn sequential_processing_and_redelivery_after_a_failure_pass() {
+        let mut run = start();
+        deliver(&mut run, "a.0", 0);
+        end(&mut run, "a.0", 0, true);
+        deliver(&mut run, "a.0", 1);
+        end(&mut run, "a.0", 1, false);
+        deliver(&mut run, "b.0", 1);
+        end(&mut run, "b.0", 1, true);
+        deliver(&mut run, "b.0", 2);
+        run.event(What::Reset { group: "g".into(), queue: queue(), to: QueueOffset(0) });
+        deliver(&mut run, "b.0", 0);
+        run.assert_green();
+    }
+
+    #[test]
+    fn concurrent_processing_or_a_skipped_message_fails() {
+        let mut run = start();
+        let first = deliver(&mut run, "a.0", 0);
+        let second = deliver(&mut run, "b.0", 0);
+        run.assert_red(&[first, second]);
+        let mut run = start();
+        let first = deliver(&mut run, "a.0", 0);
+        end(&mut run, "a.0", 0, false);
+        let second = deliver(&mut run, "a.0", 1);
+        run.assert_red(&[first, second]);
+    }
+
+    #[test]
+    fn broker_restart_releases_the_queue_lock() {
+        let mut run = start();
+        deliver(&mut run, "a.0", 0);
+        run.fault(Fault::ProcessKill);
+        run.fault(Fault::Started);
+        deliver(&mut run, "b.0", 0);
+        run.assert_no_violation();
+    }
+}

@@ -1,0 +1,120 @@
+//! R9: an acknowledged popped message is not redelivered to its group.
+
+use std::collections::BTreeMap;
+
+use message::{MessageQueue, QueueOffset};
+
+use super::has_pop_state;
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The group, queue and offset that identify a popped message.
+type Position = (String, MessageQueue, QueueOffset);
+
+/// The checker for invariant R9, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct AckedIsNotRedelivered {
+    /// The current lease on each message: the consumer, the request time, and the earliest expiry,
+    /// in ms.
+    leases: BTreeMap<Position, (String, u64, u64)>,
+    /// The acknowledgements that arrived before their lease expired, with their event indexes and
+    /// times in ms.
+    done: BTreeMap<Position, (usize, u64)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "R9",
+    sentence: "A popped message that was acknowledged in its time is given to nobody of the group any \
+               more.",
+    source: "RocketMQ 5's ACK_MESSAGE; #3787",
+    limits: "While the broker lives: how far a group is, it writes down every 5 s. Not after a reset.",
+};
+
+impl Invariant for AckedIsNotRedelivered {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        match &event.what {
+            What::Leased { group, consumer, queue, offset, asked_ms, lasts_ms } => {
+                let place = (group.clone(), queue.clone(), *offset);
+                let lease = (consumer.clone(), *asked_ms, asked_ms + lasts_ms);
+                self.leases.insert(place.clone(), lease);
+                let done = self
+                    .done
+                    .get(&place)
+                    .filter(|(_, at_ms)| at_ms < asked_ms && has_pop_state(world, queue, *at_ms));
+                let events = done.map(|(acknowledged, _)| *acknowledged);
+                found.check(done.is_none(), events.into_iter().chain([event.index]), || {
+                    format!("{group} was done with {offset} of {queue}, and got it again")
+                });
+            }
+            What::Acknowledged { group, consumer, queue, offset } => {
+                let place = (group.clone(), queue.clone(), *offset);
+                // A late acknowledgement has no effect, but gets the same response as a timely one.
+                let is_in_time =
+                    self.leases.get(&place).is_some_and(|(who, since_ms, until_ms)| {
+                        who == consumer
+                            && event.at_ms < *until_ms
+                            && has_pop_state(world, queue, *since_ms)
+                    });
+                if is_in_time && world.clocks_hold(event.at_ms) {
+                    self.done.insert(place, (event.index, event.at_ms));
+                }
+            }
+            What::Released { group, queue, offset } => {
+                self.leases.remove(&(group.clone(), queue.clone(), *offset));
+            }
+            What::Reset { group, queue, .. } => {
+                self.done.retain(|(of, at, _), _| (of, at) != (group, queue));
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Fault;
+    use crate::promise::Flush;
+    use crate::testing::{Run, queue};
+
+    fn pop(run: &mut Run) -> usize {
+        let (group, consumer) = ("g".into(), "c".into());
+        let (asked_ms, lasts_ms) = (run.now_ms(), 5_000);
+        let offset = QueueOffset(3);
+        run.event(What::Leased { group, consumer, queue: queue(), offset, asked_ms, lasts_ms })
+    }
+
+    fn acknowledge(run: &mut Run) -> usize {
+        let (group, consumer, offset) = ("g".into(), "c".into(), QueueOffset(3));
+        run.event(What::Acknowledged { group, consumer, queue: queue(), offset })
+    }
+
+    #[test]
+    fn redelivery_after_a_late_acknowledgement_or_a_crash_passes() {
+        let mut run = Run::new(AckedIsNotRedelivered::default(), Flush::Sync);
+        pop(&mut run);
+        run.pass(5_000);
+        acknowledge(&mut run);
+        pop(&mut run);
+        acknowledge(&mut run);
+        run.fault(Fault::ProcessKill);
+        run.fault(Fault::Started);
+        pop(&mut run);
+        run.assert_green();
+    }
+
+    #[test]
+    fn redelivery_after_a_timely_acknowledgement_fails() {
+        let mut run = Run::new(AckedIsNotRedelivered::default(), Flush::Sync);
+        pop(&mut run);
+        let acknowledged = acknowledge(&mut run);
+        run.pass(9_000);
+        let again = pop(&mut run);
+        run.assert_red(&[acknowledged, again]);
+    }
+}

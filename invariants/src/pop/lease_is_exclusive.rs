@@ -1,0 +1,104 @@
+//! R8: a popped message is invisible to the rest of its group until its lease expires.
+
+use std::collections::BTreeMap;
+
+use message::{MessageQueue, QueueOffset};
+
+use super::has_pop_state;
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The group, queue and offset that identify a popped message.
+type Position = (String, MessageQueue, QueueOffset);
+
+/// The checker for invariant R8, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseIsExclusive {
+    /// The current lease on each message: the consumer, the event index, and the request time and
+    /// earliest expiry in ms.
+    leases: BTreeMap<Position, (String, usize, u64, u64)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "R8",
+    sentence: "While a member has a message that it popped, nobody of its group gets it, unless it gave \
+               it back.",
+    source: "RocketMQ 5's invisible time",
+    limits: "While the broker lives, which keeps in memory who has what, and no operator moves the group. \
+             Not where a clock ran wrong.",
+};
+
+impl Invariant for LeaseIsExclusive {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        match &event.what {
+            What::Leased { group, consumer, queue, offset, asked_ms, lasts_ms } => {
+                let lease = (consumer.clone(), event.index, *asked_ms, asked_ms + lasts_ms);
+                let place = (group.clone(), queue.clone(), *offset);
+                let before = self.leases.insert(place, lease);
+                let Some((first, began, since_ms, until_ms)) = before else { return };
+                if !has_pop_state(world, queue, since_ms) || !world.clocks_hold(event.at_ms) {
+                    return;
+                }
+                found.check(event.at_ms >= until_ms, [began, event.index], || {
+                    format!(
+                        "{consumer} got {offset} of {queue}, which {first} has until {until_ms} ms"
+                    )
+                });
+            }
+            What::Released { group, queue, offset } => {
+                self.leases.remove(&(group.clone(), queue.clone(), *offset));
+            }
+            What::Reset { group, queue, .. } => {
+                self.leases.retain(|(of, at, _), _| (of, at) != (group, queue));
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Fault;
+    use crate::promise::Flush;
+    use crate::testing::{Run, queue};
+
+    fn pop(run: &mut Run, consumer: &str) -> usize {
+        run.event(What::Leased {
+            group: "g".into(),
+            consumer: consumer.into(),
+            queue: queue(),
+            offset: QueueOffset(3),
+            asked_ms: run.now_ms(),
+            lasts_ms: 5_000,
+        })
+    }
+
+    #[test]
+    fn redelivery_after_expiry_release_or_a_crash_passes() {
+        let mut run = Run::new(LeaseIsExclusive::default(), Flush::Sync);
+        pop(&mut run, "a");
+        run.pass(5_000);
+        pop(&mut run, "b");
+        run.event(What::Released { group: "g".into(), queue: queue(), offset: QueueOffset(3) });
+        pop(&mut run, "a");
+        run.fault(Fault::ProcessKill);
+        run.fault(Fault::Started);
+        pop(&mut run, "b");
+        run.assert_green();
+    }
+
+    #[test]
+    fn overlapping_leases_fail() {
+        let mut run = Run::new(LeaseIsExclusive::default(), Flush::Sync);
+        let first = pop(&mut run, "a");
+        run.pass(4_000);
+        let second = pop(&mut run, "b");
+        run.assert_red(&[first, second]);
+    }
+}

@@ -1,0 +1,125 @@
+//! Q7: the status of a pull response is consistent with the queue bounds in that response.
+
+use crate::history::{Event, Pull, PullStatus, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The checker for invariant Q7, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct PullStatusIsConsistent;
+
+const CLAIM: Claim = Claim {
+    id: "Q7",
+    sentence: "A pull's code fits the bounds in the same answer: illegal only outside of them, and \
+               then the suggested offset lies in them; found and unmatched only within, and on.",
+    source: "RocketMQ #1825, #2181, #3503",
+    limits: "Pulls of readers without a group. Right after a start a broker may not know its \
+             queues' ends yet: then it tells none, and refuses. A slave may lack what its master has \
+             shown: behind its end it has nothing yet.",
+};
+
+/// Returns the inconsistency in a pull response, if any. `may_lack` is true if a slave may have
+/// sent the response.
+fn wrong(pull: &Pull, may_lack: bool) -> Option<&'static str> {
+    let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
+    let is_within = min <= from && from < max;
+    match pull.status {
+        PullStatus::Found if pull.seen.is_empty() => Some("found, and no message"),
+        PullStatus::Found | PullStatus::NoMatch if !is_within => {
+            Some("messages where the queue has none")
+        }
+        PullStatus::Found | PullStatus::NoMatch if next <= from || next > max => {
+            Some("the next offset is not behind this one or not in the queue")
+        }
+        PullStatus::NotFound if next != from => Some("nothing there, and the offset moved"),
+        PullStatus::NotFound if may_lack && from > max => None,
+        PullStatus::NotFound if from != max => Some("nothing there, and it is not the end"),
+        PullStatus::Illegal if min <= from && from <= max => {
+            Some("illegal, and it is in the queue")
+        }
+        PullStatus::Illegal if next < min || next > max => {
+            Some("the suggested offset is not in the queue")
+        }
+        PullStatus::Illegal if from < min && next != min => Some("too small, and not sent to min"),
+        _ => None,
+    }
+}
+
+impl Invariant for PullStatusIsConsistent {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Pulled(pull) = &event.what else { return };
+        let wrong = wrong(pull, world.copies_of(&pull.queue).len() > 1);
+        found.check(wrong.is_none(), [event.index], || {
+            let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
+            let said = format!("{:?}, next {next}, min {min}, max {max}", pull.status);
+            format!("a pull of {} from {from} says {said}: {}", pull.queue, wrong.unwrap_or(""))
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Seen;
+    use crate::identity::Identity;
+    use crate::promise::Flush;
+    use crate::testing::{Run, pull, seen};
+    use PullStatus::{Found as Got, Illegal, NoMatch, NotFound};
+    use message::QueueOffset;
+
+    fn told(run: &mut Run, status: PullStatus, from: u64, next: u64) -> usize {
+        let (min, max) = (QueueOffset(2), QueueOffset(5));
+        let next = QueueOffset(next);
+        let seen: Vec<Seen> = match status {
+            Got => vec![seen(Identity::new(1, 0, 0), from)],
+            _ => vec![],
+        };
+        run.event(What::Pulled(Pull { status, next, min, max, seen, ..pull(from) }))
+    }
+
+    #[test]
+    fn consistent_responses_pass() {
+        let mut run = Run::new(PullStatusIsConsistent, Flush::Sync);
+        let truths =
+            [(Got, 2, 3), (NoMatch, 3, 5), (NotFound, 5, 5), (Illegal, 0, 2), (Illegal, 9, 5)];
+        for (status, from, next) in truths {
+            told(&mut run, status, from, next);
+        }
+        run.assert_green();
+    }
+
+    #[test]
+    fn each_inconsistent_response_fails() {
+        for (status, from, next) in [
+            (Got, 1, 3),
+            (Got, 5, 6),
+            (Got, 3, 3),
+            (NoMatch, 3, 6),
+            (NotFound, 4, 4),
+            (NotFound, 9, 9),
+            (NotFound, 5, 0),
+            (Illegal, 3, 2),
+            (Illegal, 5, 2),
+            (Illegal, 9, 0),
+            (Illegal, 9, 6),
+            (Illegal, 0, 5),
+        ] {
+            let mut run = Run::new(PullStatusIsConsistent, Flush::Sync);
+            let event = told(&mut run, status, from, next);
+            run.assert_red(&[event]);
+        }
+    }
+
+    #[test]
+    fn slave_may_report_not_found_only_beyond_its_end() {
+        let (min, max) = (QueueOffset(2), QueueOffset(5));
+        let said = |status, at| Pull { status, next: QueueOffset(at), min, max, ..pull(at) };
+        assert_eq!(wrong(&said(NotFound, 9), true), None);
+        assert!(wrong(&said(NotFound, 9), false).is_some());
+        assert!(wrong(&said(NotFound, 4), true).is_some());
+    }
+}

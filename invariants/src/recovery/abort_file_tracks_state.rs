@@ -1,0 +1,236 @@
+//! S7: the `abort` file exists exactly while a store is running or after it has crashed.
+
+use std::collections::BTreeMap;
+
+use crate::disk::NodeDisk;
+use crate::history::{Event, Placed, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::{Entry, Fault};
+use crate::world::{Recovery, RecoveryEnd, World};
+
+/// The checker for invariant S7, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct AbortFileTracksState {
+    /// The last time at which each node was known to be serving, in ms of true time.
+    served_ms: BTreeMap<String, u64>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "S7",
+    sentence: "The abort file stands, durably, exactly while the store runs; and what a clean stop \
+               leaves, a start takes over as it is.",
+    source: "ROCKETMQ-320: removed although dispatch lags",
+    limits: "A node is known to serve by a recovery that ended well or by an acknowledged send, \
+             and not when its start refused in the end: that ends a store in order. A node whose \
+             disk was lost or met an error is judged again from its next start on that ends well, \
+             unless it served and gave up: who fails never takes the abort file away.",
+};
+
+/// Returns the fault log entry that terminated the node's last process.
+fn last_end<'a>(world: &World<'a>, node: &str) -> Option<&'a Entry> {
+    let ends = |entry: &&Entry| {
+        let fault = &entry.fault;
+        matches!(fault, Fault::ProcessKill | Fault::PowerLoss | Fault::DiskLost | Fault::Stopped)
+    };
+    world.ledger.of(node).rev().find(ends)
+}
+
+/// Returns true if the node had a disk error, a full disk or corruption during or after the last
+/// process that is known to have served (or the process that `end` terminated). Such a node may
+/// have shut down incompletely or failed to start.
+fn had_disk_fault(world: &World<'_>, node: &str, end: &Entry, served_ms: Option<u64>) -> bool {
+    let lives = world.ledger.of(node).filter(|entry| entry.fault == Fault::Started);
+    let until_ms = served_ms.unwrap_or(u64::MAX);
+    let is_before = |start: &&Entry| start.index < end.index && start.at_ms <= until_ms;
+    let began = lives.take_while(is_before).last();
+    let since = began.map_or(0, |start| start.index);
+    world.ledger.of(node).filter(|entry| entry.index >= since).any(|entry| {
+        let fault = &entry.fault;
+        fault.is_disk_error() || *fault == Fault::NoSpace || fault.damage().is_some()
+    })
+}
+
+/// Returns true if the process that `end` terminated had reported a fatal error while serving. Its
+/// store is not clean, even if the process then exited in an orderly way.
+fn gave_up(world: &World<'_>, node: &str, end: &Entry) -> bool {
+    let before = world.ledger.of(node).rev().find(|entry| entry.index < end.index);
+    end.fault == Fault::ProcessKill && before.is_some_and(|entry| entry.fault == Fault::GaveUp)
+}
+
+impl Invariant for AbortFileTracksState {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, _found: &mut Found) {
+        let What::SendEnded { id, outcome } = &event.what else { return };
+        let served_by = |at: &Placed| world.served_by(&at.queue, event.at_ms);
+        let server = outcome.placed().and_then(served_by);
+        let (Some(server), Some(sent)) = (server, world.history.sent(*id)) else { return };
+        let served_ms = self.served_ms.entry(server.node.clone()).or_default();
+        *served_ms = sent.started_ms.max(*served_ms);
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        let (node, before) = (recovery.node(), &recovery.before);
+        let served_ms = self.served_ms.get(node).copied();
+        match last_end(world, node) {
+            // A startup that fails after opening the store closes the store gracefully.
+            Some(end)
+                if had_disk_fault(world, node, end, served_ms) && !gave_up(world, node, end) => {}
+            Some(end) if end.fault == Fault::Stopped => {
+                found.check(!before.abort && !before.abort_is_durable(), [], || {
+                    "the node was stopped cleanly and the abort file stands".to_owned()
+                });
+                let after = &recovery.after;
+                let is_same = recovery.end == RecoveryEnd::Started
+                    && before.log.records == after.log.records
+                    && before.queues == after.queues;
+                found.check(is_same, [], || "a start changed what a clean stop left".to_owned());
+            }
+            Some(end) if end.fault != Fault::DiskLost => {
+                // A process that was killed before it served may not have created the file yet,
+                // including on an empty disk.
+                let is_new =
+                    |entry: &&Entry| matches!(entry.fault, Fault::Stopped | Fault::DiskLost);
+                let begun_ms = world.ledger.of(node).filter(is_new).map(|entry| entry.at_ms).max();
+                let served = served_ms > Some(begun_ms.unwrap_or(0));
+                if served {
+                    found.check(before.abort && before.abort_is_durable(), [], || {
+                        "the node died while it served and there is no abort file".to_owned()
+                    });
+                }
+            }
+            _ => {}
+        }
+        let now_ms = world.ledger.of(node).next_back().map_or(0, |entry| entry.at_ms);
+        if recovery.end == RecoveryEnd::Started {
+            found.check(recovery.after.abort, [], || "it serves without abort file".to_owned());
+            self.served_ms.insert(node.to_owned(), now_ms);
+        } else {
+            // A failed startup may have opened the store and then closed it gracefully.
+            self.served_ms.remove(node);
+        }
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        for disk in disks.iter().filter(|disk| world.ledger.down(&disk.node).is_none()) {
+            found.about(Some(&disk.node));
+            found.check(disk.abort && disk.abort_is_durable(), [], || {
+                "the node runs and there is no abort file".to_owned()
+            });
+            found.about(None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::promise::Flush;
+    use crate::testing::{Run, disk, image};
+
+    /// Returns the disk of a running or crashed store, which has an `abort` file.
+    fn raised(ids: &[crate::identity::Identity]) -> NodeDisk {
+        let mut image = image(ids);
+        image.insert("store/abort".to_owned(), Default::default());
+        NodeDisk::new("n", image)
+    }
+
+    fn run() -> (Run, crate::identity::Identity) {
+        let mut run = Run::new(AbortFileTracksState::default(), Flush::Sync);
+        let a = run.send(0, 0);
+        (run, a)
+    }
+
+    #[test]
+    fn crash_and_graceful_shutdown_are_distinguished() {
+        let (mut run, a) = run();
+        run.restart(Fault::PowerLoss, raised(&[a]), raised(&[a]));
+        run.restart(Fault::Stopped, disk(&[a]), raised(&[a]));
+        run.quiet(&[raised(&[a])]);
+        run.assert_green();
+    }
+
+    #[test]
+    fn kill_during_startup_after_a_graceful_shutdown_passes() {
+        let (mut run, a) = run();
+        run.fault(Fault::Stopped);
+        run.fault(Fault::Started);
+        run.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
+        run.assert_green();
+    }
+
+    #[test]
+    fn failed_startup_may_close_the_store_gracefully() {
+        let (mut run, a) = run();
+        let (before, after) = (raised(&[a]), disk(&[a]));
+        let end = RecoveryEnd::Refused { error: "a table could not be written".to_owned() };
+        run.recover(Fault::PowerLoss, Recovery { end, before, after, again: None });
+        run.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
+        run.assert_green();
+    }
+
+    #[test]
+    fn disk_error_during_shutdown_or_startup_is_excused() {
+        let error = || Fault::InputOutputError { path: "store/abort".into() };
+        let (mut stalled, a) = run();
+        stalled.fault(error());
+        stalled.restart(Fault::Stopped, raised(&[a]), raised(&[a]));
+        stalled.assert_green();
+        let (mut lost, a) = run();
+        lost.fault(Fault::DiskLost);
+        lost.fault(Fault::Started);
+        lost.fault(error());
+        lost.restart(Fault::ProcessKill, disk(&[]), raised(&[]));
+        lost.assert_green();
+        let (mut earlier, a) = (lost, a);
+        earlier.fault(Fault::Started);
+        earlier.restart(Fault::Stopped, raised(&[a]), raised(&[a]));
+        earlier.assert_red(&[]);
+    }
+
+    #[test]
+    fn kill_during_startup_keeps_an_earlier_disk_error_as_an_excuse() {
+        let killed_amid_a_start = |error: Option<Fault>| {
+            let (mut run, a) = run();
+            error.into_iter().for_each(|error| run.fault(error));
+            run.fault(Fault::ProcessKill);
+            run.fault(Fault::Started);
+            run.restart(Fault::PowerLoss, disk(&[a]), raised(&[a]));
+            run
+        };
+        // The process may have closed its store gracefully before the full disk made the rest fail.
+        killed_amid_a_start(Some(Fault::NoSpace)).assert_green();
+        killed_amid_a_start(None).assert_red(&[]);
+    }
+
+    #[test]
+    fn fatal_error_must_leave_the_abort_file() {
+        let life = |before: fn(&[crate::identity::Identity]) -> NodeDisk| {
+            let (mut run, a) = run();
+            run.fault(Fault::InputOutputError { path: "store/commitlog/0".into() });
+            run.fault(Fault::GaveUp);
+            run.restart(Fault::ProcessKill, before(&[a]), raised(&[a]));
+            run
+        };
+        life(raised).assert_green();
+        life(disk).assert_red(&[]);
+    }
+
+    #[test]
+    fn missing_or_stale_abort_file_or_changed_store_fails() {
+        let (mut bare, a) = run();
+        bare.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
+        bare.assert_red(&[]);
+        let (mut left, a) = run();
+        left.restart(Fault::Stopped, raised(&[a]), raised(&[a]));
+        left.assert_red(&[]);
+        let (mut cut, a) = run();
+        cut.restart(Fault::Stopped, disk(&[a]), raised(&[]));
+        cut.assert_red(&[]);
+        let (mut unraised, a) = run();
+        unraised.quiet(&[disk(&[a])]);
+        unraised.assert_red(&[]);
+    }
+}

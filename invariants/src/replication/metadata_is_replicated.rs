@@ -1,0 +1,171 @@
+//! H7: every replica has its master's topics, topic deletions and committed offsets.
+
+use std::collections::BTreeMap;
+
+use message::MessageQueue;
+
+use crate::disk::{NodeDisk, consumer_offsets};
+use crate::durability::{PERSIST_MS_MAX, table};
+use crate::history::What;
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::Fault;
+use crate::world::World;
+
+/// The checker for invariant H7, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct MetadataIsReplicated;
+
+const CLAIM: Claim = Claim {
+    id: "H7",
+    sentence: "Once faults have ended, every copy of a broker knows each topic that has a queue, which \
+               messages were deleted with theirs, and how far each group was 10 s before.",
+    source: "RocketMQ #9804, #7790, #1094; a slave is there to take over at any moment",
+    limits: "Copies that run, and whose disks were neither lost nor damaged nor short of space. Commits \
+             around which nothing was struck for 10 s.",
+};
+
+impl Invariant for MetadataIsReplicated {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        let is_sound = |disk: &&NodeDisk| {
+            let hinders = |fault: &Fault| {
+                let is_lost = matches!(fault, Fault::DiskLost | Fault::NoSpace);
+                is_lost || fault.damage().is_some() || fault.is_disk_error()
+            };
+            world.copies_with(&disk.node).len() > 1
+                && world.ledger.down(&disk.node).is_none()
+                && !world.ledger.of(&disk.node).any(|entry| hinders(&entry.fault))
+        };
+        for disk in disks.iter().filter(is_sound) {
+            found.about(Some(&disk.node));
+            check_topics(disk, found);
+            check_deletions(world, (disk, disks), found);
+            check_offsets(world, disk, found);
+            found.about(None);
+        }
+    }
+}
+
+fn check_topics(disk: &NodeDisk, found: &mut Found) {
+    let image = table(disk, "topics.json");
+    let text = image.values().next().map(|text| String::from_utf8_lossy(text).into_owned());
+    // System topics are not in the table, and the topic of a deleted queue may be absent.
+    let is_in_it = |topic: &str| !message::topic::is_system(topic);
+    let keys =
+        disk.queues.keys().filter(|key| is_in_it(&key.0) && !disk.deleted.contains_key(*key));
+    let mut topics: Vec<&String> = keys.map(|(topic, _)| topic).collect();
+    topics.dedup();
+    for topic in topics {
+        let holds = text.as_ref().is_some_and(|text| text.contains(&format!("\"{topic}\"")));
+        found.check(holds, [], || format!("topics.json does not know {topic}"));
+    }
+}
+
+fn check_deletions(world: &World<'_>, (disk, disks): (&NodeDisk, &[NodeDisk]), found: &mut Found) {
+    let copies = world.copies_with(&disk.node);
+    let broker = world.cluster.values().find(|broker| broker.copies == copies);
+    let master = broker.map(|broker| &broker.served_by(u64::MAX, world.ledger).node);
+    let Some(master) = disks.iter().find(|it| Some(&it.node) == master) else { return };
+    for (queue, first) in &master.deleted {
+        let here = disk.deleted.get(queue);
+        found.check(here == Some(first), [], || {
+            let (topic, id) = queue;
+            format!("{topic} {id} was deleted up to {first}, and this copy says {here:?}")
+        });
+    }
+}
+
+fn check_offsets(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+    // S14 reports a file that cannot be parsed.
+    let Ok(stored) = consumer_offsets(&table(disk, "consumerOffset.json")) else { return };
+    let stored = stored.unwrap_or_default();
+    let now_ms = disk.looked_ms.unwrap_or_else(|| world.now_ms());
+    // For each group and queue, the lowest offset since the last commit that every replica must
+    // have.
+    let mut due: BTreeMap<(&str, &MessageQueue), (usize, u64)> = BTreeMap::new();
+    for event in world.history.events() {
+        let What::Committed { group, queue, offset } = &event.what else { continue };
+        let is_ours = world.copies_of(queue).iter().any(|copy| copy.node == disk.node);
+        let is_calm =
+            world.undisturbed_since(event.at_ms + PERSIST_MS_MAX) + PERSIST_MS_MAX <= event.at_ms;
+        let key = (group.as_str(), queue);
+        if is_ours && is_calm && event.at_ms + PERSIST_MS_MAX < now_ms {
+            due.insert(key, (event.index, offset.0));
+        } else if let Some((_, least)) = due.get_mut(&key) {
+            *least = offset.0.min(*least);
+        }
+    }
+    for ((group, queue), (event, least)) in due {
+        let here = stored.get(&(queue.topic.clone(), group.to_owned()));
+        let here = here.and_then(|queues| queues.get(&queue.queue_id));
+        found.check(here.is_some_and(|here| *here >= least), [event], || {
+            format!("{group} had committed {least} of {queue}, and this copy says {here:?}")
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use message::QueueOffset;
+
+    use super::*;
+    use crate::identity::Identity;
+    use crate::testing::{Run, image, queue};
+
+    /// Returns a finished run whose group committed offset 7 a while ago and offset 9 just now.
+    fn end(topics: &str, offset: u64) -> (Run, usize) {
+        end_with(topics, offset, None)
+    }
+
+    /// Like `end`, but the master has deleted a topic and `deleted` is the slave's `deleted.json`.
+    fn end_with(topics: &str, offset: u64, deleted: Option<&str>) -> (Run, usize) {
+        let mut run = Run::pair(MetadataIsReplicated);
+        run.fault(Fault::Started);
+        run.pass(2 * PERSIST_MS_MAX);
+        let commit = |run: &mut Run, offset| {
+            let (group, offset) = ("g".to_owned(), QueueOffset(offset));
+            run.event(What::Committed { group, queue: queue(), offset })
+        };
+        let event = commit(&mut run, 7);
+        run.pass(PERSIST_MS_MAX + 1);
+        commit(&mut run, 9);
+        let mut files = image(&[Identity::new(0, 0, 0)]);
+        let offsets = format!("{{\"offsetTable\":{{\"t@g\":{{0:{offset}}}}}}}");
+        files.insert("store/config/topics.json".into(), topics.as_bytes().to_vec().into());
+        files.insert("store/config/consumerOffset.json".into(), offsets.into());
+        let mut disks = Vec::new();
+        if let Some(deleted) = deleted {
+            let path = || "store/deleted.json".to_owned();
+            files.insert(path(), br#"{"topics":{"t":{"0":5}}}"#.to_vec().into());
+            disks.push(NodeDisk::new("n", files.clone()));
+            files.insert(path(), deleted.as_bytes().to_vec().into());
+        }
+        disks.push(NodeDisk::new("slave", files));
+        run.quiet(&disks);
+        (run, event)
+    }
+
+    #[test]
+    fn slave_with_the_metadata_of_its_master_passes() {
+        end("{\"t\":{}}", 7).0.assert_green();
+    }
+
+    #[test]
+    fn slave_without_a_topic_deletion_fails() {
+        let told = r#"{"topics":{"t":{"0":5}}}"#;
+        let (run, _) = end_with("{\"t\":{}}", 7, Some(told));
+        run.assert_no_violation();
+        let (run, _) = end_with("{\"t\":{}}", 7, Some("{}"));
+        run.assert_red(&[]);
+    }
+
+    #[test]
+    fn slave_without_a_topic_or_offset_fails() {
+        end("{\"tt\":{}}", 7).0.assert_red(&[]);
+        let (run, event) = end("{\"t\":{}}", 6);
+        run.assert_red(&[event]);
+    }
+}

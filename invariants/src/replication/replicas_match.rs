@@ -1,0 +1,94 @@
+//! H1: all replicas of a log are identical.
+
+use std::collections::BTreeMap;
+
+use crate::disk::{NodeDisk, Record};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The checker for invariant H1, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicasMatch;
+
+const CLAIM: Claim = Claim {
+    id: "H1",
+    sentence: "Once faults have ended, every copy of a log holds the same bytes at the same offsets, \
+               and none lacks the end.",
+    source: "RocketMQ #3661 and its HA protocol: a slave that was ahead grows together with its \
+             master's log at any byte",
+    limits: "Copies that run, and whose disks were not damaged. What one has deleted by its age \
+             another may still hold.",
+};
+
+impl Invariant for ReplicasMatch {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        for (name, broker) in world.cluster.iter().filter(|(_, broker)| broker.copies.len() > 1) {
+            let is_damaged = world.has_struck_broker(name, |fault| fault.is_log_damage());
+            let runs = |node: &str| world.ledger.down(node).is_none();
+            let copies = broker.copies.iter().filter(|copy| !is_damaged && runs(&copy.node));
+            let copies = copies.filter_map(|copy| disks.iter().find(|disk| disk.node == copy.node));
+            let copies: Vec<&NodeDisk> = copies.collect();
+            for pair in copies.windows(2) {
+                let difference = difference(pair[0], pair[1]);
+                found.about(Some(&pair[1].node));
+                found.check(difference.is_none(), [], || {
+                    let difference = difference.unwrap_or_default();
+                    format!("{} and {} of {name}: {difference}", pair[0].node, pair[1].node)
+                });
+                found.about(None);
+            }
+        }
+    }
+}
+
+/// Describes the first difference between two logs, if any.
+fn difference(one: &NodeDisk, other: &NodeDisk) -> Option<String> {
+    if one.log.end != other.log.end {
+        return Some(format!("one ends at {}, the other at {}", one.log.end, other.log.end));
+    }
+    let by_address = |disk: &NodeDisk| -> BTreeMap<u64, Record> {
+        disk.log.records.iter().map(|record| (record.address, record.clone())).collect()
+    };
+    let (ours, theirs) = (by_address(one), by_address(other));
+    let from = one.log.start.max(other.log.start);
+    let mut addresses = ours.keys().chain(theirs.keys()).filter(|address| **address >= from);
+    let bytes =
+        |of: &BTreeMap<u64, Record>, at| of.get(at).map(|record: &Record| record.bytes.clone());
+    let differs = addresses.find(|at| bytes(&ours, at) != bytes(&theirs, at))?;
+    Some(format!("they differ at {differs}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::Identity;
+    use crate::testing::{LOG, Run, changed, image};
+
+    fn disk(node: &str, messages: u32) -> NodeDisk {
+        let ids: Vec<Identity> = (0..messages).map(|op| Identity::new(0, op, 0)).collect();
+        NodeDisk::new(node, image(&ids))
+    }
+
+    /// Returns a finished run whose master and slave have the given disks.
+    fn end(master: NodeDisk, slave: NodeDisk) -> Run {
+        let mut run = Run::pair(ReplicasMatch);
+        run.quiet(&[master, slave]);
+        run
+    }
+
+    #[test]
+    fn identical_logs_pass() {
+        end(disk("n", 7), disk("slave", 7)).assert_green();
+    }
+
+    #[test]
+    fn shorter_or_different_slave_log_fails() {
+        end(disk("n", 7), disk("slave", 6)).assert_red(&[]);
+        let other = changed(disk("slave", 7).image, LOG, |log| log[90] ^= 1);
+        end(disk("n", 7), NodeDisk { node: "slave".into(), ..other }).assert_red(&[]);
+    }
+}

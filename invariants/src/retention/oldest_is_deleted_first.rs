@@ -1,0 +1,63 @@
+//! S11: retention deletes the oldest segment first, and never the active segment.
+
+use crate::disk::NodeDisk;
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The checker for invariant S11, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct OldestIsDeletedFirst;
+
+const CLAIM: Claim = Claim {
+    id: "S11",
+    sentence: "Deletion takes the log's files in order, and never the last that holds a record.",
+    source: "RocketMQ 390f73582b: the cleaner went on behind a file it could not delete, and left \
+             a hole",
+    limits: "Files of the CommitLog, as the page cache shows them at the removal. That a reader's \
+             bytes stay is the door's promise, tested with the store.",
+};
+
+impl Invariant for OldestIsDeletedFirst {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        for disk in disks {
+            found.about(Some(&disk.node));
+            for deletion in world.ledger.deletions(&disk.node) {
+                let holds = !deletion.older_left && !deletion.was_last;
+                found.check(holds, [], || format!("{deletion:?} took another than the oldest"));
+            }
+            found.about(None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::{Deletion, Fault};
+    use crate::promise::Flush;
+    use crate::testing::{Run, deletion, disk};
+
+    #[test]
+    fn deleting_the_oldest_segment_passes() {
+        let mut run = Run::new(OldestIsDeletedFirst, Flush::Sync);
+        run.fault(Fault::Deleted(deletion()));
+        run.quiet(&[disk(&[])]);
+        run.assert_green();
+    }
+
+    #[test]
+    fn deleting_a_middle_or_active_segment_fails() {
+        for wrong in
+            [Deletion { older_left: true, ..deletion() }, Deletion { was_last: true, ..deletion() }]
+        {
+            let mut run = Run::new(OldestIsDeletedFirst, Flush::Sync);
+            run.fault(Fault::Deleted(wrong));
+            run.quiet(&[disk(&[])]);
+            run.assert_red(&[]);
+        }
+    }
+}

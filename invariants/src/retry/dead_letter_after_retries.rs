@@ -1,0 +1,121 @@
+//! R3: a message is dead-lettered only after all its retries, once, and unchanged.
+
+use std::collections::BTreeMap;
+
+use super::{DEAD, attempts};
+use crate::disk::{NodeDisk, Record};
+use crate::history::{Event, What};
+use crate::identity::Identity;
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::{Recovery, World};
+
+/// The checker for invariant R3, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct DeadLetterAfterRetries {
+    /// For each group and message, the number of failures of the final retry and the index of the
+    /// last such event.
+    given_up: BTreeMap<(String, Identity), (usize, usize)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "R3",
+    sentence: "A message ends among its group's dead letters when 16 retries have failed, not before, \
+               and once for each time that the last of them failed; and it is still what was sent.",
+    source: "internals.md §11.1: 17 deliveries in all",
+    limits: "Where a group has another number, that counts. The last retry fails twice when a member dies in between. That it ends there at all is \
+             R7's.",
+};
+
+impl Invariant for DeadLetterAfterRetries {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, _world: &World<'_>, event: &Event, _found: &mut Found) {
+        let What::Failed { group, id, failures, .. } = &event.what else { return };
+        if *failures >= attempts(group) {
+            let (count, last) = self.given_up.entry((group.clone(), *id)).or_default();
+            (*count, *last) = (*count + 1, event.index);
+        }
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        self.check(world, &recovery.after, found);
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        disks.iter().for_each(|disk| self.check(world, disk, found));
+    }
+}
+
+impl DeadLetterAfterRetries {
+    fn check(&self, world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+        let mut dead: BTreeMap<(String, Identity), Vec<&Record>> = BTreeMap::new();
+        for record in disk.log.records.iter().filter(|record| record.is_sound()) {
+            let Some(group) = record.topic.strip_prefix(DEAD) else { continue };
+            let Some(id) = record.id else { continue };
+            dead.entry((group.to_owned(), id)).or_default().push(record);
+        }
+        for ((group, id), letters) in dead {
+            let (times, last) = self.given_up.get(&(group.clone(), id)).copied().unwrap_or((0, 0));
+            let sent = world.history.sent(id);
+            let is_same = letters.iter().all(|letter| {
+                letter.digest.is_none() || letter.digest == sent.map(|sent| sent.digest)
+            });
+            let events = sent.into_iter().flat_map(|sent| sent.indices());
+            let events = events.chain((times > 0).then_some(last));
+            found.check(letters.len() <= times && is_same, events, || {
+                let (node, letters) = (&disk.node, letters.len());
+                format!(
+                    "{node}: {letters} dead letters of {group} are {id}, given up {times} times"
+                )
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ATTEMPTS;
+    use super::*;
+    use crate::delayed_log::{DelayedLog, Put};
+    use crate::promise::Flush;
+    use crate::testing::Run;
+
+    /// Returns a run with the dead letters `letters` of a message that failed `times` times with
+    /// retry count `failures`.
+    fn dead(letters: &[Put], (times, failures): (usize, u32)) -> (Run, Vec<usize>) {
+        let mut run = Run::new(DeadLetterAfterRetries::default(), Flush::Sync);
+        let id = run.send(0, 0);
+        let mut events = vec![0, 1];
+        for _ in 0..times {
+            let (group, consumer) = ("g".to_owned(), "c".to_owned());
+            let event = run.event(What::Failed { group, consumer, id, failures });
+            events.splice(2.., (failures >= ATTEMPTS).then_some(event));
+        }
+        let mut log = DelayedLog::default();
+        for letter in letters {
+            log.put(Put { topic: "%DLQ%g".into(), ..letter.clone() });
+        }
+        run.quiet(&[log.disk()]);
+        (run, events)
+    }
+
+    #[test]
+    fn one_dead_letter_per_final_failure_passes() {
+        dead(&[Put::plain(0, 9)], (1, 16)).0.assert_green();
+        dead(&[Put::plain(0, 9), Put::plain(0, 9)], (2, 16)).0.assert_green();
+    }
+
+    #[test]
+    fn early_duplicate_or_changed_dead_letter_fails() {
+        for (letters, failed) in [
+            (vec![Put::plain(0, 9)], (1, 15)),
+            (vec![Put::plain(0, 9), Put::plain(0, 9)], (1, 16)),
+            (vec![Put::plain(0, 9).with("a", "b")], (1, 16)),
+        ] {
+            let (run, events) = dead(&letters, failed);
+            run.assert_red(&events);
+        }
+    }
+}

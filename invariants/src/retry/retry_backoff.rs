@@ -1,0 +1,152 @@
+//! R1: each retry is delayed by the next higher delay level.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use message::{MessageQueue, QueueOffset};
+
+use super::RETRY;
+use crate::disk::{Delayed, NodeDisk};
+use crate::due::{LEVEL_MAX, level_ms};
+use crate::history::{Event, What};
+use crate::identity::Identity;
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::{Recovery, World};
+
+/// The checker for invariant R1, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct RetryBackoff {
+    /// The true time in ms and the event index of the first failure, by group, message and retry
+    /// count.
+    failed: BTreeMap<(String, Identity, u32), (u64, usize)>,
+    /// The retry records that each group has received. If a send-back fails, the client redelivers
+    /// the same record without a new retry record.
+    copies: BTreeSet<(String, MessageQueue, QueueOffset)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "R1",
+    sentence: "The k-th retry of a message waits as long as level 2 + k: 10 s, 30 s, 1 min, up to \
+               2 h.",
+    source: "internals.md §11.1",
+    limits: "What a group sees is held against true time until any clock is wrong. No consumer of \
+             ours asks for another level. Messages that are owed.",
+};
+
+/// Returns the delay level of the retry that follows failure number `failures`.
+fn level(failures: u32) -> u32 {
+    failures.saturating_add(2).min(LEVEL_MAX)
+}
+
+impl Invariant for RetryBackoff {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        match &event.what {
+            What::Failed { group, id, failures, .. } => {
+                let key = (group.clone(), *id, *failures);
+                self.failed.entry(key).or_insert((event.at_ms, event.index));
+            }
+            What::Delivered { group, seen, .. } if seen.queue.topic.starts_with(RETRY) => {
+                if !self.copies.insert((group.clone(), seen.queue.clone(), seen.offset)) {
+                    return;
+                }
+                let before = seen.failures.saturating_sub(1);
+                let Some(id) = seen.id.filter(|_| world.clocks_hold(event.at_ms)) else { return };
+                // A message that the broker lost cannot be sent back, so the consumer retries it
+                // locally.
+                let sent = world.history.sent(id);
+                if sent.is_some_and(|sent| !world.owed(sent).is_must()) {
+                    return;
+                }
+                // R2 checks that the earlier failure exists.
+                let Some((failed_ms, failed)) = self.failed.get(&(group.clone(), id, before))
+                else {
+                    return;
+                };
+                let (waited_ms, least_ms) = (event.at_ms - failed_ms, level_ms(level(before + 1)));
+                found.check(waited_ms >= least_ms, [*failed, event.index], || {
+                    let failures = seen.failures;
+                    format!("{group} got {id} again after {waited_ms} ms, for the {failures}. time")
+                });
+            }
+            _ => {}
+        }
+    }
+
+    fn on_recovery(&mut self, _world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        check(&recovery.after, found);
+    }
+
+    fn when_quiet(&mut self, _world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        disks.iter().for_each(|disk| check(disk, found));
+    }
+}
+
+fn check(disk: &NodeDisk, found: &mut Found) {
+    let delayed = Delayed::of(&disk.log);
+    for waiting in delayed.waiting.values().filter(|waiting| waiting.topic.starts_with(RETRY)) {
+        let Some(asked) = waiting.level else { continue };
+        let record = waiting.record;
+        found.check(asked == level(record.failures), [], || {
+            let (id, topic, failures) = (record.id, waiting.topic, record.failures);
+            format!("{}: {id:?} waits for {topic} at level {asked}, failed {failures}", disk.node)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::delayed_log::{DelayedLog, Put};
+    use crate::history::Seen;
+    use crate::promise::Flush;
+    use crate::testing::{Run, queue, seen};
+
+    fn retried_after(ms: u64) -> (Run, [usize; 2]) {
+        let mut run = Run::new(RetryBackoff::default(), Flush::Sync);
+        let id = run.send(0, 0);
+        let (group, consumer) = ("g".to_owned(), "c".to_owned());
+        let failed = run.event(What::Failed { group, consumer, id, failures: 1 });
+        run.pass(ms - 1);
+        let queue = message::MessageQueue { topic: "%RETRY%g".into(), ..queue() };
+        let delivered = run.deliver(Seen { queue, failures: 2, ..seen(id, 0) });
+        (run, [failed, delivered])
+    }
+
+    #[test]
+    fn second_retry_after_thirty_seconds_passes() {
+        retried_after(30_000).0.assert_green();
+        let mut log = DelayedLog::default();
+        log.put(Put { failures: 1, ..Put::level(0, 3, 1_000).meant_for("%RETRY%g") });
+        log.put(Put { failures: 16, ..Put::level(0, 18, 1_000).meant_for("%RETRY%g") });
+        let mut run = Run::new(RetryBackoff::default(), Flush::Sync);
+        run.quiet(&[log.disk()]);
+        run.assert_green();
+    }
+
+    #[test]
+    fn local_redelivery_after_a_failed_send_back_may_be_early() {
+        let (mut run, _) = retried_after(30_000);
+        let id = run.send(1, 1);
+        let queue = message::MessageQueue { topic: "%RETRY%g".into(), ..queue() };
+        run.deliver(Seen { queue: queue.clone(), failures: 1, ..seen(id, 1) });
+        let (group, consumer) = ("g".to_owned(), "c".to_owned());
+        run.event(What::Failed { group, consumer, id, failures: 1 });
+        run.pass(4_000);
+        run.deliver(Seen { queue, failures: 2, ..seen(id, 1) });
+        run.assert_green();
+    }
+
+    #[test]
+    fn early_retry_or_wrong_level_fails() {
+        let (run, events) = retried_after(29_999);
+        run.assert_red(&events);
+        let mut log = DelayedLog::default();
+        log.put(Put { failures: 2, ..Put::level(0, 3, 1_000).meant_for("%RETRY%g") });
+        let mut run = Run::new(RetryBackoff::default(), Flush::Sync);
+        run.quiet(&[log.disk()]);
+        run.assert_red(&[]);
+    }
+}

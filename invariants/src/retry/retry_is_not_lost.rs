@@ -1,0 +1,179 @@
+//! R7: a failed message is redelivered or dead-lettered, and never lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{DEAD, RETRY};
+use crate::data_loss::may_lose_data;
+use crate::disk::{Delayed, NodeDisk};
+use crate::history::{Event, What};
+use crate::identity::Identity;
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::{Entry, Fault};
+use crate::reused_offset::{ObservedQueues, Truncations};
+use crate::world::{Recovery, World};
+
+/// The checker for invariant R7, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct RetryIsNotLost {
+    /// The messages that each group failed on, with the indexes of the first and last failure
+    /// events.
+    failed: BTreeMap<(String, Identity), (usize, usize)>,
+    processed: BTreeSet<(String, Identity)>,
+    drained_ms: Option<u64>,
+    /// Groups whose consumers have different subscriptions. One consumer may skip a message that
+    /// another consumer failed on.
+    mixed: BTreeSet<String>,
+    cuts: Truncations,
+}
+
+const CLAIM: Claim = Claim {
+    id: "R7",
+    sentence: "When all is quiet, a message that a group failed on was finished later, is one of its \
+               dead letters, or waits for its next attempt.",
+    source: "internals.md §11.1; clients that take any answer for a success lose the message",
+    limits: "Where nothing took a part of any log since the first failure: copies are new messages, \
+             and nobody is told their places. Not what is deleted by age since then, nor a message that \
+             a loss took while its consumer still had it, nor one at a place that was another's before \
+             a loss: who stood behind it then passes it unawares. Nor what an operator moved the group \
+             past, nor of groups whose members want different things.",
+};
+
+impl Invariant for RetryIsNotLost {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, _world: &World<'_>, event: &Event, _found: &mut Found) {
+        match &event.what {
+            What::JoinedLate { group, .. } => {
+                self.mixed.insert(group.clone());
+            }
+            // Ignore failures after the drain, because a consumer that shuts down may leave a
+            // message unprocessed.
+            What::Failed { group, id, .. }
+                if self.drained_ms.is_none() && !self.mixed.contains(group) =>
+            {
+                let key = (group.clone(), *id);
+                self.failed.entry(key).or_insert((event.index, event.index)).1 = event.index;
+            }
+            What::Processed { group, id, .. } => {
+                self.processed.insert((group.clone(), *id));
+            }
+            What::Drained => self.drained_ms = Some(event.at_ms),
+            _ => {}
+        }
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, _found: &mut Found) {
+        self.cuts.note(world, recovery);
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        let Some(drained_ms) = self.drained_ms else { return };
+        let mut kept: BTreeSet<(&str, Identity)> = BTreeSet::new();
+        for disk in disks {
+            let dead = disk
+                .log
+                .records
+                .iter()
+                .filter_map(|record| Some((record.topic.strip_prefix(DEAD)?, record.id?)));
+            kept.extend(dead);
+            // Accept retries that were delivered after the drain, when no consumer was left to
+            // receive them.
+            let left_ms = world.clock_at(disk, drained_ms).unwrap_or(u64::MAX);
+            let late = disk.log.records.iter().filter(|record| record.store_timestamp >= left_ms);
+            let late = late.filter_map(|it| Some((it.topic.strip_prefix(RETRY)?, it.id?)));
+            kept.extend(late);
+            for waiting in Delayed::of(&disk.log).undelivered() {
+                let group = waiting.topic.strip_prefix(RETRY);
+                kept.extend(group.and_then(|group| Some((group, waiting.record.id?))));
+            }
+        }
+        let is_loss = |entry: &&Entry| {
+            matches!(entry.fault, Fault::Deleted(_)) || may_lose_data(world, entry)
+        };
+        let last_loss = world.ledger.entries().iter().rev().find(is_loss);
+        let lost_ms = last_loss.map_or(0, |entry| entry.at_ms);
+        for ((group, id), (first, last)) in &self.failed {
+            let event = &world.history.events()[*first];
+            if event.at_ms <= lost_ms {
+                continue;
+            }
+            let is_done = self.processed.contains(&(group.clone(), *id));
+            let is_moved = || {
+                let sent = world.history.sent(*id);
+                sent.is_some_and(|sent| world.history.is_passed_over(group, sent))
+            };
+            let is_fine =
+                is_done || kept.contains(&(group, *id)) || self.is_passed(world, *id) || is_moved();
+            found.check(is_fine, [*first, *last], || {
+                format!("{group} failed on {id} and never had it again")
+            });
+        }
+    }
+}
+
+impl RetryIsNotLost {
+    /// Returns true if the broker may have lost the message, or a consumer may have skipped its
+    /// reused offset. This scans the whole history, so call it after the cheaper checks.
+    fn is_passed(&self, world: &World<'_>, id: Identity) -> bool {
+        let sent = world.history.sent(id);
+        let reach = || ObservedQueues::of(world.history.events(), &self.cuts);
+        sent.is_some_and(|sent| {
+            !world.owed(sent).is_must() || reach().excuse(world, sent).is_some()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::delayed_log::{DelayedLog, Put};
+    use crate::promise::Flush;
+    use crate::testing::Run;
+
+    /// Returns a run in which a message fails once and the final log contains the records `log`.
+    fn failed(log: &[Put], fault: Option<Fault>) -> (Run, usize) {
+        let mut run = Run::new(RetryIsNotLost::default(), Flush::Sync);
+        let id = run.send(0, 0);
+        let (group, consumer) = ("g".to_owned(), "c".to_owned());
+        let event = run.event(What::Failed { group, consumer, id, failures: 0 });
+        run.event(What::Drained);
+        fault.into_iter().for_each(|fault| run.fault(fault));
+        let mut raw = DelayedLog::default();
+        log.iter().for_each(|put| {
+            raw.put(put.clone());
+        });
+        run.quiet(&[raw.disk()]);
+        (run, event)
+    }
+
+    #[test]
+    fn pending_retry_dead_letter_and_excused_loss_pass() {
+        failed(&[Put::level(0, 3, 9).meant_for("%RETRY%g")], None).0.assert_green();
+        failed(&[Put { topic: "%DLQ%g".into(), ..Put::plain(0, 9) }], None).0.assert_green();
+        failed(&[], Some(Fault::DiskLost)).0.assert_no_violation();
+    }
+
+    #[test]
+    fn message_lost_while_its_consumer_had_it_is_excused() {
+        let mut run = Run::new(RetryIsNotLost::default(), Flush::Sync);
+        let id = run.send(0, 0);
+        run.fault(Fault::DiskLost);
+        let (group, consumer) = ("g".to_owned(), "c".to_owned());
+        run.event(What::Failed { group, consumer, id, failures: 0 });
+        run.event(What::Drained);
+        run.quiet(&[DelayedLog::default().disk()]);
+        run.assert_no_violation();
+    }
+
+    #[test]
+    fn vanished_message_fails() {
+        for log in
+            [vec![], vec![Put::level(0, 3, 9)], vec![Put::level(0, 3, 9).meant_for("%RETRY%h")]]
+        {
+            let (run, event) = failed(&log, Some(Fault::PowerLoss));
+            run.assert_red(&[event]);
+        }
+    }
+}

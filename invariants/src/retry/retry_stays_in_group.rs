@@ -1,0 +1,62 @@
+//! R5: a retry is delivered only to the group that failed on the message.
+
+use super::{DEAD, RETRY};
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The checker for invariant R5, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct RetryStaysInGroup;
+
+const CLAIM: Claim = Claim {
+    id: "R5",
+    sentence: "A group gets the retries of its own failures only, and no dead letter.",
+    source: "internals.md §11.1: one retry topic for each group",
+    limits: "Nobody in a run subscribes to dead letters.",
+};
+
+impl Invariant for RetryStaysInGroup {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, _world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Delivered { group, seen, .. } = &event.what else { return };
+        let topic = &seen.queue.topic;
+        let is_own = topic.strip_prefix(RETRY).is_none_or(|owner| owner == group);
+        found.check(is_own && !topic.starts_with(DEAD), [event.index], || {
+            format!("{group} got {:?} from {topic}", seen.id)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Seen;
+    use crate::promise::Flush;
+    use crate::testing::{Run, queue, seen};
+
+    fn from(topic: &str) -> (Run, usize) {
+        let mut run = Run::new(RetryStaysInGroup, Flush::Sync);
+        let id = run.send(0, 0);
+        let queue = message::MessageQueue { topic: topic.into(), ..queue() };
+        let event = run.deliver(Seen { queue, ..seen(id, 0) });
+        (run, event)
+    }
+
+    #[test]
+    fn retry_of_the_same_group_passes() {
+        from("%RETRY%g").0.assert_green();
+        from("t").0.assert_green();
+    }
+
+    #[test]
+    fn retry_of_another_group_or_dead_letter_fails() {
+        for topic in ["%RETRY%gg", "%DLQ%g"] {
+            let (run, event) = from(topic);
+            run.assert_red(&[event]);
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! T10: the transaction checks for a half message are spaced by the configured interval.
+
+use std::collections::BTreeMap;
+
+use super::checks;
+use crate::history::{Event, What};
+use crate::identity::Identity;
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The checker for invariant T10, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct CheckInterval {
+    /// The time and event index of the last check, by half message.
+    asked: BTreeMap<Identity, (u64, usize)>,
+}
+
+const CLAIM: Claim = Claim {
+    id: "T10",
+    sentence: "Between two questions about a half message transactionCheckInterval passes, or nearly: \
+               half of it at the least.",
+    source: "RocketMQ #9486, #544: half messages at the edge of their time are asked about again and \
+             again, or never",
+    limits: "Where no fault struck between the two, and while all clocks are right. That none is left \
+             out is T6's.",
+};
+
+impl Invariant for CheckInterval {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        let What::Checked(checked) = &event.what else { return };
+        let now = (event.at_ms, event.index);
+        let Some((before_ms, before)) = self.asked.insert(checked.id, now) else { return };
+        // A partitioned leader keeps sending checks until it learns of the new leader.
+        let is_calm = world.undisturbed_since(event.at_ms) < before_ms
+            && world.are_together((before_ms, event.at_ms));
+        if !is_calm || !world.clocks_hold(event.at_ms) {
+            return;
+        }
+        let (after_ms, interval_ms) = (event.at_ms - before_ms, checks(world).interval_ms);
+        found.check(after_ms >= interval_ms / 2, [before, event.index], || {
+            format!("{} was asked about again after {after_ms} ms", checked.id)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Fault;
+    use crate::promise::Flush;
+    use crate::testing::Run;
+
+    fn asked(after_ms: u64, fault: Option<Fault>) -> (Run, [usize; 2]) {
+        let mut run = Run::new(CheckInterval::default(), Flush::Sync);
+        let (id, _) = run.half(0);
+        let first = run.check(id, 1_000, None);
+        fault.into_iter().for_each(|fault| run.fault(fault));
+        run.pass(after_ms);
+        let second = run.check(id, 1_000, None);
+        (run, [first, second])
+    }
+
+    #[test]
+    fn full_interval_passes_and_a_restart_resets_it() {
+        asked(60_000, None).0.assert_green();
+        asked(1_000, Some(Fault::ProcessKill)).0.assert_no_violation();
+    }
+
+    #[test]
+    fn checks_in_quick_succession_fail() {
+        let (run, events) = asked(1_000, None);
+        run.assert_red(&events);
+    }
+}

@@ -1,0 +1,126 @@
+//! T11: a half message is committed at most once, in the same append as its op record.
+
+use std::collections::BTreeMap;
+
+use crate::data_loss::may_lose_data;
+use crate::disk::{Halves, NodeDisk};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::{Entry, Fault};
+use crate::world::{Recovery, World};
+
+/// The checker for invariant T11, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct CommitIsAtomic;
+
+const CLAIM: Claim = Claim {
+    id: "T11",
+    sentence: "Of a half message at most one committed message is in a log, behind it, and the record \
+               that says that it is decided is directly behind that one; where a loss of power or a \
+               failed write parted them, it follows later.",
+    source: "RocketMQ #5574, #7933: a commit that is sent twice, or asked for again after a crash, \
+             is delivered twice",
+    limits: "Not in logs that something damaged.",
+};
+
+impl Invariant for CommitIsAtomic {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        check(world, &recovery.after, false, found);
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        disks.iter().for_each(|disk| check(world, disk, true, found));
+    }
+}
+
+/// Checks the commits in one log. `is_complete` is true if the broker has had time to rewrite the
+/// op records that a crash removed.
+fn check(world: &World<'_>, disk: &NodeDisk, is_complete: bool, found: &mut Found) {
+    let (ledger, log) = (world.ledger, &disk.log);
+    if ledger.log_rot(&disk.node).is_some() {
+        return;
+    }
+    let halves = Halves::of(log);
+    let cuts = |at: &Entry| {
+        at.fault == Fault::PowerLoss || at.fault.is_disk_error() || may_lose_data(world, at)
+    };
+    let may_cut = ledger.of(&disk.node).any(cuts);
+    let may_miss = ledger.down(&disk.node).is_some() || !is_complete;
+    let mut committed: BTreeMap<u64, u64> = BTreeMap::new();
+    for (of, record) in &halves.committed {
+        let half = log.at(*of);
+        let is_its =
+            half.map_or(*of < log.start, |half| half.id == record.id && of < &record.address);
+        let before = committed.insert(*of, record.address);
+        found.check(is_its && before.is_none(), [], || {
+            let (node, id, at) = (&disk.node, record.id, record.address);
+            format!("{node}: {id:?} at {at} commits {of}, and so does what is at {before:?}")
+        });
+        let Some(half) = half else { continue };
+        let ops = halves.ops.get(&half.queue_offset).map_or(&[][..], |ops| ops);
+        let next = log.records.iter().find(|next| next.address > record.address);
+        let is_next = next.is_some_and(|next| ops.iter().any(|op| op.address == next.address));
+        let holds = is_next || may_cut && (may_miss || !ops.is_empty());
+        found.check(holds, [], || {
+            let (node, id, at) = (&disk.node, record.id, record.address);
+            format!("{node}: behind {id:?}, committed at {at}, nothing says that it is decided")
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::half_log::HalfLog;
+    use crate::promise::Flush;
+    use crate::testing::Run;
+
+    fn run(log: &HalfLog, fault: Option<Fault>) -> Run {
+        let mut run = Run::new(CommitIsAtomic, Flush::Sync);
+        if let Some(fault) = fault {
+            run.fault(fault);
+            run.fault(Fault::Started);
+        }
+        run.quiet(&[log.disk()]);
+        run
+    }
+
+    /// Returns a log with two half messages, of which the first is committed but has no op record.
+    fn committed() -> HalfLog {
+        let mut log = HalfLog::default();
+        let half = log.half(0, 1_000);
+        log.half(1, 1_000);
+        log.commit(half, 2_000);
+        log
+    }
+
+    #[test]
+    fn commit_with_its_op_record_passes_even_across_a_power_loss() {
+        let half = HalfLog::default().half(0, 0);
+        let mut log = committed();
+        log.op(half, 2_000);
+        run(&log, None).assert_green();
+        let mut log = committed();
+        log.half(2, 3_000);
+        log.op(half, 4_000);
+        run(&log, Some(Fault::PowerLoss)).assert_green();
+    }
+
+    #[test]
+    fn duplicate_commit_or_separated_op_record_fails() {
+        let half = HalfLog::default().half(0, 0);
+        let mut log = committed();
+        log.op(half, 2_000);
+        log.commit(half, 3_000);
+        log.op(half, 3_000);
+        run(&log, None).assert_red(&[]);
+        let mut log = committed();
+        log.half(2, 3_000);
+        log.op(half, 4_000);
+        run(&log, Some(Fault::ProcessKill)).assert_red(&[]);
+        run(&committed(), Some(Fault::PowerLoss)).assert_red(&[]);
+    }
+}

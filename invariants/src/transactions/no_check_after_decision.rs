@@ -1,0 +1,76 @@
+//! T8: the broker sends no transaction checks for a resolved half message.
+
+use super::decisions::Decisions;
+use super::whole;
+use crate::history::{Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::world::World;
+
+/// The maximum time that a transaction check is in flight in the absence of faults, in ms.
+const IN_FLIGHT_MS_MAX: u64 = 5_000;
+
+/// The checker for invariant T8, which [`CLAIM`] states.
+#[derive(Debug, Default)]
+pub(crate) struct NoCheckAfterDecision {
+    decisions: Decisions,
+}
+
+const CLAIM: Claim = Claim {
+    id: "T8",
+    sentence: "Nobody is asked about a half message later than 5 s after its decision was answered, \
+               whatever starts there were since.",
+    source: "RocketMQ #1517, #8158: decided half messages are asked about again",
+    limits: "Five seconds after any fault: it may have held the question up. Where no fault may have \
+             taken the decision.",
+};
+
+impl Invariant for NoCheckAfterDecision {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        self.decisions.note(event);
+        let What::Checked(checked) = &event.what else { return };
+        let id = checked.id;
+        let calm_ms = world.undisturbed_since(event.at_ms);
+        let standing = self.decisions.standing.get(&id).and_then(|standing| standing.first());
+        let decided = standing
+            .filter(|_| event.at_ms > calm_ms + IN_FLIGHT_MS_MAX && whole(world, id).is_some());
+        let is_fine = decided.is_none_or(|decided| event.at_ms <= decided.at_ms + IN_FLIGHT_MS_MAX);
+        let events = decided.map(|decided| decided.event).into_iter().chain([event.index]);
+        found.check(is_fine, events, || format!("{id} is decided and was asked about"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::Fault;
+    use crate::promise::Flush;
+    use crate::testing::Run;
+
+    fn asked(after_ms: u64, fault: Option<Fault>) -> (Run, [usize; 2]) {
+        let mut run = Run::new(NoCheckAfterDecision::default(), Flush::Async);
+        let (id, _) = run.half(0);
+        let decided = run.event(What::Decided { id, commits: true, is_first: true });
+        fault.into_iter().for_each(|fault| run.fault(fault));
+        run.pass(after_ms);
+        let event = run.check(id, 1_000, None);
+        (run, [decided, event])
+    }
+
+    #[test]
+    fn in_flight_check_and_check_after_a_lost_decision_pass() {
+        asked(4_000, None).0.assert_green();
+        asked(9_000, Some(Fault::PowerLoss)).0.assert_green();
+    }
+
+    #[test]
+    fn late_check_fails_even_after_a_crash() {
+        for fault in [None, Some(Fault::ProcessKill)] {
+            let (run, events) = asked(9_000, fault);
+            run.assert_red(&events);
+        }
+    }
+}
