@@ -1,10 +1,13 @@
-//! A reader that belongs to no group: pulls queues by hand and notes every answer.
+//! A reader that pulls from queues directly, outside any consumer group, and records every
+//! response.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hotfire_client::{ClientError, PullConsumer, PullOptions, PullStatus};
-use invariants::history::{Asked, Boundary, Pull, PullStatus as Noted, Question, Seen, What};
+use invariants::history::{
+    Asked, Boundary, Pull, PullStatus as RecordedStatus, Question, Seen, What,
+};
 use message::{MessageQueue, QueueOffset};
 use runtime::sync::{Either, race};
 use runtime::{Monotonic, Rng, sometimes};
@@ -14,25 +17,27 @@ use crate::recorder::Recorder;
 use crate::scenario::Span;
 use crate::stage::Stage;
 
-/// A reader.
+/// The plan of a reader that pulls outside any consumer group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReaderPlan {
-    /// Its node.
+    /// The name of the reader's node.
     pub name: String,
-    /// What it draws from.
+    /// The seed of the reader's random stream.
     pub seed: u64,
-    /// The most it pauses between two pulls.
+    /// The maximum interval between two pulls.
     pub pause_ms_max: u64,
-    /// The most that a pull may be held.
+    /// The maximum long-poll time of a pull.
     pub hold_ms_max: u64,
-    /// How many pulls of a thousand begin anywhere instead of where the last ended.
+    /// The number of pulls per thousand that start at a random offset instead of continuing from
+    /// the previous pull.
     pub jumps_per_thousand: u64,
-    /// Whether it also asks for bounds and times, and pulls where nothing can be.
+    /// Whether the reader also queries offsets (minimum, maximum, by timestamp) and pulls from
+    /// out-of-range offsets.
     #[serde(default)]
     pub odd: bool,
 }
 
-/// Draws a plan.
+/// Draws the plan of reader `number`.
 pub(crate) fn plan(rng: &Rng, number: u32, odd: bool) -> ReaderPlan {
     ReaderPlan {
         name: format!("reader-{number}"),
@@ -44,7 +49,7 @@ pub(crate) fn plan(rng: &Rng, number: u32, odd: bool) -> ReaderPlan {
     }
 }
 
-/// Reads until nothing new is sent.
+/// Pulls from random queues until sending stops.
 pub(crate) async fn read(stage: &Stage, plan: &ReaderPlan, topics: &[String]) {
     let mut seed = [0; 32];
     seed[..8].copy_from_slice(&plan.seed.to_le_bytes());
@@ -52,14 +57,15 @@ pub(crate) async fn read(stage: &Stage, plan: &ReaderPlan, topics: &[String]) {
     let name = format!("{}.{}", plan.name, stage.incarnation);
     let client = stage.client(name);
     let puller = PullConsumer::new(&client, "readers").expect("the name is valid");
-    let mut read = Read { found_at: stage.runtime.clock.monotonic(), ..Read::default() };
+    let mut read =
+        ReaderState { found_at: stage.runtime.clock.monotonic(), ..ReaderState::default() };
     loop {
         let quiet = stage.runtime.clock.monotonic().since(read.found_at);
-        let pause = Duration::from_millis(rng.below(plan.pause_ms_max + 1)) + tired(quiet);
+        let pause = Duration::from_millis(rng.below(plan.pause_ms_max + 1)) + idle_backoff(quiet);
         let one = async {
             stage.runtime.clock.sleep(pause).await;
             let topic = &topics[rng.below(topics.len() as u64) as usize];
-            // What cannot be read now is read later.
+            // Record the error and continue. A later pull retries the queue.
             if let Err(error) = one_pull(stage, plan, (&puller, topic), (&rng, &mut read)).await {
                 stage.recorder.refused(format!("{topic}: {error}"));
             }
@@ -71,39 +77,39 @@ pub(crate) async fn read(stage: &Stage, plan: &ReaderPlan, topics: &[String]) {
     client.shutdown().await;
 }
 
-/// What a reader remembers.
+/// The reader's progress in all queues.
 #[derive(Default)]
-struct Read {
-    /// Where it goes on in each queue.
+struct ReaderState {
+    /// The next offset to pull from each queue.
     places: BTreeMap<MessageQueue, QueueOffset>,
-    /// When messages were stored that it saw last, in ms.
+    /// The store timestamps of the most recently read messages, in ms.
     times_ms: Vec<u64>,
-    /// How far it ever came in each queue.
+    /// The highest offset reached in each queue.
     furthest: BTreeMap<MessageQueue, QueueOffset>,
-    /// When it came further last.
+    /// When the reader last reached a new highest offset.
     found_at: Monotonic,
 }
 
-/// How much longer a reader pauses that has found nothing new for so long: a run whose traffic
-/// ended hours ago would do little but read nothing again and again.
-fn tired(quiet: Duration) -> Duration {
+/// Returns the extra delay for a reader that has found no new messages for the duration `quiet`.
+/// Without it, a run whose traffic ended hours ago would spend most of its time on empty pulls.
+fn idle_backoff(quiet: Duration) -> Duration {
     if quiet < QUIET_MIN { Duration::ZERO } else { (quiet / 16).min(PAUSE_MAX) }
 }
 
-/// Longer than the faults of any scenario last.
+/// The idle time after which the reader backs off. It exceeds the fault phase of every scenario.
 const QUIET_MIN: Duration = Duration::from_secs(300);
 
-/// The most that a pause grows by.
+/// The maximum extra delay of an idle reader.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// Times that a reader remembers.
+/// The number of store timestamps that a reader keeps.
 const TIMES_MAX: usize = 64;
 
 async fn one_pull(
     stage: &Stage,
     plan: &ReaderPlan,
     (puller, topic): (&PullConsumer, &str),
-    (rng, read): (&Rng, &mut Read),
+    (rng, read): (&Rng, &mut ReaderState),
 ) -> Result<(), ClientError> {
     let queues = puller.queues(topic).await?;
     let Some(queue) = queues.get(rng.below(queues.len().max(1) as u64) as usize) else {
@@ -121,12 +127,12 @@ async fn one_pull(
     let from = if plan.odd && rng.chance(0.2) { draw_odd(rng, from) } else { from };
     let hold = Duration::from_millis(rng.below(plan.hold_ms_max + 1));
     let options = PullOptions { hold, ..PullOptions::default() };
-    let pull = noted_pull(&stage.recorder, puller, (queue, from), &options).await?;
+    let pull = recorded_pull(&stage.recorder, puller, (queue, from), &options).await?;
     read.times_ms.extend(pull.seen.iter().map(|seen| seen.store_timestamp));
     let skip = read.times_ms.len().saturating_sub(TIMES_MAX);
     read.times_ms.drain(..skip);
     read.places.insert(queue.clone(), pull.next);
-    // What it jumped back to is no news.
+    // Rereading messages after a backward jump is not progress.
     if read.furthest.get(queue).is_none_or(|furthest| *furthest < pull.next) {
         read.furthest.insert(queue.clone(), pull.next);
         read.found_at = stage.runtime.clock.monotonic();
@@ -134,7 +140,7 @@ async fn one_pull(
     Ok(())
 }
 
-/// An offset at the edges: the queue's ends, next to them, far behind, and next to `from`.
+/// Draws an edge-case offset: near the start of the queue, far beyond its end, or next to `from`.
 fn draw_odd(rng: &Rng, from: QueueOffset) -> QueueOffset {
     let far = [0, 1, 19, 20, 21, 1 << 20, 1 << 40, i64::MAX as u64 - 1, i64::MAX as u64];
     match rng.below(3) {
@@ -144,7 +150,7 @@ fn draw_odd(rng: &Rng, from: QueueOffset) -> QueueOffset {
     }
 }
 
-fn draw_question(rng: &Rng, read: &Read) -> Question {
+fn draw_question(rng: &Rng, read: &ReaderState) -> Question {
     let boundary = if rng.chance(0.5) { Boundary::Lower } else { Boundary::Upper };
     let seen = read.times_ms.get(rng.below(read.times_ms.len().max(1) as u64) as usize);
     match (rng.below(6), seen) {
@@ -155,7 +161,7 @@ fn draw_question(rng: &Rng, read: &Read) -> Question {
     }
 }
 
-/// Asks once and notes the answer.
+/// Sends one offset query and records the response.
 pub(crate) async fn ask(
     recorder: &Recorder,
     puller: &PullConsumer,
@@ -178,8 +184,8 @@ pub(crate) async fn ask(
     Ok(())
 }
 
-/// Pulls once and notes the answer.
-pub(crate) async fn noted_pull(
+/// Sends one pull request and records the response.
+pub(crate) async fn recorded_pull(
     recorder: &Recorder,
     puller: &PullConsumer,
     (queue, from): (&MessageQueue, QueueOffset),
@@ -188,13 +194,13 @@ pub(crate) async fn noted_pull(
     let started_ms = recorder.now_ms();
     let answer = puller.pull(queue, from, 32, options).await?;
     let status = match answer.status {
-        PullStatus::Found => Noted::Found,
-        PullStatus::NoNewMessage => Noted::NotFound,
-        PullStatus::NoMatch => Noted::NoMatch,
-        PullStatus::OffsetMoved => Noted::Illegal,
+        PullStatus::Found => RecordedStatus::Found,
+        PullStatus::NoNewMessage => RecordedStatus::NotFound,
+        PullStatus::NoMatch => RecordedStatus::NoMatch,
+        PullStatus::OffsetMoved => RecordedStatus::Illegal,
     };
-    sometimes!("a reader found messages", status == Noted::Found);
-    sometimes!("a reader's offset was not in the queue", status == Noted::Illegal);
+    sometimes!("a reader found messages", status == RecordedStatus::Found);
+    sometimes!("a reader's offset was not in the queue", status == RecordedStatus::Illegal);
     let pull = Pull {
         started_ms,
         queue: queue.clone(),

@@ -1,33 +1,34 @@
-//! The raw bytes of a node's disk, read by a decoder that shares no code with the product.
+//! Decodes the raw bytes of a node's disk without using any of the product's decoding code.
 //!
-//! A store that reads its own files back with its own code agrees with its own mistakes. What
-//! stands here was written from the format's description alone: it uses neither
-//! `message::record` nor the store, only the nouns' names. It reads files of any length, finds them
-//! by the last parts of their paths, and never fails: what it cannot read it reports as damage.
+//! A store that reads its files back with its own code cannot detect its own format bugs. This
+//! decoder was written from the format specification alone. It uses neither `message::record` nor
+//! the store, only shared type names. It accepts files of any length and finds them by the last
+//! components of their paths. It never fails: bytes that it cannot decode are reported as
+//! corruption.
 
 mod checkpoint;
 mod crc;
+mod delayed_messages;
 mod deleted;
 mod durable;
-mod halves;
+mod half_messages;
+mod identity_scan;
 mod image;
 mod index;
 mod log;
-mod marks;
 mod node;
 mod offsets;
 mod properties;
 mod queue;
-mod waiting;
 
 pub use checkpoint::Checkpoint;
+pub use delayed_messages::{Delayed, Waiting};
 pub use durable::missing;
-pub use halves::{HALF, Halves, OP};
+pub use half_messages::{HALF, Halves, OP};
+pub use identity_scan::identities;
 pub use image::{DiskImage, QueueKey};
 pub use index::{IndexEntry, IndexFile, IndexScan, IndexVouched, key_hash};
 pub use log::{Blank, LogScan, Record, Stop};
-pub use marks::identities;
 pub use node::{NodeDisk, Room};
 pub use offsets::{GroupOffsets, OffsetsError, consumer_offsets, is_whole_json};
 pub use queue::{QueueEntry, QueueScan};
-pub use waiting::{Delayed, Waiting};

@@ -1,17 +1,17 @@
-//! P: nothing appears that was not sent.
+//! The P family: clients never receive a message that should not exist.
 
 mod deleted_stays_gone;
 mod delivered_was_sent;
 mod filter_is_sound;
-mod refused_is_not_delivered;
+mod rejected_is_not_delivered;
 
 use crate::invariant::Invariant;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<delivered_was_sent::DeliveredWasSent>::default(),
-        Box::<refused_is_not_delivered::RefusedIsNotDelivered>::default(),
+        Box::<rejected_is_not_delivered::RejectedIsNotDelivered>::default(),
         Box::<filter_is_sound::FilterIsSound>::default(),
         Box::<deleted_stays_gone::DeletedStaysGone>::default(),
     ]

@@ -1,7 +1,8 @@
-//! R8 and R9: a popped message belongs to one member for a time, until it is done with.
+//! R8 and R9: a popped message is leased to one consumer until it is acknowledged or the lease
+//! expires.
 
-mod done_is_done;
-mod one_member_has_it;
+mod acked_is_not_redelivered;
+mod lease_is_exclusive;
 
 use message::MessageQueue;
 
@@ -9,16 +10,17 @@ use crate::invariant::Invariant;
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The properties of this family, each fresh.
+/// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<one_member_has_it::OneMemberHasIt>::default(),
-        Box::<done_is_done::DoneIsDone>::default(),
+        Box::<lease_is_exclusive::LeaseIsExclusive>::default(),
+        Box::<acked_is_not_redelivered::AckedIsNotRedelivered>::default(),
     ]
 }
 
-/// Whether the queue's broker remembers what was popped at `since_ms`: it keeps that in memory.
-fn remembers(world: &World<'_>, queue: &MessageQueue, since_ms: u64) -> bool {
+/// Returns true if the queue's broker still has the pop state from `since_ms`. The state is kept
+/// only in memory.
+fn has_pop_state(world: &World<'_>, queue: &MessageQueue, since_ms: u64) -> bool {
     let forgets = |fault: &Fault| {
         fault.ends() || matches!(fault, Fault::Leads { .. } | Fault::SteppedDown { .. })
     };

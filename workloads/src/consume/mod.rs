@@ -1,5 +1,5 @@
-//! Consumer groups whose members come and go, a reader that belongs to no group, and an operator who moves
-//! groups.
+//! The push consumer workload: groups whose consumers join and leave, a reader that pulls outside
+//! any group, and an operator that resets group offsets.
 
 mod plan;
 mod reset;
@@ -19,17 +19,17 @@ use runtime::{Boxed, Clock, sometimes};
 use crate::listener::Listener;
 use crate::reader;
 use crate::recorder::Recorder;
-use crate::smaller::{Number, Planned, retain, thin};
+use crate::smaller::{Number, Planned, remove_ops, retain};
 use crate::stage::{Stage, Workload};
 pub use plan::{GroupPlan, Knobs, MemberPlan, Plan, plan};
 pub use reset::{MovePlan, OperatorPlan, Where};
 
-/// How long members of a broadcast may take to get everything before they leave for good.
+/// The maximum time that a broadcast consumer gets to catch up before its final shutdown.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
-/// Between two looks at how far they are.
-const LOOK_PAUSE: Duration = Duration::from_secs(2);
+/// The interval between progress checks while a broadcast consumer catches up.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 8] = [
     "a client was a member of two groups",
     "an operator moved a group that consumed",
@@ -41,17 +41,18 @@ pub const GOALS: [&str; 8] = [
     "a reader's offset was not in the queue",
 ];
 
-/// Consumers that follow a plan.
+/// A workload that runs the consumers of a [`Plan`].
 pub struct Consume {
     plan: Arc<Plan>,
-    /// By the first client of each group, whether its subscription is noted already; in a broadcast by each.
+    /// Whether a subscription has been recorded, indexed by client. A clustering group uses the
+    /// flag of its first client; each broadcast consumer uses its own.
     subscribed: Arc<Vec<AtomicBool>>,
-    /// The operator's next move.
+    /// The index of the operator's next offset reset.
     next_move: Arc<AtomicUsize>,
 }
 
 impl Consume {
-    /// Consumers at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let members = plan.groups.iter().flat_map(|group| &group.members);
         let subscribed = members.map(|_| AtomicBool::new(false)).collect();
@@ -59,12 +60,13 @@ impl Consume {
         Self { plan, subscribed, next_move: Arc::default() }
     }
 
-    /// What they follow.
+    /// Returns the plan that the workload runs.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
 
-    /// Group and member of each client; the reader and the operator come last, if they are there.
+    /// Returns the group index and consumer index of each consumer client. The reader and the
+    /// operator, if planned, are numbered after these clients.
     fn members(&self) -> Vec<(usize, usize)> {
         let groups = self.plan.groups.iter().enumerate();
         groups.flat_map(|(at, group)| (0..group.members.len()).map(move |of| (at, of))).collect()
@@ -86,9 +88,11 @@ impl Planned for Plan {
         members.map(|member| member.stays.len()).chain(moves).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        members(&mut self.groups).for_each(|member| member.stays.retain(|_| !goes()));
-        self.operator.iter_mut().for_each(|operator| thin(&mut operator.moves, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        members(&mut self.groups).for_each(|member| member.stays.retain(|_| !should_remove()));
+        self.operator
+            .iter_mut()
+            .for_each(|operator| remove_ops(&mut operator.moves, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, kept: &[bool]) {
@@ -100,7 +104,7 @@ impl Planned for Plan {
             let name = group.group.clone();
             group.members.retain(|member| keep(&member.name(&name)));
         }
-        // A group without members is owed nothing.
+        // Drop empty groups, because no message can be delivered to them.
         self.groups.retain(|group| !group.members.is_empty());
         self.reader = self.reader.take().filter(|reader| keep(&reader.name));
         self.operator = self.operator.take().filter(|operator| keep(&operator.name));
@@ -148,20 +152,21 @@ impl Workload for Consume {
         match self.members().get(client).copied() {
             Some((at, of)) => Box::pin(async move {
                 let group = &plan.groups[at];
-                // Its first offsets are the queues' first, so it is owed everything from here on.
+                // The group starts at the first offset of each queue, so it must receive every
+                // message from now on.
                 let noted = if group.broadcast { client } else { client - of };
                 if !group.late && !subscribed[noted].swap(true, Ordering::Relaxed) {
                     for (name, topic) in
                         group.names().flat_map(|name| plan.topics.iter().map(move |at| (name, at)))
                     {
                         stage.recorder.record(What::Subscribed {
-                            group: group.noted_as(name, &group.members[of]),
+                            group: group.history_name(name, &group.members[of]),
                             topic: topic.clone(),
                             tags: group.tags.clone(),
                         });
                     }
                 }
-                come_and_go(&stage, &plan.topics, group, of).await;
+                run_consumer(&stage, &plan.topics, group, of).await;
             }),
             None => {
                 let (is_reader, next) = (client == self.members().len(), self.next_move.clone());
@@ -180,10 +185,11 @@ impl Workload for Consume {
 
     fn groups(&self) -> Vec<(String, Vec<String>)> {
         let mut all = Vec::new();
-        // Of a broadcast no broker knows how far it is: see `catch_up`.
+        // Brokers do not track the offsets of broadcast consumers, so `catch_up` waits for those
+        // instead.
         for group in self.plan.groups.iter().filter(|group| !group.broadcast) {
             for name in group.names() {
-                let retries = group.hands_back().then(|| topic::retry(name));
+                let retries = group.sends_back().then(|| topic::retry(name));
                 let topics = self.plan.topics.iter().cloned().chain(retries).collect();
                 all.push((name.clone(), topics));
             }
@@ -196,11 +202,11 @@ impl Workload for Consume {
     }
 }
 
-/// One member's life: it leaves properly and comes back, until nothing new is sent; then it stays
-/// until everything is drained.
-async fn come_and_go(stage: &Stage, topics: &[String], group: &GroupPlan, of: usize) {
+/// Runs one consumer. It repeatedly leaves the group gracefully and rejoins until sending stops,
+/// and then stays until all groups have drained.
+async fn run_consumer(stage: &Stage, topics: &[String], group: &GroupPlan, of: usize) {
     let (plan, clock) = (&group.members[of], &stage.runtime.clock);
-    // Who comes back after a kill does not wait for its turn again.
+    // A consumer that restarts after a kill skips the initial join delay.
     if stage.incarnation == 0 {
         pause(clock, plan.joins_after_ms, &stage.quiet).await;
     }
@@ -221,7 +227,7 @@ async fn pause(clock: &Clock, ms: u64, quiet: &Stop) {
     race(quiet.stopped(), clock.sleep(Duration::from_millis(ms))).await;
 }
 
-/// Consumes until `staying` ends, then leaves properly.
+/// Consumes until `staying` completes, then shuts down gracefully.
 async fn member(
     stage: &Stage,
     topics: &[String],
@@ -232,21 +238,22 @@ async fn member(
     let plan = &group.members[of];
     let number = plan.number;
     let name = format!("{}-member-{number}.{}.{life}", group.group, stage.incarnation);
-    // Where a member of a broadcast goes on stands below the name of its client.
+    // A broadcast consumer stores its offsets under its client name, so that name must be stable
+    // across restarts.
     let client = stage.client(match group.broadcast {
         true => plan.name(&group.group),
         false => name.clone(),
     });
     let watcher = |of: &String| {
-        Arc::new(Watcher {
+        Arc::new(RecordingObserver {
             recorder: stage.recorder.clone(),
-            group: group.noted_as(of, plan),
+            group: group.history_name(of, plan),
             consumer: name.clone(),
             written: group.broadcast.then(Mutex::default),
         })
     };
-    let watchers: Vec<Arc<Watcher>> = group.names().map(watcher).collect();
-    let join = |(of, watcher): (&String, &Arc<Watcher>)| {
+    let watchers: Vec<Arc<RecordingObserver>> = group.names().map(watcher).collect();
+    let join = |(of, watcher): (&String, &Arc<RecordingObserver>)| {
         if group.late {
             stage.recorder.record(What::JoinedLate {
                 group: watcher.group.clone(),
@@ -258,7 +265,7 @@ async fn member(
             from: if group.late { ConsumeFrom::Last } else { ConsumeFrom::First },
             from_is_exact: group.late,
             concurrency_max: plan.concurrency_max as usize,
-            hand_back: group.hands_back(),
+            hand_back: group.sends_back(),
             orderly: group.orderly,
             broadcast: group.broadcast,
             observer: Some(watcher.clone()),
@@ -275,7 +282,7 @@ async fn member(
     staying.await;
     if group.broadcast && stage.leave.is_stopped() {
         let catching_up = catch_up(&stage.runtime.clock, &client, topics, &watchers);
-        // What a member still lacks then is missed by the properties.
+        // On timeout, the invariants report the messages that the consumer has not received.
         let _ = stage.runtime.clock.timeout(CATCH_UP_MAX, catching_up).await;
     }
     for consumer in consumers {
@@ -284,30 +291,35 @@ async fn member(
     client.shutdown().await;
 }
 
-/// Waits until members of a broadcast have everything.
-async fn catch_up(clock: &Clock, client: &Client, topics: &[String], watchers: &[Arc<Watcher>]) {
+/// Waits until the broadcast consumers have persisted the end offset of every queue.
+async fn catch_up(
+    clock: &Clock,
+    client: &Client,
+    topics: &[String],
+    watchers: &[Arc<RecordingObserver>],
+) {
     let puller = PullConsumer::new(client, "catching-up").expect("the name is valid");
     for topic in topics {
         for queue in puller.queues(topic).await.unwrap_or_default() {
             while let Ok(max) = puller.max_offset(&queue).await
                 && watchers.iter().any(|watcher| !watcher.has_written(&queue, max))
             {
-                clock.sleep(LOOK_PAUSE).await;
+                clock.sleep(POLL_INTERVAL).await;
             }
         }
     }
 }
 
-/// Notes what a member owns, where it begins and what it commits.
-struct Watcher {
+/// Records the queue assignments, start offsets and offset commits of one consumer.
+struct RecordingObserver {
     recorder: Recorder,
     group: String,
     consumer: String,
-    /// In a broadcast, how far the member has written down that it is.
+    /// The offsets that a broadcast consumer has persisted locally. `None` in clustering mode.
     written: Option<Mutex<BTreeMap<MessageQueue, QueueOffset>>>,
 }
 
-impl Watcher {
+impl RecordingObserver {
     fn has_written(&self, queue: &MessageQueue, max: QueueOffset) -> bool {
         let Some(written) = &self.written else { return true };
         let written = written.lock().unwrap_or_else(PoisonError::into_inner);
@@ -315,7 +327,7 @@ impl Watcher {
     }
 }
 
-impl GroupObserver for Watcher {
+impl GroupObserver for RecordingObserver {
     fn rebalanced(&self, queues: &[MessageQueue]) {
         let (group, consumer) = (self.group.clone(), self.consumer.clone());
         self.recorder.record(What::Rebalanced { group, consumer, queues: queues.to_vec() });

@@ -1,4 +1,4 @@
-//! Producers whose messages are to come later: in a moment, in years, at a time that is over.
+//! Producers of delayed messages, with delivery times that range from the past to years ahead.
 
 mod plan;
 
@@ -13,11 +13,11 @@ use runtime::sync::{Either, race};
 use runtime::{Boxed, sometimes};
 
 use crate::attempts::Attempts;
-use crate::smaller::{Number, Planned, retain, thin, without_topics};
+use crate::smaller::{Number, Planned, remove_ops, remove_topic_ops, retain};
 use crate::stage::{Stage, Workload};
 pub use plan::{Knobs, Op, Plan, ProducerPlan, When, plan};
 
-/// What must happen in some run.
+/// The probes of this workload that at least one run must reach.
 pub const GOALS: [&str; 4] = [
     "a delayed message was taken",
     "a delayed message was taken back",
@@ -25,18 +25,19 @@ pub const GOALS: [&str; 4] = [
     "a delay beyond the limit was refused",
 ];
 
-/// Beyond this, in ms, no broker takes a message.
+/// A delay in ms beyond which every broker rejects the message.
 const FAR_MS: i64 = 12 * 365 * 24 * 3_600_000;
 
-/// Producers that follow a plan.
+/// A workload that runs the delayed-message producers of a [`Plan`].
 pub struct Delay {
     plan: Arc<Plan>,
-    /// Each producer's next message; a restart goes on behind what the killed process began.
+    /// The index of each producer's next message. A restarted producer continues after the last
+    /// send that it began.
     next: Arc<Vec<AtomicUsize>>,
 }
 
 impl Delay {
-    /// Producers at the beginning of their plan.
+    /// Creates the workload, positioned at the start of `plan`.
     pub fn new(plan: Plan) -> Self {
         let next = plan.producers.iter().map(|_| AtomicUsize::new(0)).collect();
         Self { plan: Arc::new(plan), next: Arc::new(next) }
@@ -56,12 +57,14 @@ impl Planned for Plan {
         self.producers.iter().map(|producer| producer.ops.len()).sum()
     }
 
-    fn remove_operations(&mut self, goes: &mut dyn FnMut() -> bool) {
-        self.producers.iter_mut().for_each(|producer| thin(&mut producer.ops, |_| goes()));
+    fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
+        self.producers
+            .iter_mut()
+            .for_each(|producer| remove_ops(&mut producer.ops, |_| should_remove()));
     }
 
     fn retain_topics(&mut self, kept: &[bool]) {
-        self.producers.iter_mut().for_each(|producer| without_topics(&mut producer.ops, kept));
+        self.producers.iter_mut().for_each(|producer| remove_topic_ops(&mut producer.ops, kept));
         retain(&mut self.topics, kept);
     }
 
@@ -91,7 +94,7 @@ impl Workload for Delay {
             let producer =
                 Producer::start(&client_of_node, "delayers", config).expect("a valid name");
             let clients = (&client_of_node, &producer);
-            follow(&stage, clients, mine, (&plan.topics, &next[client])).await;
+            run_plan(&stage, clients, mine, (&plan.topics, &next[client])).await;
             producer.shutdown().await;
             client_of_node.shutdown().await;
         })
@@ -106,7 +109,7 @@ impl Workload for Delay {
     }
 }
 
-async fn follow(
+async fn run_plan(
     stage: &Stage,
     (client, producer): (&Client, &Producer),
     mine: &ProducerPlan,
@@ -139,9 +142,9 @@ async fn follow(
     }
 }
 
-/// Asks for a message back, if it waits.
+/// Recalls a delayed message if it has not been delivered yet.
 async fn recall(stage: &Stage, client: &Client, id: Identity, sent: &SendResult) {
-    // An earlier attempt may wait as well, under the same id.
+    // Skip retried sends, because an earlier attempt may be pending under the same message id.
     if sent.attempts.len() != 1 {
         return;
     }

@@ -1,4 +1,5 @@
-//! Runs local transactions, looks them up, and lets others decide, too.
+//! The transaction listener: runs local transactions, responds to transaction checks, and sends
+//! competing commits and rollbacks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,22 +10,22 @@ use invariants::identity::Identity;
 use message::{Message, MessageExt, property};
 use runtime::{Boxed, Clock, Tasks, sometimes};
 
-use super::book::{Book, Half};
 use super::plan::{End, Other, Plan};
+use super::table::{HalfMessage, TransactionTable};
 use crate::recorder::Recorder;
 use crate::stage::Stage;
 
-/// The listener of one member of the group.
+/// The transaction listener of one producer.
 pub(super) struct Listener {
     recorder: Recorder,
     clock: Clock,
     tasks: Tasks,
-    /// The client that lives here.
+    /// The instance name of the producer's client.
     name: String,
-    /// That of the producer, and another one.
+    /// The producer's own client, and a second client with separate connections.
     clients: [Client; 2],
     plan: Arc<Plan>,
-    book: Arc<Book>,
+    transactions: Arc<TransactionTable>,
 }
 
 impl Listener {
@@ -32,14 +33,14 @@ impl Listener {
         stage: &Stage,
         name: String,
         clients: [Client; 2],
-        (plan, book): (Arc<Plan>, Arc<Book>),
+        (plan, transactions): (Arc<Plan>, Arc<TransactionTable>),
     ) -> Self {
         let (clock, tasks) = (stage.runtime.clock.clone(), stage.runtime.tasks.clone());
-        Self { recorder: stage.recorder.clone(), clock, tasks, name, clients, plan, book }
+        Self { recorder: stage.recorder.clone(), clock, tasks, name, clients, plan, transactions }
     }
 
-    /// Lets somebody else decide after its time.
-    fn decide_later(&self, half: Half, other: Other) {
+    /// Sends the competing commit or rollback `other` after its planned delay.
+    fn decide_later(&self, half: HalfMessage, other: Other) {
         let (recorder, clock) = (self.recorder.clone(), self.clock.clone());
         let client = self.clients[usize::from(other.elsewhere)].clone();
         self.tasks.detach("workload.decide", async move {
@@ -74,11 +75,11 @@ impl TransactionListener for Listener {
             if op.end == End::Abandoned {
                 std::future::pending::<()>().await;
             }
-            let half = self.book.half(id).expect("it is stored");
+            let half = self.transactions.half(id).expect("it is stored");
             for other in &op.others {
                 self.decide_later(half.clone(), *other);
             }
-            let state = self.book.ran(id, op);
+            let state = self.transactions.complete(id, op);
             self.note(half.id, state);
             state
         })
@@ -100,7 +101,7 @@ impl TransactionListener for Listener {
             sometimes!("a producer was asked about its own half message", is_own);
             sometimes!("a producer was asked about another's half message", !is_own);
             let Some(op) = self.plan.op(id) else { return TransactionState::Unknown };
-            let (asked, state) = self.book.asked(id, op);
+            let (asked, state) = self.transactions.asked(id, op);
             let is_known = state != TransactionState::Unknown;
             sometimes!("a producer was asked again and knew", asked > 1 && is_known);
             self.note(id, state);
