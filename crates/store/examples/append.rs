@@ -1,6 +1,7 @@
-//! How fast one core appends: `cargo run --release -p store --example append [MESSAGES] [BYTES]`.
+//! Benchmarks appends on one core: `cargo run --release -p store --example append [MESSAGES]
+//! [BYTES]`.
 //!
-//! Measures appends alone, then dispatch alone, then reading everything back by pulls.
+//! Measures appends, then dispatch, then pulls that read every message back.
 
 use std::error::Error;
 use std::io::Write;
@@ -11,7 +12,7 @@ use runtime::Clock;
 use runtime_tokio::TokioRuntime;
 use store::{Append, AppendError, GetRequest, GetStatus, Store, StoreConfig, StoreHandles};
 
-/// Messages per hold of the lock, as a busy connection has them.
+/// Messages appended per acquisition of the append lock, as on a busy connection.
 const BATCH: u64 = 32;
 const QUEUES: u32 = 8;
 
@@ -29,7 +30,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let clock = &doors.clock;
 
-    // Flow control would measure the device, not the append.
+    // Disable flow control, which would make this benchmark measure the device instead of the
+    // append.
     let config = || StoreConfig { unflushed_bytes_max: u64::MAX, ..StoreConfig::default() };
     let store = Store::open(handles(), config()).await?;
     let begun = clock.monotonic();

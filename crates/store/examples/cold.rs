@@ -1,9 +1,9 @@
-//! What a producer feels while a backlog that is not in memory is replayed:
+//! Measures producer latency while consumers replay a backlog that is not in the page cache:
 //! `cargo run --release -p store --example cold [GIB] [MIB_PER_S]… [--dir DIR]`.
 //!
-//! Writes GIB of backlog (4), lets the kernel forget it, and then measures a producer with
-//! SYNC_FLUSH alone, and again beside consumers that replay the backlog: once per budget given (0:
-//! none), each from cold.
+//! Writes GIB of backlog (default 4) and evicts it from the page cache. Then measures a SYNC_FLUSH
+//! producer, first alone and then alongside consumers that replay the backlog. The replay runs once
+//! per given rate limit (0 means unlimited), each time with a cold cache.
 
 #![expect(clippy::disallowed_methods, reason = "readers are tasks of this machine, not of a node")]
 
@@ -23,9 +23,9 @@ use store::{StoreConfig, StoreHandles};
 
 const BODY: usize = 1024;
 const QUEUES: u32 = 8;
-/// A producer that sends a message, waits for its promise and this long, and sends the next.
+/// How long the producer sleeps between an acknowledgement and its next send.
 const PAUSE: Duration = Duration::from_millis(1);
-/// How long the producer is measured alone.
+/// How long the producer is measured without any consumers.
 const ALONE: Duration = Duration::from_secs(10);
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -72,12 +72,13 @@ async fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Shuts the store down and lets go of its mappings: the kernel forgets no page that is mapped.
+/// Shuts the store down and drops its mappings, because the kernel does not evict mapped pages.
 async fn end(store: Store) -> Result<(), Failure> {
     Ok(store.shutdown().await?)
 }
 
-/// Opens the store; without a budget, nothing bounds cold reads at all.
+/// Opens the store. A `bytes_per_s` of 0 lifts both the rate and the concurrency limit on cold
+/// reads.
 async fn open(doors: &Runtime, bytes_per_s: u64) -> Result<Store, Failure> {
     let handles = StoreHandles {
         disk: doors.disk.clone(),
@@ -121,7 +122,7 @@ async fn append(store: &Store, queue: &QueueHandle) -> Result<u64, Failure> {
     }
 }
 
-/// Writes the backlog; gives the number of messages in each queue.
+/// Writes the backlog. Returns the number of messages in each queue.
 async fn fill(store: &Store, bytes: u64) -> Result<u64, Failure> {
     let queues: Vec<_> = (0..QUEUES).map(|number| store.queue("Backlog", number)).collect();
     let (mut rounds, mut end) = (0, 0);
@@ -136,7 +137,7 @@ async fn fill(store: &Store, bytes: u64) -> Result<u64, Failure> {
     Ok(rounds)
 }
 
-/// Lets the kernel forget the log.
+/// Evicts the CommitLog from the page cache.
 async fn forget(doors: &Runtime) -> Result<(), Failure> {
     for entry in doors.disk.list("store/commitlog").await? {
         let segment = doors.disk.open_segment(&format!("store/commitlog/{}", entry.name)).await?;
@@ -159,7 +160,7 @@ async fn replay(store: Store, messages: u64, done: Arc<AtomicBool>) -> Result<()
     ended
 }
 
-/// Reads one queue as a consumer does, and touches every message as a socket would.
+/// Reads one queue like a consumer and touches every message, as writing it to a socket would.
 async fn drain(store: Store, number: u32, messages: u64) -> Result<(), Failure> {
     let queue = store.queue("Backlog", number);
     let mut from = QueueOffset(0);
@@ -201,7 +202,7 @@ async fn measure(doors: &Runtime, store: &Store, time: Duration) -> Result<Vec<D
     latencies
 }
 
-/// Sends, one message at a time, until it is over; gives how long each acknowledgement took.
+/// Sends one message at a time until `over` is set. Returns the latency of each acknowledgement.
 async fn measure_until(
     doors: &Runtime,
     store: &Store,

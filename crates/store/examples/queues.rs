@@ -1,8 +1,9 @@
-//! What many queues cost: `cargo run --release -p store --example queues [MESSAGES] [TOPICS]`.
+//! Measures the cost of many queues: `cargo run --release -p store --example queues [MESSAGES]
+//! [TOPICS]`.
 //!
-//! The same messages go into 5 queues and into `TOPICS` × 5 (100,000). For each: an append, a
-//! dispatched entry, memory and open files, the shutdown, the start after it, and the start after
-//! a kill: this program starts itself as the one that is killed.
+//! The same messages are sent to 5 queues and to `TOPICS` × 5 queues (default 100,000). Each run
+//! reports append and dispatch time, memory, open files, shutdown time, and startup time after a
+//! graceful shutdown and after a kill. For the kill, the program runs itself as a child process.
 
 #![expect(clippy::disallowed_methods, reason = "what this process takes stands in /proc")]
 
@@ -21,9 +22,9 @@ use store::{Append, AppendError, QueueHandle, Store, StoreConfig, StoreHandles};
 
 type Failure = Box<dyn Error>;
 
-/// Messages per hold of the lock, as a busy connection has them.
+/// Messages appended per acquisition of the append lock, as on a busy connection.
 const BATCH: u64 = 32;
-/// Messages between two looks at the clock.
+/// Messages appended between two clock readings.
 const ROUND: u64 = 10_000;
 const QUEUES_PER_TOPIC: u64 = 5;
 
@@ -48,7 +49,7 @@ async fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-/// The figures of one number of queues.
+/// The results of the run with one queue count.
 struct Figures {
     queues: String,
     rows: Vec<(&'static str, String)>,
@@ -105,7 +106,7 @@ async fn measure(topics: u64, messages: u64) -> Result<Figures, Failure> {
     Ok(Figures { queues, rows })
 }
 
-/// Appends once to every queue and is gone, without a word.
+/// Appends one message to every queue and exits without shutting the store down.
 async fn be_killed(root: &Path, topics: u64) -> Result<(), Failure> {
     let store = open(root).await?;
     let queues = handles(&store, topics);
@@ -113,18 +114,18 @@ async fn be_killed(root: &Path, topics: u64) -> Result<(), Failure> {
     std::process::exit(0)
 }
 
-/// What appends take of their own thread's CPU.
+/// CPU time that the appending thread spends in each append pattern.
 #[derive(Default)]
 struct Rounds {
-    /// To the first five queues.
+    /// Appends to the first five queues.
     few: Duration,
-    /// To all queues in turn.
+    /// Appends to all queues, round-robin.
     all: Duration,
-    /// To the first five while dispatch is busy with all.
+    /// Appends to the first five queues while dispatch is busy with all queues.
     few_beside: Duration,
 }
 
-/// Round by round, so that all three find the same machine.
+/// Interleaves the three append patterns, so that machine noise affects them equally.
 async fn rounds(store: &Store, queues: &[QueueHandle], messages: u64) -> Result<Rounds, Failure> {
     let mut rounds = Rounds::default();
     let few = &queues[..5];
@@ -149,7 +150,7 @@ async fn fill_on_processor(
     Ok(on_processor()?.saturating_sub(ran))
 }
 
-/// How long this thread has run: the time that others take away from it does not count.
+/// Returns the CPU time of this thread, which excludes the time it was preempted.
 fn on_processor() -> Result<Duration, Failure> {
     let times = std::fs::read_to_string("/proc/thread-self/schedstat")?;
     let ran = times.split(' ').next().ok_or("no time in /proc/thread-self/schedstat")?;
@@ -164,7 +165,7 @@ async fn open(root: &Path) -> Result<Store, Failure> {
 
 fn handles(store: &Store, topics: u64) -> Vec<QueueHandle> {
     let numbers = 0..topics * QUEUES_PER_TOPIC;
-    // Neighbours in this list are queues of different topics.
+    // Adjacent queues in this list belong to different topics.
     let handle = |number| {
         let topic = format!("Topic{:05}", number % topics);
         store.queue(&topic, (number / topics) as u32)
@@ -172,12 +173,12 @@ fn handles(store: &Store, topics: u64) -> Vec<QueueHandle> {
     numbers.map(handle).collect()
 }
 
-/// How long it takes to find the queue of each message by its name.
+/// Measures the time to look up the queue of each message by name.
 fn find(store: &Store, topics: u64, messages: u64, clock: &Clock) -> Result<Duration, Failure> {
     let names: Vec<String> = (0..topics).map(|number| format!("Topic{number:05}")).collect();
     let begun = clock.monotonic();
     for number in 0..messages {
-        // A stride, so that neighbours are not found one behind the other.
+        // Use a stride so that consecutive lookups do not hit adjacent topics.
         let topic = &names[(number * 7919 % topics) as usize];
         let queue_id = (number / topics % QUEUES_PER_TOPIC) as u32;
         store.find_queue(topic, queue_id).ok_or("a queue is not found")?;
@@ -208,7 +209,7 @@ fn batch(
 ) -> Result<(), (u64, AppendError)> {
     let host = std::net::SocketAddr::from(([127, 0, 0, 1], 10_911));
     let queue = |number: u64| &queues[(number % queues.len() as u64) as usize];
-    // As the broker does.
+    // Prefetch the queues before taking the lock, as the broker does.
     numbers.clone().for_each(|number| queue(number).touch());
     let mut appender = store.appender();
     for number in numbers {
@@ -230,7 +231,7 @@ fn batch(
     Ok(())
 }
 
-/// What this process holds that is no file's.
+/// Returns the anonymous (not file-backed) resident memory of this process.
 fn anonymous() -> Result<String, Failure> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find(|line| line.starts_with("RssAnon"));

@@ -1,8 +1,9 @@
-//! How soon a store takes messages after `kill -9`, and when it has caught up:
+//! Measures how soon a store accepts messages after `kill -9`, and when dispatch has caught up:
 //! `cargo run --release -p store --example recovery [GIB] [BYTES] [--no-checkpoint]`.
 //!
-//! A child process writes GIB of messages and is killed in the middle of it; then this process
-//! opens what it left. `--no-checkpoint` removes the checkpoint first, so that all is read again.
+//! A child process writes GIB of messages and is killed while it is still writing. This process
+//! then opens the child's store. `--no-checkpoint` removes the checkpoint first, which forces
+//! recovery to read the whole log.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
@@ -17,10 +18,10 @@ use runtime::Clock;
 use runtime_tokio::TokioRuntime;
 use store::{Append, AppendError, QueueHandle, Store, StoreConfig, StoreHandles};
 
-/// Messages per hold of the lock, as a busy connection has them.
+/// Messages appended per acquisition of the append lock, as on a busy connection.
 const BATCH: u64 = 32;
 const QUEUES: u32 = 8;
-/// What the child says once it has written enough; it goes on writing.
+/// The line that the child prints once it has written enough. The child then keeps writing.
 const ENOUGH: &str = "enough";
 
 type Outcome = Result<(), Box<dyn Error>>;
@@ -100,7 +101,7 @@ async fn append_batch(store: &Store, clock: &Clock, count: u64, body: &[u8]) -> 
             match appended {
                 Ok(_) => break,
                 Err(AppendError::SegmentNotReady) => store.segment_ready().await?,
-                // The device is behind.
+                // The device is not keeping up, so back off.
                 Err(AppendError::Busy { .. }) => {
                     clock.sleep(Duration::from_millis(1)).await;
                 }
@@ -111,7 +112,7 @@ async fn append_batch(store: &Store, clock: &Clock, count: u64, body: &[u8]) -> 
     Ok(())
 }
 
-/// Opens what the writer left and says how long each step took.
+/// Opens the killed writer's store and prints the elapsed time after each step.
 async fn recover(root: &Path, bytes: usize) -> Outcome {
     let clock = TokioRuntime::open(root)?.clock;
     let begun = clock.monotonic();

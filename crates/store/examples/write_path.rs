@@ -1,25 +1,25 @@
-//! What an append costs, beside what the machine asks for it:
+//! Compares the cost of an append with the minimum that the machine needs for the same work:
 //! `cargo run --release -p store --example write_path`
 //! `[SECONDS] [DIRECTORY] [--rounds=3] [--json] [--only=ASYNC/128]`.
 //!
-//! Writers are tasks that append and wait for the promise, [`BATCH`] messages per hold of the lock
-//! under ASYNC_FLUSH, as a busy connection has them, and one under SYNC_FLUSH. Each case runs on a
-//! new store for SECONDS (2 by default) or until its segments are used up. Two floors are measured
-//! in the same run, with the same door to the same disk, each in two forms:
+//! Each writer is a task that appends and waits for the acknowledgement. Under ASYNC_FLUSH it
+//! appends [`BATCH`] messages per lock acquisition, like a busy connection. Under SYNC_FLUSH it
+//! appends one. Each case runs on a new store for SECONDS (default 2) or until its segments are
+//! used up. Two baselines ("floors") are measured in the same run, through the same `Disk`:
 //!
-//! 1. copy + CRC-32 of as many records of the same length into one mapping;
-//! 2. for SYNC_FLUSH, syncs of the very batches that the group commits had, one behind the other.
+//! 1. copying as many records of the same length into one mapping, with their CRC-32;
+//! 2. for SYNC_FLUSH, writing and fsyncing the same batches as the group commits, sequentially.
 //!
-//! `ratio` is the time of a message by the time of the floor: 1.0 is the machine itself. It is the
-//! floor in a file as the store's segments are: allocated, and every byte in a page that nobody has
-//! touched before. `used` is the floor in a file that was written before, over and over: no page is
-//! made and no block is new, which a log never has.
+//! `ratio` is the store's time divided by the floor's time, so 1.0 means no overhead. Its floor
+//! uses a file like a new segment: allocated, with pages that have never been touched. `used` is
+//! the same ratio for a floor in a file that is overwritten repeatedly. Such a file needs no new
+//! pages or blocks, which is never true for a log.
 //!
-//! A virtual machine gives memory that is free back to its host, and the next touch of each page
-//! takes several times the append of a message: whoever is measured first may pay for it, by
-//! chance. So each case is measured in several rounds, store and floors in turns. A row is the
-//! round with the median ratio, `highest` the worst of them, and `best` the fastest round of the
-//! store by the fastest of the floor: what is left when neither was disturbed.
+//! A virtual machine returns free memory to its host, and touching such a page again costs several
+//! times as much as an append. Whichever side is measured first may pay that cost by chance. Each
+//! case therefore runs for several rounds, alternating between the store and the floors. A row
+//! shows the round with the median ratio. `highest` is the worst ratio. `best` divides the store's
+//! fastest round by the floor's fastest round, which approximates an undisturbed run.
 
 #![expect(clippy::disallowed_methods, reason = "writers are tasks of this machine, not of a node")]
 
@@ -39,20 +39,20 @@ use store::{
     Append, AppendError, FlushMode, PoolConfig, QueueHandle, Store, StoreConfig, StoreHandles,
 };
 
-/// Messages per hold of the lock under ASYNC_FLUSH.
+/// Messages appended per acquisition of the append lock under ASYNC_FLUSH.
 const BATCH: u64 = 32;
 const QUEUES: u32 = 8;
 const BODIES: [usize; 3] = [128, 1024, 16 << 10];
 const WRITERS: [u64; 3] = [1, 16, 256];
-/// Of a store's segments here, in bytes.
+/// The segment size in this benchmark, in bytes.
 const SEGMENT: u64 = 256 << 20;
-/// So many bytes are appended in one case at most.
+/// The maximum number of bytes appended in one case.
 const BYTES_MAX: u64 = 512 << 20;
 const PROPERTIES: &[u8] = b"TAGS\x01TagA\x02CLUSTER\x01DefaultCluster";
 
 type Failed = Box<dyn Error + Send + Sync>;
 
-/// How a case stores.
+/// The flush configuration of a case.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Async,
@@ -74,7 +74,8 @@ impl Mode {
             segment_size: SEGMENT,
             flush: if self == Mode::Sync { FlushMode::Sync } else { FlushMode::Async },
             pool: (self == Mode::Pool).then(PoolConfig::default),
-            // Flow control would measure the device, not the append.
+            // Disable flow control, which would make this benchmark measure the device instead of
+            // the append.
             unflushed_bytes_max: u64::MAX,
             ..StoreConfig::default()
         }
@@ -85,7 +86,7 @@ impl Mode {
     }
 }
 
-/// One case and its floor.
+/// The measurements of one case and its floors.
 struct Row {
     mode: Mode,
     body: usize,
@@ -94,17 +95,17 @@ struct Row {
     record_len: u64,
     seconds: f64,
     cpu_seconds: f64,
-    /// The machine's own time for the same in a new file, in seconds.
+    /// The floor's time for the same work in a new file, in seconds.
     floor_seconds: f64,
-    /// And in one that was written before.
+    /// The floor's time in a file that was written before, in seconds.
     used_seconds: f64,
-    /// Group commits.
+    /// The number of group commits.
     commits: u64,
-    /// Appends that flow control refused and that were tried again.
+    /// The number of appends that flow control rejected and that were retried.
     refused: u64,
 }
 
-/// The median of a case's rounds, and what the others say.
+/// The median round of a case, with the best and worst ratios over all rounds.
 struct Measured {
     row: Row,
     best: f64,
@@ -161,7 +162,7 @@ async fn round(
     let (disk, clock, tasks) = (doors.disk.clone(), doors.clock.clone(), doors.tasks.clone());
     let handles = StoreHandles { disk: disk.clone(), clock: clock.clone(), tasks };
     let store = Store::open(handles, mode.config()).await?;
-    // The pages ahead of the tail are made by a task.
+    // Give the background tasks time to prepare the pages ahead of the log tail.
     clock.sleep(Duration::from_millis(200)).await;
     let load = Load { store: store.clone(), body, batch: mode.batch(), writers };
     let batches = watch_commits(&store);
@@ -195,7 +196,7 @@ async fn round(
     })
 }
 
-/// What writers do.
+/// The parameters of the writers' workload.
 #[derive(Clone)]
 struct Load {
     store: Store,
@@ -204,7 +205,7 @@ struct Load {
     writers: u64,
 }
 
-/// Runs the writers; gives how many messages they appended, and how many tries were refused.
+/// Runs the writers. Returns the number of appended messages and of rejected attempts.
 async fn run(load: &Load, clock: &Clock, seconds: u64) -> Result<(u64, u64), Failed> {
     let (stop, refused) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let each = BYTES_MAX / (load.body as u64 + 160) / load.writers;
@@ -255,20 +256,21 @@ async fn write(
             }
             Some(error) => return Err(error.into()),
         }
-        // One that waits for nothing lets others run, too, as a connection does.
+        // Yield to other tasks even if this writer never had to wait, as a connection does.
         tokio::task::consume_budget().await;
     }
     Ok(sent)
 }
 
-/// Appends one batch: how many went in, the end of the last, and what kept the others out.
+/// Appends one batch. Returns the number of messages appended, the end offset of the last one, and
+/// the error that stopped the batch, if any.
 fn append(
     load: &Load,
     queue: &QueueHandle,
     body: &[u8],
 ) -> Result<(u64, u64, Option<AppendError>), Failed> {
     let host = SocketAddr::from(([127, 0, 0, 1], 10_911));
-    // Of every message, as a connection does it: before the lock.
+    // Compute each message's checksum before taking the lock, as a connection does.
     let mut checksums = [0; BATCH as usize];
     let checksums = &mut checksums[..load.batch as usize];
     checksums.fill_with(|| body_crc(std::hint::black_box(body)));
@@ -296,7 +298,7 @@ fn append(
     Ok((load.batch, end, None))
 }
 
-/// The sizes of all group commits from now on, given when the store ends.
+/// Records the size of every group commit from now on. The task returns them at shutdown.
 fn watch_commits(store: &Store) -> tokio::task::JoinHandle<Vec<u64>> {
     let flushed = store.flushed().clone();
     tokio::spawn(async move {
@@ -310,7 +312,7 @@ fn watch_commits(store: &Store) -> tokio::task::JoinHandle<Vec<u64>> {
     })
 }
 
-/// A file to measure a floor in.
+/// A file in which a floor is measured.
 struct Floor {
     disk: Disk,
     file: SegmentFile,
@@ -319,7 +321,7 @@ struct Floor {
 }
 
 impl Floor {
-    /// A file of the length of a segment; written through and durable if `used`.
+    /// Creates a segment-sized file. If `used` is true, fills it with zeros before the fsync.
     async fn open(disk: &Disk, used: bool) -> Result<Self, Failed> {
         let name = if used { "floor-used" } else { "floor" };
         let file = disk.create_segment(&format!("{name}-0"), SEGMENT).await?;
@@ -333,7 +335,8 @@ impl Floor {
         Ok(Self { disk: disk.clone(), file, used, made: 0 })
     }
 
-    /// The file is full: the next one is new again, unless used ones are wanted.
+    /// Switches to a new file when the current one is full, unless `used` is set. Returns the time
+    /// this took, in seconds.
     async fn next(&mut self, clock: &Clock) -> Result<f64, Failed> {
         let begun = clock.monotonic();
         if !self.used {
@@ -345,8 +348,8 @@ impl Floor {
         Ok(clock.monotonic().since(begun).as_secs_f64())
     }
 
-    /// Floor 1: so many records of that length, each with its CRC-32, into a mapping. Making files
-    /// is not counted: the store makes them ahead.
+    /// Measures floor 1: copies `count` records of `len` bytes into a mapping and computes their
+    /// CRC-32. File creation is excluded, because the store creates its files in advance.
     async fn copy(mut self, clock: &Clock, count: u64, len: u64) -> Result<f64, Failed> {
         let record = vec![7; len as usize];
         let begun = clock.monotonic();
@@ -363,7 +366,7 @@ impl Floor {
         Ok(clock.monotonic().since(begun).as_secs_f64() - making)
     }
 
-    /// Floor 2: batches of those sizes, copied and synced one behind the other.
+    /// Measures floor 2: writes and fsyncs batches of the given sizes sequentially.
     async fn sync(mut self, clock: &Clock, batches: &[u64]) -> Result<f64, Failed> {
         let longest = batches.iter().copied().max().unwrap_or(0).min(SEGMENT);
         let bytes = vec![7; longest as usize];
@@ -383,7 +386,8 @@ impl Floor {
     }
 }
 
-/// The processor time of this process in seconds, to a hundredth: fields 14 and 15 of its `stat`.
+/// Returns the CPU time of this process in seconds, with a resolution of 0.01 s, from fields 14 and
+/// 15 of its `stat` file.
 async fn cpu_seconds() -> Result<f64, Failed> {
     let process = TokioRuntime::open(std::path::Path::new("/proc/self"))?;
     let stat = String::from_utf8(process.disk.read("stat").await?.to_vec())?;
@@ -411,7 +415,7 @@ impl Row {
 }
 
 impl Measured {
-    /// Of one round at least.
+    /// Summarizes `rounds`, which must not be empty.
     fn of(mut rounds: Vec<Row>) -> Self {
         rounds.sort_by(|one, other| one.ratio().total_cmp(&other.ratio()));
         let each = |row: &Row, seconds: f64| seconds / row.messages.max(1) as f64;
@@ -422,7 +426,7 @@ impl Measured {
     }
 }
 
-/// The last row, and the head of the table before the first.
+/// Prints the last row, preceded by the table header if it is the first row.
 fn print(rows: &[Measured]) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     if rows.len() == 1 {

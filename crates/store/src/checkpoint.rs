@@ -1,67 +1,72 @@
-//! The checkpoint page: up to which offset the log and everything derived from it is durable.
+//! The checkpoint file, which records the offset up to which the log and its derived data are
+//! durable.
 //!
-//! The first 24 bytes are RocketMQ's three timestamps. Ours stands from byte 64 on, where RocketMQ
-//! never looks; its CRC also covers those timestamps, so that a RocketMQ broker that ran on the
-//! store in between makes our mark void instead of wrong.
+//! The first 24 bytes are RocketMQ's three timestamps. hotfire's section (its "mark") starts at
+//! byte 64, which RocketMQ never reads. The mark's CRC also covers the timestamps. If a RocketMQ
+//! broker runs on the store in between, the mark therefore becomes invalid instead of silently
+//! stale.
 
-/// The length of the file.
+/// The length of the checkpoint file in bytes.
 const LEN: usize = 4096;
-/// RocketMQ's words: physicMsgTimestamp, logicsMsgTimestamp, indexMsgTimestamp.
+/// The length of RocketMQ's timestamps: `physicMsgTimestamp`, `logicsMsgTimestamp` and
+/// `indexMsgTimestamp`.
 const TIMES_LEN: usize = 24;
-/// Where our section starts.
+/// The byte at which hotfire's section starts.
 const MARK_AT: usize = 64;
-/// "hotfire2", the first bytes of our section.
+/// The first bytes of hotfire's section.
 const MAGIC: [u8; 8] = *b"hotfire2";
 /// The section's length before its CRC: magic, offset, entries, index file, index count, reserved.
 const MARK_LEN: usize = 40;
-/// The section of stores that knew no index.
+/// The magic of the older section format, which has no index fields.
 const MAGIC_1: [u8; 8] = *b"hotfire1";
-/// Its length before its CRC: magic, offset, entries.
+/// The older section's length before its CRC: magic, offset, entries.
 const MARK_LEN_1: usize = 24;
 
-/// What the page vouches for.
+/// The durable state that a checkpoint records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
-    /// Every record below this offset of the CommitLog is durable, and so is its ConsumeQueue
-    /// entry. It is the end of a record.
+    /// Every record below this CommitLog offset is durable, and so is its ConsumeQueue entry. The
+    /// offset is always the end of a record.
     pub(crate) durable_to: u64,
-    /// The sum of the ends of all queues when `durable_to` was dispatched: another number at start
-    /// means that a queue has been lost.
+    /// The sum of all queues' end offsets when dispatch reached `durable_to`. A different sum at
+    /// startup means that a queue was lost.
     pub(crate) queue_entries: u64,
-    /// How much of the index is durable.
+    /// The durable part of the key index.
     pub(crate) index: IndexMark,
-    /// The store timestamp of the last record below it, in milliseconds; RocketMQ's
-    /// `physicMsgTimestamp` and `logicsMsgTimestamp`.
+    /// The store timestamp of the last record below `durable_to`, in milliseconds. Written as
+    /// RocketMQ's `physicMsgTimestamp` and `logicsMsgTimestamp`.
     pub(crate) store_timestamp: u64,
 }
 
-/// How much of the IndexFiles is durable: all files before `file`, and of it the entries below
-/// `count`. Zeros when there is no index, or when the page is too old to say.
+/// The durable part of the IndexFiles: all files before `file`, and the entries of `file` below
+/// `count`. All fields are zero if there is no index or the checkpoint has the older format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexMark {
-    /// The base name of the newest file as a number, yyyyMMddHHmmssSSS; 0 for none.
+    /// The name of the newest file as a number (`yyyyMMddHHmmssSSS`), or 0 if there is no file.
     pub(crate) file: u64,
-    /// The number of the first of its entries that is not durable. As entry 0 is never used, it
-    /// is 1 in an index without entries, and 0 where nothing is known of an index.
+    /// The number of the first entry in `file` that is not durable. Entry 0 is never used, so this
+    /// is 1 for an empty index and 0 if the state of the index is unknown.
     pub(crate) count: u32,
-    /// The store timestamp in ms of the last entry of the last full file, 0 without one; RocketMQ's
-    /// `indexMsgTimestamp`: a RocketMQ that finds an unclean end keeps the files up to that one.
+    /// The store timestamp of the last entry of the last full file in ms, or 0 if no file is full.
+    /// Written as RocketMQ's `indexMsgTimestamp`: after an unclean shutdown, RocketMQ keeps the
+    /// files up to this time.
     pub(crate) timestamp: u64,
 }
 
-/// RocketMQ's own words on the page: store times in ms, each at most that of what is durable.
+/// RocketMQ's timestamps in the checkpoint file. Each is a store time in ms that is no later than
+/// that of the durable data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Times {
-    /// Of the last record.
+    /// The store time of the last CommitLog record.
     pub(crate) physic: u64,
-    /// Of the last ConsumeQueue entry.
+    /// The store time of the last ConsumeQueue entry.
     pub(crate) logics: u64,
-    /// Of the last IndexFile that was full.
+    /// The store time at the end of the last full IndexFile.
     pub(crate) index: u64,
 }
 
 impl Checkpoint {
-    /// The page.
+    /// Encodes the contents of the checkpoint file.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut page = vec![0; LEN];
         page[0..8].copy_from_slice(&self.store_timestamp.to_be_bytes());
@@ -78,7 +83,8 @@ impl Checkpoint {
         page
     }
 
-    /// What a page says; `None` when it says nothing we can trust (RocketMQ's, empty, torn).
+    /// Decodes a checkpoint file. Returns `None` if it has no valid hotfire section, because
+    /// RocketMQ wrote it or it is empty or torn.
     pub(crate) fn decode(page: &[u8]) -> Option<Self> {
         let mark_len = match *page.get(MARK_AT..)?.first_chunk()? {
             MAGIC => MARK_LEN,
@@ -106,7 +112,7 @@ impl Checkpoint {
 }
 
 impl Times {
-    /// RocketMQ's words of a page; zeros, which vouch for nothing, when it is too short.
+    /// Decodes RocketMQ's timestamps. Returns zeros, which cover no data, if `page` is too short.
     pub(crate) fn decode(page: &[u8]) -> Self {
         let Some(times) = page.get(..TIMES_LEN) else { return Self::default() };
         let time = |at| word(times, at).unwrap_or(0);
@@ -114,7 +120,7 @@ impl Times {
     }
 }
 
-/// The big-endian number at `at`.
+/// Reads the big-endian `u64` at byte `at`.
 fn word(page: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_be_bytes(*page.get(at..)?.first_chunk()?))
 }

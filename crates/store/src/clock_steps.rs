@@ -1,9 +1,10 @@
-//! Where this broker's clock went back: from these offsets of the CommitLog on, store times are lower
-//! than just before.
+//! Tracks the CommitLog offsets at which store times decrease because the broker's clock stepped
+//! back.
 //!
-//! A search by time halves the messages of a queue, which is right only while their times rise. So it
-//! is told where they do not. The list is small, is written before the checkpoint that lies behind a
-//! step, and is no more than help: without it a search is as good as in a log whose clock was right.
+//! A search by time is a binary search over a queue, which is only correct while store times
+//! increase. The search therefore splits the queue at these offsets. The list is small and is
+//! written before any checkpoint that covers a step. It is only a hint: without it, the search
+//! assumes that the clock never stepped back.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,30 +13,30 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
 
-/// More steps than this are not kept; the oldest go first.
+/// The maximum number of steps kept. The oldest are dropped first.
 const STEPS_MAX: usize = 256;
 
-/// The steps of one log.
+/// The backward clock steps in one log.
 #[derive(Default)]
 pub(crate) struct ClockSteps {
     path: String,
-    /// Offsets of records, rising.
+    /// The offset of the first record after each step, in ascending order.
     steps: Mutex<Vec<u64>>,
     changes: AtomicU64,
     written: AtomicU64,
 }
 
-/// The file.
+/// The contents of `clocksteps.json`.
 #[derive(Default, Serialize, Deserialize)]
 struct Page {
     steps: Vec<u64>,
 }
 
 impl ClockSteps {
-    /// Reads the file. One that is missing or damaged says nothing.
+    /// Reads the file. A missing or corrupt file yields an empty list.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the file exists but cannot be read.
     pub(crate) async fn open(disk: &Disk, path: String) -> io::Result<Self> {
         let page = match disk.read(&path).await {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
@@ -48,7 +49,7 @@ impl ClockSteps {
         Ok(Self { path, steps: Mutex::new(page.steps), ..Self::default() })
     }
 
-    /// The record at `offset` has a lower store time than the one before it.
+    /// Records that the record at `offset` has an earlier store time than its predecessor.
     pub(crate) fn note(&self, offset: u64) {
         let mut steps = self.steps();
         let Err(at) = steps.binary_search(&offset) else { return };
@@ -59,16 +60,16 @@ impl ClockSteps {
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The steps behind `first`, the start of the log.
+    /// Returns the steps after `first`, the start of the log.
     pub(crate) fn behind(&self, first: u64) -> Vec<u64> {
         let steps = self.steps();
         steps[steps.partition_point(|step| *step <= first)..].to_vec()
     }
 
-    /// Writes the file, when it lacks something.
+    /// Writes the file if the list has changed since the last write.
     ///
     /// # Errors
-    /// What the disk says; the old file stands.
+    /// Returns an error if the write fails. The old file remains valid.
     pub(crate) async fn write(&self, disk: &Disk) -> io::Result<()> {
         let changes = self.changes.load(Ordering::Relaxed);
         if self.written.load(Ordering::Relaxed) == changes {

@@ -1,12 +1,13 @@
-//! Reading what is not in memory, so that nobody who writes has to wait for it.
+//! Cold reads: loads log data that is not in the page cache without stalling writers.
 //!
-//! Whoever touches a page of a mapping that the kernel does not hold stands still until the device
-//! has brought it, with all tasks of its thread. So a reader asks first, and has the bytes loaded
-//! off its thread: in steps that grow while it goes on in order, a few at a time, and no faster
-//! than the budget. Once its steps are long, the next is loaded while it reads the last. What such a
-//! reader has left behind goes out of memory again, before the kernel looks for room among the pages of the writers.
+//! A page fault on a mapping blocks the thread, and all its tasks, until the device has delivered
+//! the page. A reader therefore checks residency first and has missing bytes loaded off its thread.
+//! Loads are limited in concurrency and rate, and they grow while a reader proceeds sequentially.
+//! Once they reach the maximum size, the next one is prefetched while the reader consumes the last.
+//! Pages that a sequential reader has passed are released, so that the kernel does not evict the
+//! writers' pages instead.
 //!
-//! *Invariant:* bytes that are in memory are read without waiting for anybody here.
+//! *Invariant:* reading bytes that are in memory never waits for anything in this module.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -19,57 +20,58 @@ use tokio::sync::{Notify, Semaphore};
 use crate::config::StoreConfig;
 use crate::segment_set::{Segment, SegmentSet};
 
-/// What this process appended last, in bytes of the log, is in memory: nobody asks the kernel.
+/// The number of most recently appended bytes that are assumed to be in memory without checking.
 const RECENT_MAX: u64 = 64 << 20;
-/// How many bytes the kernel is asked about at once, and the first step of a cold reader.
+/// The size of a residency check and of a cold reader's first load, in bytes.
 pub(crate) const STEP_MIN: u64 = 256 << 10;
-/// The longest step of a cold reader, in bytes.
+/// The maximum size of a cold reader's load, in bytes.
 const STEP_MAX: u64 = 2 * HUGE_PAGE;
 /// The largest unit of the page cache, and the cheapest to load.
 const HUGE_PAGE: u64 = 2 << 20;
-/// How many bytes stay in memory behind a cold reader, for others that read the same.
+/// The number of bytes kept in memory after a cold reader has passed them, for other readers of the
+/// same range.
 const KEPT_BEHIND_MAX: u64 = 64 << 20;
-/// How many readers are remembered; the one that was not seen for the longest is forgotten first.
+/// The maximum number of tracked readers. The least recently seen reader is dropped first.
 const READERS_MAX: usize = 64;
 
-/// For this long, what the kernel said is in memory counts as being there: it has just been read, so it is
-/// the last to be evicted.
+/// How long the result of a residency check is cached. A resident range has just been read, so it
+/// is the last to be evicted.
 const RESIDENT_FOR: Duration = Duration::from_millis(100);
-/// How many bytes the kernel is asked about for readers that catch up.
+/// The size of the cached residency checks for readers that are catching up, in bytes.
 const RESIDENT_LEN: u64 = 2 << 20;
 
-/// The cold reads of one log.
+/// Schedules the cold reads of one log.
 pub(crate) struct ColdReads {
     clock: Clock,
-    /// Where the log ended when it was opened: what lies behind was written by this process.
+    /// The end of the log when it was opened. This process wrote everything after this offset.
     opened_at: u64,
-    /// As many loads as may be under way.
+    /// Limits the number of loads in flight.
     permits: Semaphore,
-    /// Zero: as fast as the device.
+    /// The rate limit for loads. 0 means unlimited.
     bytes_per_s_max: u64,
     budget: Mutex<Budget>,
     /// See [`StoreConfig::unbudgeted_len`].
     unbudgeted_len: u64,
     /// [`RECENT_MAX`], or less with a small ring.
     recent_max: u64,
-    /// What is being loaded, or waits for its turn.
+    /// The ranges that are being loaded or are queued for loading.
     loading: Mutex<Vec<Range<u64>>>,
-    /// Wakes who waits for the load of another.
+    /// Wakes readers that wait for another reader's load.
     finished: Notify,
     readers: Mutex<VecDeque<Reader>>,
-    /// Wakes the task that reads ahead.
+    /// Wakes the read-ahead task.
     wanted_ahead: Notify,
-    /// The kernel's last answers, oldest first: until when each counts, the range, whether it is in memory.
+    /// Cached residency checks, oldest first, as (expiry time, range, whether it is in memory).
     answers: Mutex<VecDeque<(Monotonic, Range<u64>, bool)>>,
 }
 
-/// When the budget is paid off.
+/// The state of the rate limiter: the earliest time at which the next load may start.
 #[derive(Default)]
 struct Budget {
     free_at: Monotonic,
 }
 
-/// A load under way. It ends also when its reader goes away.
+/// A load in flight. Dropping it unregisters the load, even if the reader was cancelled.
 struct Claim<'a> {
     reads: &'a ColdReads,
     range: Range<u64>,
@@ -86,16 +88,16 @@ impl Drop for Claim<'_> {
     }
 }
 
-/// Somebody who reads what is cold, in the order of the log.
+/// A reader that scans cold data in log order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Reader {
-    /// Everything below was loaded for it; where it goes on.
+    /// The end of the last load, where the reader is expected to continue.
     at: u64,
-    /// The length of its last load.
+    /// The size of the reader's last load.
     step: u64,
-    /// Everything below was released, or is none of its business.
+    /// Everything below this offset has been released or precedes the reader's starting point.
     released: u64,
-    /// Whether it has begun to read a long last load, and the next has not begun.
+    /// Whether the reader has started on a maximum-size load and the next prefetch has not begun.
     wants_next: bool,
 }
 
@@ -121,13 +123,13 @@ impl ColdReads {
         }
     }
 
-    /// Everything from here on to the end of the log, which is `end`, is surely in memory.
+    /// Returns the offset from which the log is known to be in memory, given that it ends at `end`.
     pub(crate) fn recent_from(&self, end: u64) -> u64 {
         self.opened_at.max(end.saturating_sub(self.recent_max))
     }
 
-    /// A range around `offset` of which all is in memory, if there is a long one. The kernel is asked once
-    /// for many pulls, of all queues.
+    /// Returns the aligned range around `offset` if all of it is in memory. The result is cached,
+    /// so one system call serves many pulls across all queues.
     pub(crate) fn resident_around(&self, segment: &Segment, offset: u64) -> Option<Range<u64>> {
         let start = offset / RESIDENT_LEN * RESIDENT_LEN;
         let range = start.max(segment.base)..segment.end().min(start + RESIDENT_LEN);
@@ -148,7 +150,8 @@ impl ColdReads {
         is_resident.then_some(range)
     }
 
-    /// Asks for the next step of readers whose last one was long and holds `offset`.
+    /// Requests a prefetch for each reader whose last load had the maximum size and contains
+    /// `offset`.
     fn note_read(&self, offset: u64) {
         let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
         for reader in readers.iter_mut().filter(|reader| reader.step == STEP_MAX) {
@@ -159,7 +162,8 @@ impl ColdReads {
         }
     }
 
-    /// Waits until a reader wants its next step, and says where that begins. For one task.
+    /// Waits until a reader needs a prefetch and returns its start offset. Only one task may call
+    /// this.
     pub(crate) async fn next_wanted(&self) -> u64 {
         loop {
             if let Some(at) = self.take_wanted() {
@@ -176,8 +180,8 @@ impl ColdReads {
         Some(reader.at)
     }
 
-    /// Loads `needed`, and ahead of it what the reader will ask for next; `end` is the end of the
-    /// log. Waits for its turn and for the budget.
+    /// Loads `needed` and the data that the reader is expected to request next. `end` is the end of
+    /// the log. Waits for the concurrency limit and the rate limit.
     pub(crate) async fn load(
         &self,
         segments: &SegmentSet,
@@ -196,7 +200,7 @@ impl ColdReads {
                 None => finished.await,
             }
         };
-        // It is never closed; and without a permit a read is slow but not wrong.
+        // The semaphore is never closed, and a load without a permit would still be correct.
         let _permit = self.permits.acquire().await;
         if end.saturating_sub(needed.start) >= self.unbudgeted_len {
             self.pay(claim.range.end - claim.range.start).await;
@@ -210,7 +214,8 @@ impl ColdReads {
         self.forget_answers(&release);
     }
 
-    /// What to load, unless somebody loads it already.
+    /// Registers a load for `needed` and returns it with the range to release. Returns `None` if
+    /// another reader is already loading that offset.
     fn claim(&self, needed: &Range<u64>, ahead_max: u64) -> Option<(Claim<'_>, Range<u64>)> {
         let mut loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
         if loading.iter().any(|range| range.contains(&needed.start)) {
@@ -221,7 +226,8 @@ impl ColdReads {
         Some((Claim { reads: self, range }, release))
     }
 
-    /// What to load for a reader, and what it left behind for good.
+    /// Advances the reader that requests `needed`. Returns the range to load and the range to
+    /// release.
     fn step(&self, needed: &Range<u64>, ahead_max: u64) -> (Range<u64>, Range<u64>) {
         let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
         let known = readers.iter().position(|reader| reader.is_asking(needed));
@@ -231,12 +237,13 @@ impl ColdReads {
             }
             None => Reader { at: 0, step: STEP_MIN, released: needed.start, wants_next: false },
         };
-        // Long steps are whole huge pages.
+        // Align maximum-size loads to huge pages.
         let from =
             if reader.step == STEP_MAX { needed.end / HUGE_PAGE * HUGE_PAGE } else { needed.start };
         reader.at = (from + reader.step).min(ahead_max).max(needed.end);
         let behind = reader.released..reader.at.saturating_sub(KEPT_BEHIND_MAX);
-        // Not for ever: one that finds everything loaded is not seen again.
+        // Keep the range for a slower reader, but only up to a limit. A reader that finds
+        // everything loaded never calls this again, so its recorded position may be stale.
         let is_followed = behind.end <= behind.start + KEPT_BEHIND_MAX
             && readers.iter().any(|other| behind.contains(&other.at));
         let release = if behind.is_empty() || is_followed { 0..0 } else { behind };
@@ -249,13 +256,13 @@ impl ColdReads {
         (load, release)
     }
 
-    /// The kernel would say something else about this range now.
+    /// Drops the cached residency checks that overlap `range`.
     fn forget_answers(&self, range: &Range<u64>) {
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         answers.retain(|(_, asked, _)| asked.end <= range.start || range.end <= asked.start);
     }
 
-    /// Waits until the budget has room for so many bytes.
+    /// Waits until the rate limit allows a load of `bytes` bytes.
     async fn pay(&self, bytes: u64) {
         if self.bytes_per_s_max == 0 {
             return;
@@ -272,7 +279,8 @@ impl ColdReads {
 }
 
 impl Reader {
-    /// Whether it goes on there: not before its last load, and not much behind it.
+    /// Returns true if `needed` continues this reader's scan, that is, it starts within one load
+    /// size of the end of the last load.
     fn is_asking(&self, needed: &Range<u64>) -> bool {
         let expected = self.at.saturating_sub(self.step)..=self.at + self.step;
         expected.contains(&needed.start)
@@ -288,7 +296,8 @@ mod tests {
         let world = sim::World::new(1);
         let clock = world.runtime(&world.node("broker")).clock;
         let reads = ColdReads::new(clock, &StoreConfig::default(), 0);
-        // Two queues begin side by side; from then on one finds loaded what the other has asked for.
+        // Two queues start at nearly the same offset. From then on, the second reader always finds
+        // its data loaded by the first.
         reads.step(&(2_000..3_000), u64::MAX);
         let (mut at, mut released) = (reads.step(&(1_000..2_000), u64::MAX).0.end, 0);
         while at < 1 << 30 {

@@ -1,4 +1,4 @@
-//! What an operator may set about the store, with units in the names and a check.
+//! The store's configuration and its validation.
 
 use message::delay::Levels;
 use message::property;
@@ -8,29 +8,33 @@ use crate::layout::{BLANK_HEAD_LEN, StorePaths};
 use crate::recovery_watch::RecoveryWatch;
 use crate::retention::Retention;
 
-/// What an acknowledgement waits for on this node's disk.
+/// The local durability that an acknowledgement waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FlushMode {
-    /// `SYNC_FLUSH`: promised is what survives power loss.
+    /// `SYNC_FLUSH`: a message is acknowledged after its fsync, so it survives a power loss.
     Sync,
-    /// `ASYNC_FLUSH`: promised is what was appended; power loss may take the last seconds.
+    /// `ASYNC_FLUSH`: a message is acknowledged once it is appended. A power loss may lose the last
+    /// few seconds of messages.
     #[default]
     Async,
 }
 
-/// The off-heap pool, `transientStorePoolEnable`: an acknowledgement means "in a private buffer of
-/// the process", and nothing is visible before it is committed to the page cache.
+/// The settings of the off-heap pool (`transientStorePoolEnable`). With the pool, a message is
+/// acknowledged once it is in a private buffer of the process, and becomes visible once it is
+/// committed to the page cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolConfig {
-    /// `transientStorePoolSize`: how many buffers, each of 16 MiB, or as long as the longest record
-    /// if that is more, or as a segment if that is less. Two or more: while one is committed,
-    /// another fills.
+    /// `transientStorePoolSize`: the number of buffers. Each has 16 MiB, raised to the maximum
+    /// record length and capped at the segment size. At least two are required, so that one can
+    /// fill while another is committed.
     pub buffers: u64,
-    /// `commitIntervalCommitLog`: the longest time from an append to its commit, in milliseconds …
+    /// `commitIntervalCommitLog`: the maximum time from an append to its commit, in milliseconds.
     pub commit_interval_ms: u64,
-    /// … `commitCommitLogThoroughInterval`: which is that time, too; the shorter one holds …
+    /// `commitCommitLogThoroughInterval`: a second limit on the time from an append to its commit,
+    /// in milliseconds. The shorter limit applies.
     pub commit_thorough_ms: u64,
-    /// … `commitCommitLogLeastPages`: unless so many pages of 4 KiB are there before.
+    /// `commitCommitLogLeastPages`: the number of pending 4 KiB pages that triggers a commit
+    /// immediately.
     pub commit_pages_least: u64,
 }
 
@@ -41,9 +45,9 @@ impl Default for PoolConfig {
 }
 
 impl PoolConfig {
-    /// The longest time from an append to its commit, in ms: what the end of a process may take.
-    /// RocketMQ looks once an interval and passes over less than the least pages until the thorough
-    /// interval is over; here the shorter of both ends the wait.
+    /// Returns the maximum time from an append to its commit in ms, which bounds what a process
+    /// crash can lose. RocketMQ checks once per interval and skips commits below the minimum page
+    /// count until the thorough interval has passed. Here the shorter of the two intervals applies.
     pub fn commit_delay_ms(&self) -> u64 {
         self.commit_interval_ms.min(self.commit_thorough_ms)
     }
@@ -52,97 +56,104 @@ impl PoolConfig {
 /// The settings of one store. The defaults are those of RocketMQ 4.9.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// The directory of the store, relative to the node's root; the empty string is that root.
+    /// The store's directory, relative to the node's root. The empty string means the node's root.
     pub root: String,
-    /// What of it is not below that directory.
+    /// The paths of the parts of the store that are outside `root`.
     pub paths: StorePaths,
     /// The length of a CommitLog segment in bytes; it bounds the size of a record.
     pub segment_size: u64,
-    /// How many entries of 20 bytes a ConsumeQueue file holds.
+    /// The number of 20-byte entries in a ConsumeQueue file.
     pub queue_segment_entries: u64,
     /// Whether messages are indexed by key.
     pub index_enabled: bool,
-    /// Slots of the hash table of an IndexFile, 4 bytes each.
+    /// The number of 4-byte hash slots in an IndexFile.
     pub index_slots: u32,
-    /// Entries of an IndexFile, 20 bytes each; the first is never used.
+    /// The number of 20-byte entries in an IndexFile. The first entry is never used.
     pub index_entries: u32,
-    /// What an acknowledgement waits for.
+    /// Whether an acknowledgement waits for an fsync.
     pub flush: FlushMode,
-    /// Asynchronous flush: the pause between two passes, in milliseconds.
+    /// Asynchronous flush: the interval between flushes, in milliseconds.
     pub flush_interval_ms: u64,
-    /// Asynchronous flush: a pass waits until so many pages of 4 KiB are dirty …
+    /// Asynchronous flush: the minimum number of dirty 4 KiB pages for a periodic flush.
     pub flush_pages_least: u64,
-    /// … but never longer than this after the first dirty byte, in milliseconds.
+    /// Asynchronous flush: the maximum time that dirty data waits for `flush_pages_least` to be
+    /// reached, in milliseconds.
     pub flush_thorough_ms: u64,
-    /// How long ConsumeQueue entries may stay dirty before they are synced and the checkpoint is
+    /// How long ConsumeQueue entries may stay dirty before they are fsynced and the checkpoint is
     /// written, in milliseconds.
     pub queue_flush_interval_ms: u64,
-    /// The most ConsumeQueue files that are open at once, over all queues.
+    /// The maximum number of open ConsumeQueue files, across all queues.
     pub queue_files_open_max: u64,
-    /// When more queues than this have entries to sync, one sync of the whole file system takes
-    /// the place of theirs.
+    /// If more queues than this are dirty, one sync of the whole file system replaces their
+    /// individual fsyncs.
     pub queue_syncs_max: u64,
-    /// Start after an unclean end: up to so many bytes that may not be durable are made so before
-    /// the store opens, more of them behind, while it serves already.
+    /// After an unclean shutdown, the maximum number of recovered bytes that are fsynced before the
+    /// store opens. A longer tail is fsynced in the background while the store serves requests.
     pub settle_len_max: u64,
-    /// The longest body that is taken, in bytes.
+    /// The maximum size of a message body in bytes.
     pub message_size_max: u64,
-    /// The off-heap pool; `None`: appends go to the mapping. It works under ASYNC_FLUSH only.
+    /// The off-heap pool, which is only used under ASYNC_FLUSH. If `None`, appends go directly to
+    /// the segments.
     pub pool: Option<PoolConfig>,
-    /// `warmMapedFileEnable`: whether all pages of the next segment are made and pinned when it is
-    /// prepared.
+    /// `warmMapedFileEnable`: whether all pages of a new segment are populated and pinned in
+    /// advance.
     pub warm: bool,
-    /// `directIoRingSize`, with `directIo`: appends bypass the page cache through a ring of this many bytes.
-    /// 0: they go to the page cache.
+    /// `directIoRingSize`: with `directIo`, appends bypass the page cache through a ring of this
+    /// many bytes. If 0, appends go to the page cache.
     pub ring_len: u64,
-    /// The number of bytes at the end of the log that the rate limit of cold reads does not apply to: with a ring,
-    /// what would otherwise be in the page cache. Under the limit a consumer could not catch up with a fast producer.
+    /// The number of bytes at the end of the log that are exempt from the cold read rate limit.
+    /// With a ring, this is the data that would otherwise be in the page cache. Without the
+    /// exemption, a consumer could not catch up with a fast producer.
     pub unbudgeted_len: u64,
-    /// Flow control, cause `FLUSH`: the most bytes that may be appended and not yet durable.
+    /// Flow control, cause `FLUSH`: the maximum number of bytes that are appended but not yet
+    /// durable.
     pub unflushed_bytes_max: u64,
-    /// Flow control, cause `FLUSH`: a sync that lasts longer than this, in milliseconds, says that
-    /// the device takes nothing.
+    /// Flow control, cause `FLUSH`: the device is considered stalled if an fsync takes longer than
+    /// this, in milliseconds.
     pub flush_stuck_ms_max: u64,
-    /// Flow control, cause `PAGE_CACHE`: an append lock held longer than this, in milliseconds,
-    /// says that a write into the mapping stands still; RocketMQ's `osPageCacheBusyTimeOutMills`.
+    /// Flow control, cause `PAGE_CACHE`: a write is considered stalled if the append lock is held
+    /// for longer than this, in milliseconds. RocketMQ's `osPageCacheBusyTimeOutMills`.
     pub lock_held_ms_max: u64,
     /// How long messages are kept and how full the disk may get.
     pub retention: Retention,
-    /// The messages of one read of which some are not in memory; RocketMQ's
+    /// The maximum number of messages in a read that needs data from the device. RocketMQ's
     /// `maxTransferCountOnMessageInDisk`.
     pub disk_read_count_max: u64,
-    /// The bytes of such a read; RocketMQ's `maxTransferBytesOnMessageInDisk`.
+    /// The maximum number of bytes in a read that needs data from the device. RocketMQ's
+    /// `maxTransferBytesOnMessageInDisk`.
     pub disk_read_bytes_max: u64,
-    /// How many reads may wait for the device at once; the others wait for their turn.
+    /// The maximum number of concurrent reads from the device. Further reads are queued.
     pub cold_reads_max: usize,
-    /// The most bytes per second that are read from the device for consumers; 0 sets no bound.
+    /// The maximum rate at which data is read from the device for consumers, in bytes per second. 0
+    /// means unlimited.
     pub cold_read_bytes_per_s_max: u64,
-    /// `messageDelayLevel`: how long messages of each delay level wait.
+    /// `messageDelayLevel`: the delay of each delay level.
     pub delay_levels: Levels,
-    /// How many delayed messages may be in memory, 16 bytes each and some more, before they go into
-    /// a file.
+    /// The maximum number of delay index entries (16 bytes each, plus overhead) kept in memory
+    /// before they are written to a file.
     pub delays_in_memory_max: u64,
-    /// Who watches how far the store's opening is.
+    /// Reports the progress of recovery while the store opens.
     pub recovery: RecoveryWatch,
-    /// What other copies of this log mean for it.
+    /// The role of replication in acknowledging messages and making them visible.
     pub copies: Copies,
-    /// Whether what the opening finds in the log is visible at once. Not where another copy may be
-    /// chosen to go on without it: then [`Store::agree`](crate::Store::agree) says how far.
+    /// Whether recovered records are visible immediately. Set this to false if another replica may
+    /// be elected without them. They then become visible through
+    /// [`Store::agree`](crate::Store::agree).
     pub shows_found: bool,
 }
 
-/// What other copies of a log mean for it.
+/// The role of replication in acknowledging messages and making them visible.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Copies {
-    /// Nothing is promised about them.
+    /// Replicas do not affect acknowledgements or visibility.
     #[default]
     Ignored,
-    /// A message is promised and visible only when [`Store::agree`](crate::Store::agree) has said that
-    /// enough of them hold it, besides what the flush mode asks for.
+    /// A message is acknowledged and visible only after the flush mode is satisfied and
+    /// [`Store::agree`](crate::Store::agree) has reported that enough replicas have it.
     Counted,
-    /// This log is one of them: it takes what
-    /// [`Store::append_copied`](crate::Store::append_copied) is given and nothing else, and shows it
-    /// as far as [`Store::agree`](crate::Store::agree) says.
+    /// This log is a replica. It accepts only records from
+    /// [`Store::append_copied`](crate::Store::append_copied), and makes them visible up to the
+    /// offset passed to [`Store::agree`](crate::Store::agree).
     Followed,
 }
 
@@ -186,35 +197,35 @@ impl Default for StoreConfig {
     }
 }
 
-/// The smallest segment that makes sense: one small record and the blank behind it.
+/// The minimum segment size, which fits one small record and a blank marker.
 const SEGMENT_SIZE_MIN: u64 = 1024;
 
-/// The longest topic in bytes that a record can name.
+/// The maximum length of a topic name in a record, in bytes.
 pub(crate) const TOPIC_LEN_MAX: u64 = 32_767;
-/// What of a record is neither body, topic nor properties is less than this, in bytes.
+/// An upper bound on the size of a record excluding its body, topic and properties, in bytes.
 const RECORD_HEAD_LEN_BOUND: u64 = 256;
 
-/// One buffer is committed while another fills.
+/// The pool needs two buffers, so that one can fill while another is committed.
 const POOL_BUFFERS_MIN: u64 = 2;
 
 impl StoreConfig {
-    /// The longest record that a segment of the configured size can hold.
+    /// Returns the length of the longest record that fits into a segment of the configured size.
     pub(crate) fn record_len_max(&self) -> u64 {
         self.segment_size - BLANK_HEAD_LEN
     }
 
-    /// No record that is taken is longer, whatever the segments' size.
+    /// Returns an upper bound on the length of any accepted record, regardless of the segment size.
     pub(crate) fn record_len_bound(&self) -> u64 {
         let variable = self.message_size_max + property::LEN_MAX as u64 + TOPIC_LEN_MAX;
         variable + RECORD_HEAD_LEN_BOUND
     }
 
-    /// The pool, if there is one and the flush mode lets it work.
+    /// Returns the pool's settings if the pool is configured and the flush mode allows it.
     pub fn pool_in_use(&self) -> Option<&PoolConfig> {
         self.pool.as_ref().filter(|_| self.flush == FlushMode::Async)
     }
 
-    /// Refuses settings with which nothing could be stored.
+    /// Rejects settings with which the store could not work.
     pub(crate) fn check(&self) -> Result<(), OpenError> {
         if self.segment_size < SEGMENT_SIZE_MIN {
             return Err(OpenError::Config {

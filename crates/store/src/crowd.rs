@@ -1,16 +1,16 @@
-//! Many small pieces of work that wait for the disk, some of them at a time.
+//! Runs many small disk operations with bounded concurrency.
 
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
 
-/// How many wait at once.
+/// The maximum number of operations in flight.
 const AT_ONCE_MAX: usize = 32;
 
-/// Does all of the work, also what comes after a failure.
+/// Runs all futures in `work` to completion, even if some of them fail.
 ///
 /// # Errors
-/// The first failure.
+/// Returns the first error.
 pub(crate) async fn all_of<F, E>(work: impl IntoIterator<Item = F>) -> Result<(), E>
 where
     F: Future<Output = Result<(), E>> + Send,
@@ -27,7 +27,7 @@ where
                     at += 1;
                     continue;
                 };
-                // In order, so that a run can be repeated.
+                // Preserve the polling order, so that simulated runs are reproducible.
                 drop(waiting.remove(at));
                 if result.is_ok() {
                     result = ended;

@@ -1,4 +1,4 @@
-//! What operators and producers see of delayed messages: which wait, and how one is taken back.
+//! Listing and recalling pending delayed messages.
 
 use bytes::Bytes;
 use message::record::{View, body_crc};
@@ -10,37 +10,37 @@ use crate::delay::{DelayIndex, Entry, Hold, cause_field};
 use crate::error::{AppendError, ReadError};
 use crate::store::Store;
 
-/// After so many messages others have their turn.
+/// The number of messages read between yields.
 const READ_AT_ONCE: u64 = 256;
 
-/// A message that waits for its time.
+/// A pending delayed message.
 #[derive(Clone, Debug)]
 pub struct Waiting {
-    /// When it is due, in ms.
+    /// The due time in ms.
     pub due_ms: u64,
-    /// Its record, as it stands in the log.
+    /// The message's record as it is stored in the log.
     pub record: Bytes,
     entry: Entry,
 }
 
 impl Store {
-    /// How many delayed messages wait.
+    /// Returns the number of pending delayed messages.
     pub fn delayed_count(&self) -> u64 {
         self.delays().index().len()
     }
 
-    /// Whether the log lost its end, and with it perhaps messages that had been delivered when they were
-    /// due: those wait again, whatever a table beside the log says.
+    /// Returns true if the log was truncated and may have lost the records of delivered messages.
+    /// Those messages are pending again, even if an external offset table marks them as delivered.
     pub fn lost_deliveries(&self) -> bool {
         self.delays().index().is_cut()
     }
 
-    /// Shows `look` the messages that wait and are due at `from_ms` or later, the earliest first,
-    /// until it returns false or `count_max` were shown. Returns whether it saw all. Damaged ones
-    /// are left out.
+    /// Calls `look` for each pending message that is due at or after `from_ms`, earliest first.
+    /// Stops when `look` returns false or after `count_max` messages, and skips corrupt messages.
+    /// Returns true if it reached the end.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Returns an error if the delay index or the log cannot be read.
     pub async fn each_delayed(
         &self,
         from_ms: u64,
@@ -72,12 +72,12 @@ impl Store {
         Ok(true)
     }
 
-    /// Takes a message back: it will not be delivered. Gives the end of the record that says so,
-    /// which counts once it is promised; `None` when the message is delivered already, or about to
-    /// be.
+    /// Recalls a delayed message, so that it is never delivered. Returns the end offset of the
+    /// recall record. The recall may be acknowledged once [`Store::promised`] reaches that offset.
+    /// Returns `None` if the message has been delivered or is being delivered.
     ///
     /// # Errors
-    /// The store takes nothing; the message will be delivered.
+    /// Returns an error if the store rejects the recall record. The message stays pending.
     pub async fn recall(&self, waiting: &Waiting) -> Result<Option<u64>, AppendError> {
         let index = self.delays().index();
         if index.hold(&waiting.entry) != Hold::Held {
@@ -98,10 +98,10 @@ impl Store {
         }
     }
 
-    /// Appends the record that ends the wait. RocketMQ 5 reads it, too: it takes the message with
-    /// this unique key out of its wheel.
+    /// Appends the recall record. RocketMQ 5 also understands this record and removes the message
+    /// with the same unique key from its timer wheel.
     fn append_recall(&self, waiting: &Waiting) -> Result<u64, AppendError> {
-        // It was parsed when it was read.
+        // This cannot fail, because the record was validated when it was read.
         let Ok(view) = View::parse(&waiting.record) else { return Err(AppendError::ZeroByte) };
         let text = |name| view.property(name).unwrap_or_default();
         let due = waiting.due_ms.to_string();
@@ -115,7 +115,8 @@ impl Store {
         for (name, value) in pairs {
             properties.extend_from_slice(name.as_bytes());
             properties.push(1);
-            // An empty value would be none, and the record a message.
+            // An empty value would read as a missing property, which would turn the recall record
+            // into a delayed message.
             properties.extend_from_slice(if value.is_empty() { b"-" } else { value });
             properties.push(2);
         }
@@ -138,7 +139,8 @@ impl Store {
     }
 }
 
-/// A message that is not delivered while somebody takes it back.
+/// Suspends the delivery of a message during its recall. Dropping this releases the hold unless the
+/// recall was appended.
 struct Held<'a> {
     index: &'a DelayIndex,
     entry: Entry,

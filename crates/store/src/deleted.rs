@@ -1,12 +1,12 @@
-//! Messages that an operator deleted with their topic, and that the log still holds.
+//! Tracks the messages of deleted topics whose records are still in the log.
 //!
-//! A queue that was deleted keeps nothing but the number of its next message: whatever stands before
-//! it is never shown again. Scenario that this is for: 1. topic T is deleted; 2. the broker stops, and
-//! starts again; 3. T is created again. The log still has its old messages, and recovery fills queues
-//! from the log.
+//! A deleted queue keeps only its next offset, and messages below that offset are never served
+//! again. This must be persisted because recovery rebuilds queues from the log. Otherwise the old
+//! messages would reappear if a topic is deleted, the broker restarts, and the topic is created
+//! again.
 //!
-//! *Invariant:* the file says it before the first entry goes, so a deletion that a crash cuts short
-//! is finished by the next start.
+//! *Invariant:* `deleted.json` is durable before the first queue file is removed, so the next
+//! startup completes a deletion that a crash interrupted.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,18 +19,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::consume_queue::Queue;
 
-/// The file: `{"topics":{"T":{"0":5}}}`, by topic and queue the first place that counts.
+/// The contents of `deleted.json`, such as `{"topics":{"T":{"0":5}}}`: the first offset that is not
+/// deleted, by topic and queue id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deleted {
     topics: BTreeMap<String, BTreeMap<u32, u64>>,
 }
 
 impl Deleted {
-    /// What the file holds; nothing when there is none.
+    /// Reads the file. A missing file yields an empty list. So does a corrupt file, which is
+    /// logged, because the reappearance of deleted messages does not justify refusing to start.
     ///
     /// # Errors
-    /// What the disk says. A file that cannot be understood is reported: messages that were deleted
-    /// come back, which is no reason to serve nobody.
+    /// Returns an error if the file exists but cannot be read.
     pub(crate) async fn read(disk: &Disk, path: &str) -> io::Result<Self> {
         match disk.read(path).await {
             Ok(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
@@ -43,13 +44,13 @@ impl Deleted {
         }
     }
 
-    /// The first place of the queue that counts; 0 when none was deleted.
+    /// Returns the queue's first offset that is not deleted, or 0 if nothing was deleted.
     pub(crate) fn first(&self, topic: &str, queue_id: u32) -> u64 {
         let first = self.topics.get(topic).and_then(|queues| queues.get(&queue_id));
         first.copied().unwrap_or(0)
     }
 
-    /// Every queue of which something was deleted, and its first place that counts.
+    /// Returns each queue that has deleted messages, with its first offset that is not deleted.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&str, u32, u64)> {
         let queues = self.topics.iter().flat_map(|(topic, queues)| {
             queues.iter().map(move |(queue_id, first)| (topic.as_str(), *queue_id, *first))
@@ -63,10 +64,10 @@ impl Deleted {
         *known = first.max(*known);
     }
 
-    /// What a text says that [`Deleter::text`] gave.
+    /// Decodes the JSON returned by [`Deleter::text`].
     ///
     /// # Errors
-    /// It is another one.
+    /// Returns an error if `text` is not such JSON.
     pub(crate) fn decode(text: &[u8]) -> io::Result<Self> {
         serde_json::from_slice(text).map_err(io::Error::from)
     }
@@ -80,46 +81,46 @@ impl Deleted {
 pub(crate) struct Deleter {
     disk: Disk,
     path: String,
-    /// What the file holds. Held while it is written: one change after the other.
+    /// The current contents of the file. The lock is held during a write, which serializes changes.
     written: tokio::sync::Mutex<Deleted>,
-    /// The same as a text.
+    /// The current contents of the file as JSON.
     text: Mutex<Bytes>,
     leaving: Leaving,
 }
 
-/// Queues whose files are to go. Dispatch removes them, because it is the one who writes them.
+/// The queues whose files must be removed. Dispatch removes them, because it is their only writer.
 #[derive(Default)]
 pub(crate) struct Leaving {
     queues: Mutex<Vec<(Arc<Queue>, u64)>>,
-    /// How often queues were added, and how many of those times dispatch is done with.
+    /// The number of removal requests so far, and the number that dispatch has completed.
     pub(crate) asked: Watermark,
     done: Watermark,
 }
 
 impl Deleter {
-    /// Goes on from what the file holds.
+    /// Creates a deleter. `written` is the current contents of the file.
     pub(crate) fn new(disk: Disk, path: String, written: Deleted) -> Self {
         let text = Mutex::new(written.encode().into());
         let written = tokio::sync::Mutex::new(written);
         Self { disk, path, written, text, leaving: Leaving::default() }
     }
 
-    /// What the file holds.
+    /// Returns the current contents of the file as JSON.
     pub(crate) fn text(&self) -> Bytes {
         self.text.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What dispatch has to remove.
+    /// Returns the removals that dispatch must perform.
     pub(crate) fn leaving(&self) -> &Leaving {
         &self.leaving
     }
 
-    /// Deletes every message of these queues before the given places: when it returns, none of them
-    /// is ever shown again. Their files go a little later; the number returned says when, see
-    /// [`Leaving::gone`].
+    /// Deletes the messages of each queue below the offset paired with it. After this returns, they
+    /// are never served again. The files are removed later, when [`PendingRemovals::completed`]
+    /// reaches the returned number.
     ///
     /// # Errors
-    /// What the disk says; nothing is deleted then.
+    /// Returns an error if the file cannot be written. Nothing is deleted in that case.
     pub(crate) async fn delete(&self, queues: Vec<(Arc<Queue>, u64)>) -> io::Result<u64> {
         let mut written = self.written.lock().await;
         let mut next = written.clone();
@@ -146,19 +147,20 @@ impl Leaving {
         number
     }
 
-    /// Those that are still to go, and the number of the last time that some were added.
+    /// Returns the queues whose files must still be removed, and the number of the latest request.
     pub(crate) fn all(&self) -> (Vec<(Arc<Queue>, u64)>, u64) {
         let waiting = self.locked();
         (waiting.clone(), self.asked.reached())
     }
 
-    /// The first `count` of them are gone, and so is what was asked for until `number`.
+    /// Records that the files of the first `count` queues are removed, which completes all requests
+    /// up to `number`.
     pub(crate) fn went(&self, count: usize, number: u64) {
         self.locked().drain(..count);
         self.done.raise_to(number);
     }
 
-    /// Rises to the number of each deletion whose files are gone.
+    /// Returns a watermark that advances to a request's number once its files are removed.
     pub(crate) fn gone(&self) -> &Watermark {
         &self.done
     }

@@ -1,4 +1,4 @@
-//! The one task that delivers what is due.
+//! The task that delivers delayed messages when they are due.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,35 +16,38 @@ use crate::delay::{Entry, Event, Next, SaveError, Saved, cause_field, note};
 use crate::error::AppendError;
 use crate::store::Store;
 
-/// How many messages are read and appended in one go.
+/// The maximum number of messages read and appended in one batch.
 const BATCH_MAX: usize = 1024;
-/// The longest sleep: a wall clock that is set forward makes messages due, and nobody tells.
+/// The maximum sleep time. A forward jump of the wall clock can make messages due without any
+/// notification.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
-/// The pause after the store took nothing: it is busy, or its disk is full.
+/// The backoff after the store rejected an append because it is busy or its disk is full.
 const PAUSE_WHILE_BUSY: Duration = Duration::from_millis(200);
-/// How far RocketMQ has delivered the delayed messages of a store.
+/// RocketMQ's progress in delivering the delayed messages of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DelayProgress {
-    /// By delay level, the first place in its queue that is not delivered: `delayOffset.json`.
+    /// For each delay level, the first undelivered offset in its queue, from `delayOffset.json`.
     pub levels: BTreeMap<u32, QueueOffset>,
-    /// Messages with a time of their own are delivered that were due before this, in ms …
+    /// Timer messages count as delivered if they were due before this time, in ms, and are below
+    /// `timers_read_to`. This is the first word of RocketMQ 5's `timercheck` file.
     pub timers_ms: u64,
-    /// … and stand before this place in their queue. RocketMQ 5 says both in the first and the third
-    /// word of its `timercheck`.
+    /// The offset up to which RocketMQ has read the timer queue. This is the third word of RocketMQ
+    /// 5's `timercheck` file.
     pub timers_read_to: QueueOffset,
 }
 
 impl Store {
     /// Delivers delayed messages when they are due, until `stop` is raised or the store fails. Call
-    /// it once, on the broker that takes messages.
+    /// this once, on the broker that accepts writes.
     ///
-    /// A message is never delivered before its time by this node's clock. What became due earlier
-    /// is delivered at once. One that cannot be delivered holds up no other.
+    /// A message is never delivered before its due time by this node's clock. Overdue messages are
+    /// delivered immediately. A message that cannot be delivered does not block others.
     ///
-    /// `progress` says what RocketMQ has delivered while this store was its own: its deliveries name
-    /// no cause.
+    /// `progress` describes what RocketMQ delivered while it owned this store. It is needed because
+    /// RocketMQ's delivery records do not refer to the original message.
     pub async fn keep_delivering(&self, progress: &DelayProgress, stop: &Stop) {
-        // What was delivered before the last end is known once recovery has dispatched it.
+        // Deliveries from before the restart are only known once the recovered records are
+        // dispatched.
         let Either::Right(Ok(())) = race(stop.stopped(), self.caught_up()).await else { return };
         if !self.delays().index().is_complete() {
             let found = self.left_by_rocketmq(&progress.levels).await;
@@ -68,8 +71,8 @@ impl Store {
                 let Either::Right(_) = race(stop.stopped(), woken).await else { return };
                 continue;
             }
-            // Until there is a file that says so, the next start takes what was delivered for what
-            // RocketMQ has left.
+            // Write a manifest before the first delivery. Without one, the next startup would
+            // assume a RocketMQ store and redeliver these messages.
             if let Err(error) = self.delays().begin().await {
                 if let SaveError::Closed(_) = error {
                     return;
@@ -96,13 +99,14 @@ impl Store {
         }
     }
 
-    /// How many delayed messages could not be delivered for minutes and are set aside until the next
-    /// start.
+    /// Returns the number of delayed messages whose delivery kept failing for minutes and that are
+    /// set aside until the next startup.
     pub fn delays_set_aside(&self) -> usize {
         self.delays().index().aside_count()
     }
 
-    /// What waits in the queues of a store that RocketMQ has left, before what dispatch shows.
+    /// Reads the pending messages from the schedule queues of a store taken over from RocketMQ, up
+    /// to the log offset from which dispatch feeds the index.
     async fn left_by_rocketmq(&self, progress: &BTreeMap<u32, QueueOffset>) -> Vec<Entry> {
         let mut found = Vec::new();
         for queue in self.queues().into_iter().filter(|queue| queue.topic() == topic::SCHEDULE) {
@@ -127,9 +131,9 @@ impl Store {
         found
     }
 
-    /// The waiting message that an entry of its queue leads to. When it is due stands in its
-    /// record; after a crash RocketMQ may have put something else into the entry. One that cannot
-    /// be read is due at once, and reported then.
+    /// Builds the index entry for a schedule queue entry. The due time is computed from the record,
+    /// because after a crash RocketMQ may have stored a different value in the queue entry. An
+    /// unreadable message is due immediately, and its delivery reports the error.
     async fn waiting_at(&self, entry: &QueueEntry, level: u32) -> Entry {
         let mut events = Vec::new();
         if let Ok(Some(record)) = self.message_at(PhysicalOffset(entry.physical)).await
@@ -144,14 +148,15 @@ impl Store {
         parked.unwrap_or(Entry { due_ms: 0, physical: entry.physical, kind: level as u16 })
     }
 
-    /// Saves what waits, and says by delay level how far its queue is delivered: what RocketMQ needs
-    /// to go on with this store. `known` is what was said last. `None` when that is not known yet.
+    /// Saves the delay index and returns the delivered offset of each delay level's queue, which
+    /// RocketMQ needs to take over this store. `known` is the previous result. Returns `None` if
+    /// the progress is not known yet.
     ///
-    /// A level's place is that of the first message that was not due when the index was saved; as
-    /// all that was due before is durably delivered, RocketMQ leaves none out.
+    /// A level's offset is that of its first message that was not yet due when the index was saved.
+    /// All earlier messages are durably delivered, so RocketMQ skips none.
     ///
     /// # Errors
-    /// The disk refuses, or the store has failed.
+    /// Returns an error if an I/O operation fails or the store has failed.
     pub async fn delay_progress(
         &self,
         known: &BTreeMap<u32, QueueOffset>,
@@ -170,7 +175,8 @@ impl Store {
                 && *place < queue.max_offset()
                 && entry.physical < position
             {
-                // A hash of tags instead of a time: the entry is one that RocketMQ wrote anew.
+                // If RocketMQ rebuilt the queue, the entry contains a tags hash instead of the due
+                // time.
                 let is_time = entry.tags_code > i64::from(i32::MAX);
                 let due_ms = match is_time {
                     true => entry.tags_code as u64,
@@ -185,7 +191,8 @@ impl Store {
         Ok(Some(progress))
     }
 
-    /// By delay level, the offset in the log before which nothing waits any more.
+    /// Returns, for each delay level, the log offset below which RocketMQ has delivered all
+    /// messages.
     async fn delivered_elsewhere(
         &self,
         progress: &BTreeMap<u32, QueueOffset>,
@@ -198,14 +205,14 @@ impl Store {
         delivered
     }
 
-    /// The offset in the log of the first message of a queue that RocketMQ has not read, when its next
-    /// one has the place `at`. 0 when nobody knows: then messages may come again.
+    /// Returns the log offset of the message at queue offset `at`, the first one that RocketMQ has
+    /// not read. Returns 0 if it is unknown, in which case messages may be redelivered.
     async fn first_unread(&self, topic: &str, queue_id: u32, at: QueueOffset) -> u64 {
         let queue = self.find_queue(topic, queue_id);
         let Some(queue) = queue.filter(|queue| at > queue.min_offset()) else { return 0 };
         match queue.queue().entry(at.0).await {
             Ok(Some(entry)) => entry.physical,
-            // All of it, up to what stood there when RocketMQ ended.
+            // RocketMQ read the whole queue, so everything in the recovered log is covered.
             Ok(None) => self.found_to(),
             Err(error) => {
                 tracing::error!(topic, queue_id, %error, "delayed messages may come again");
@@ -214,7 +221,8 @@ impl Store {
         }
     }
 
-    /// Returns when something is to be done, unless a message comes that is due earlier.
+    /// Sleeps until the next message or retry is due. The caller must also watch for newly added
+    /// messages that are due earlier.
     async fn until_next(&self, now: Monotonic) {
         let Next { due_ms, retry_at, is_unsure } = self.delays().index().next();
         let until_sure = is_unsure.then_some(PAUSE_WHILE_BUSY);
@@ -227,11 +235,11 @@ impl Store {
         }
     }
 
-    /// Appends copies of `due` to the topics they are meant for. What could not be appended is back
-    /// in the index afterwards.
+    /// Appends copies of the `due` messages to their destination topics. Messages that could not be
+    /// appended are returned to the index.
     ///
     /// # Errors
-    /// Why the store takes nothing at the moment.
+    /// Returns the error with which the store currently rejects appends.
     async fn deliver(&self, due: &[Entry]) -> Result<(), AppendError> {
         let mut records = Vec::with_capacity(due.len());
         for entry in due {
@@ -246,13 +254,13 @@ impl Store {
         {
             let mut appender = self.appender();
             for (entry, record, queue) in records.by_ref() {
-                // A clock that has just been set back: it is not due any more.
+                // The clock has just stepped back, so the message is no longer due.
                 if appender.store_timestamp() < entry.due_ms {
                     self.delays().index().put_back(entry);
                     continue;
                 }
                 match append_copy(&mut appender, entry, record, queue) {
-                    // When it was due is unknown.
+                    // The due time is unknown, so no lateness is recorded.
                     Ok(()) if entry.due_ms == 0 => {}
                     Ok(()) => {
                         let late_ms = appender.store_timestamp().saturating_sub(entry.due_ms);
@@ -280,7 +288,7 @@ impl Store {
         outcome
     }
 
-    /// The record of a waiting message, and the queue that it is meant for: looked up before the
+    /// Reads the record of a pending message and looks up its destination queue. Called before the
     /// append lock is taken.
     async fn waiting_record(&self, entry: &Entry) -> Result<(Bytes, QueueHandle), String> {
         let record = self.message_at(PhysicalOffset(entry.physical)).await;
@@ -293,7 +301,7 @@ impl Store {
         Ok((record, queue))
     }
 
-    /// One message could not be delivered: it is tried again later, and in the end set aside.
+    /// Records a failed delivery. The message is retried later and eventually set aside.
     fn not_delivered(&self, entry: &Entry, cause: &str) {
         let offset = entry.physical;
         match self.delays().index().fail(entry, self.clock().monotonic()) {
@@ -309,14 +317,14 @@ impl Store {
     }
 }
 
-/// Appends the copy of one record that is due.
+/// Appends the copy of a due message to its destination queue.
 fn append_copy(
     appender: &mut Appender<'_>,
     entry: &Entry,
     record: &Bytes,
     queue: &QueueHandle,
 ) -> Result<(), AppendError> {
-    // It was parsed when it was read.
+    // This cannot fail, because the record was validated when it was read.
     let Ok(view) = View::parse(record) else { return Err(AppendError::ZeroByte) };
     appender.append(&Append {
         queue,
@@ -334,7 +342,7 @@ fn append_copy(
     Ok(())
 }
 
-/// The topic and queue that a waiting message is meant for.
+/// Returns the destination topic and queue id of a delayed message.
 fn destination<'a>(view: &View<'a>) -> Option<(&'a str, u32)> {
     let topic = std::str::from_utf8(view.property(property::REAL_TOPIC)?).ok()?;
     let queue_id = std::str::from_utf8(view.property(property::REAL_QID)?).ok()?;

@@ -1,17 +1,17 @@
-//! What keeps appends away from a disk that is nearly full.
+//! Blocks appends while a disk is nearly full.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Whose files have no room. Each has a bit of its own, and one never clears the other's: a check
-/// of the log's partition alone says nothing about the queues' (RocketMQ #7574 and its flag that
-/// the log's check cleared for both).
+/// A part of the store whose disk can be full. Each has its own flag, because free space on the
+/// log's partition implies nothing about the queues' partition. In RocketMQ #7574, the log's check
+/// cleared a flag that both shared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Partition {
-    /// The CommitLog's: above `diskSpaceWarningLevelRatio`.
+    /// The CommitLog's disk is above `diskSpaceWarningLevelRatio`.
     Log,
-    /// The ConsumeQueues': one of them could not be written.
+    /// A ConsumeQueue could not be written for lack of space.
     Queues,
-    /// One of those that hold other parts of the store: above `diskSpaceWarningLevelRatio`.
+    /// A disk that stores another part of the store is above `diskSpaceWarningLevelRatio`.
     Elsewhere,
 }
 
@@ -26,7 +26,7 @@ impl Partition {
         }
     }
 
-    /// What a producer is told.
+    /// Returns the reason that is reported to producers.
     pub(crate) fn cause(self) -> &'static str {
         match self {
             Self::Log => "the disk is fuller than diskSpaceWarningLevelRatio",
@@ -39,12 +39,12 @@ impl Partition {
     }
 }
 
-/// Which partitions are full.
+/// The set of partitions that are full.
 #[derive(Debug, Default)]
 pub(crate) struct Guard(AtomicU32);
 
 impl Guard {
-    /// Notes whether one has room.
+    /// Marks `partition` as full or not, and logs any change.
     pub(crate) fn set(&self, partition: Partition, is_full: bool) {
         let bit = partition.bit();
         let before = if is_full {
@@ -60,7 +60,7 @@ impl Guard {
         }
     }
 
-    /// One that is full, if any: nothing is appended then.
+    /// Returns a full partition, if there is one. Appends are rejected in that case.
     pub(crate) fn full(&self) -> Option<Partition> {
         match self.0.load(Ordering::Relaxed) {
             0 => None,

@@ -1,7 +1,7 @@
-//! Dispatch: from the log to the queues, never past what may be visible.
+//! Dispatch: builds the ConsumeQueues and indexes from the log, up to the `visible` watermark.
 //!
-//! *Invariant:* nothing is visible before it is owed. The one limit stands in
-//! [`Dispatcher::catch_up`].
+//! *Invariant:* a message is never visible before it may be acknowledged. [`Dispatcher::catch_up`]
+//! enforces this limit.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,49 +27,50 @@ use crate::index::{Gather, Index};
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
 
-/// How many bytes of the log are read at once.
+/// The number of log bytes read at a time.
 const CHUNK_LEN_MAX: u64 = 1 << 20;
-/// When so many entries are gathered they are written, whatever is left of the chunk …
+/// Buffered entries are written once there are this many, even in the middle of a chunk.
 const ENTRIES_AT_ONCE: u64 = 64 << 10;
-/// … or so many, 20 MiB, when they are for more queues than [`QUEUES_AT_ONCE`].
+/// The limit on buffered entries (20 MiB) when they belong to more than [`QUEUES_AT_ONCE`] queues.
 const ENTRIES_GATHERED_MAX: u64 = 1 << 20;
-/// So many queues are written before dispatch looks for new messages.
+/// The number of queues written before dispatch checks for new messages.
 const QUEUES_AT_ONCE: usize = 256;
-/// How long entries for more queues than that are gathered before they are written.
+/// How long entries are buffered before a write when they belong to more than [`QUEUES_AT_ONCE`]
+/// queues.
 const GATHER_TIME: Duration = Duration::from_millis(500);
-/// A busy log's entries are written so often, and shown long before: a write costs as much for hundreds of
-/// them as for one.
+/// The interval between writes of queue entries on a busy log. The entries are visible much
+/// earlier. Writing hundreds of entries costs about as much as writing one.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
-/// The properties that dispatch needs of every message, found in one walk.
+/// The properties that dispatch needs from every message. They are found in a single pass.
 const LOOKED_UP: [&str; 3] = [property::TAGS, property::UNIQ_KEY, property::KEYS];
-/// The pause before the disk is tried again.
+/// The backoff after an I/O error.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// How far dispatch is, for the checkpoint and for those who wait.
+/// The progress of dispatch, shared with the checkpointer and with waiters.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// The end of the last record that was dispatched.
     pub(crate) position: Watermark,
     snapshot: Mutex<Snapshot>,
-    /// Half messages whose committed messages were met while recovery was dispatched.
+    /// The log offsets of the half messages whose commits were found in the recovered records.
     committed: Mutex<BTreeSet<u64>>,
 }
 
-/// One moment of dispatch, consistent in itself.
+/// A consistent snapshot of the dispatch state.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Snapshot {
     /// The end of the last record that was dispatched.
     pub(crate) position: u64,
-    /// The sum of the ends of all queues at that moment.
+    /// The sum of all queues' end offsets at `position`.
     pub(crate) queue_entries: u64,
-    /// What the index held at that moment.
+    /// The state of the key index at `position`.
     pub(crate) index: IndexMark,
-    /// The store timestamp of that record in ms.
+    /// The store timestamp of the last dispatched record, in ms.
     pub(crate) store_timestamp: u64,
 }
 
 impl Progress {
-    /// Where dispatch is.
+    /// Returns the latest snapshot.
     pub(crate) fn snapshot(&self) -> Snapshot {
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -88,23 +89,24 @@ impl Progress {
     }
 }
 
-/// [`QUEUES_AT_ONCE`]; the simulator has no hundreds of queues.
+/// Returns [`QUEUES_AT_ONCE`], or sometimes 1 in the simulator, whose runs do not have hundreds of
+/// queues.
 fn queues_at_once() -> usize {
     if runtime::buggify!("store: two queues are many") { 1 } else { QUEUES_AT_ONCE }
 }
 
-/// Why a record was not dispatched.
+/// An error from dispatching a record.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DispatchError {
-    /// The disk refused: worth another try.
+    /// An I/O error, which can be retried.
     #[error("a ConsumeQueue or an IndexFile could not be written: {0}")]
     Disk(#[from] io::Error),
-    /// What stands in the log is no record of this log.
+    /// The log contains no valid record at `offset`.
     #[error("offset {offset} of the CommitLog cannot be dispatched: {cause}")]
     Damaged { offset: u64, cause: String },
 }
 
-/// The one writer of all queues and of the index.
+/// The only writer of the queues and the key index.
 pub(crate) struct Dispatcher {
     log: Arc<CommitLog>,
     queues: Arc<Queues>,
@@ -112,26 +114,26 @@ pub(crate) struct Dispatcher {
     index: Gather,
     levels: Levels,
     delays: Arc<DelayIndex>,
-    /// What the gathered records change about delayed messages.
+    /// The effects of the buffered records on the delay index.
     delay_events: Vec<delayed::Event>,
     progress: Arc<Progress>,
     at: Snapshot,
-    /// The end of what recovery found; `None` once it is dispatched.
+    /// The end offset of the recovered records. `None` once they are all dispatched.
     found_to: Option<u64>,
     /// Queues with entries that are not visible yet.
     hidden: Vec<Arc<Queue>>,
-    /// Queues with entries that are not written yet: gathered in the order of the log and written
-    /// many at a time, because a write for each would cost more than everything else here.
+    /// Queues with entries that are not written yet. Entries are buffered in log order and written
+    /// in batches, because one write per entry would dominate the cost of dispatch.
     unwritten: Vec<Arc<Queue>>,
-    /// Whether some of them are being written, and no others should wait for that.
+    /// Whether queues are being written. New entries must not have to wait for that write.
     is_writing: bool,
-    /// When the last of them were written.
+    /// The time of the last write of queue entries.
     written_at: Option<Monotonic>,
     known: Known,
 }
 
 impl Dispatcher {
-    /// A dispatcher that goes on at `at`.
+    /// Creates a dispatcher that resumes from `at`.
     pub(crate) fn new(
         log: Arc<CommitLog>,
         (queues, index, deleter): (Arc<Queues>, Arc<Index>, Arc<Deleter>),
@@ -160,17 +162,18 @@ impl Dispatcher {
         }
     }
 
-    /// How far it is.
+    /// Returns the shared progress of this dispatcher.
     pub(crate) fn progress(&self) -> &Arc<Progress> {
         &self.progress
     }
 
-    /// Dispatches whatever becomes visible, until it is stopped or nothing more will.
+    /// Dispatches records as they become visible, until `stop` is raised or the log is closed.
     pub(crate) async fn keep_dispatching(mut self, clock: Clock, stop: Stop) {
         let visible = self.log.visible().clone();
         loop {
             self.note_caught_up();
-            // From what is written, not from what is gathered: a full disk may lie between.
+            // Wait relative to the written position, not the buffered one, so that entries left
+            // unwritten by a full disk are retried.
             let more = visible.wait(self.progress.position.reached() + 1);
             let deleter = self.deleter.clone();
             let leaving = deleter.leaving().asked.wait(deleter.leaving().gone().reached() + 1);
@@ -199,8 +202,8 @@ impl Dispatcher {
         }
     }
 
-    /// Lets the files of deleted queues go. Nobody else writes them, so here nobody is in the middle
-    /// of it.
+    /// Removes the files of deleted queues. Dispatch is their only writer, so no write can be in
+    /// flight here.
     async fn let_go(&mut self) -> io::Result<()> {
         let (queues, number) = self.deleter.leaving().all();
         for (queue, first) in &queues {
@@ -210,7 +213,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Tells the queues once everything that recovery found is dispatched.
+    /// Notifies the queues once all recovered records are dispatched.
     fn note_caught_up(&mut self) {
         let position = self.progress.position.reached();
         if self.found_to.take_if(|found_to| position >= *found_to).is_some() {
@@ -219,12 +222,12 @@ impl Dispatcher {
         }
     }
 
-    /// Shows everything that is visible by now, or less when it is stopped, and writes it.
+    /// Dispatches all currently visible records, or fewer if `stop` is raised, and writes their
+    /// entries.
     ///
-    /// A queue shows an entry as soon as it is gathered in memory. Scenario that this is for: 1.
-    /// producers write to 10,000 queues, and only some of their files can be open; 2. to write an
-    /// entry for each of them takes a second; 3. a message of another queue, which comes meanwhile,
-    /// must not wait for that.
+    /// An entry is published as soon as it is buffered. With 10,000 active queues and only some of
+    /// their files open, writing one entry to each takes about a second. A message that arrives for
+    /// another queue meanwhile must not wait for that.
     async fn catch_up(&mut self, clock: &Clock, stop: &Stop) -> Result<(), DispatchError> {
         let mut gathered = self.gather(stop).await;
         let now = clock.monotonic();
@@ -236,13 +239,14 @@ impl Dispatcher {
         if gathered.is_ok() && next_write > now {
             gathered = self.gather_until(next_write, clock, stop).await;
         }
-        // Also after an error: what was gathered before it is complete.
+        // Write even after an error, because the entries buffered before it are complete.
         self.write_gathered(stop, &mut gathered).await?;
         self.written_at = Some(clock.monotonic());
         gathered
     }
 
-    /// Gathers what is visible by now, and shows it. Ends early when there is enough to write.
+    /// Buffers and publishes the entries of all currently visible records. Stops early if the
+    /// buffers are full.
     async fn gather(&mut self, stop: &Stop) -> Result<(), DispatchError> {
         let limit = self.log.visible().reached();
         while self.at.position < limit && !stop.is_stopped() && !self.has_enough() {
@@ -255,14 +259,14 @@ impl Dispatcher {
                 other => other?,
             }
             if self.at.position < limit {
-                // After a restart there may be gigabytes to go.
+                // Yield between chunks, because after a restart there may be gigabytes to dispatch.
                 give_way().await;
             }
         }
         Ok(())
     }
 
-    /// Gathers on before anything is written, unless there is enough to write.
+    /// Keeps buffering entries until `end`, or until the buffers are full.
     async fn gather_until(
         &mut self,
         end: Monotonic,
@@ -270,7 +274,7 @@ impl Dispatcher {
         stop: &Stop,
     ) -> Result<(), DispatchError> {
         let log = self.log.clone();
-        // One timer for all turns: setting one wakes a thread.
+        // Reuse one timer for all iterations, because setting a timer wakes a thread.
         let mut time_is_up = clock.sleep_until(end);
         while !self.has_enough() {
             let more = race(log.visible().wait(self.at.position + 1), &mut time_is_up);
@@ -282,12 +286,12 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Whether there are entries for more queues than are written at once.
+    /// Returns true if more queues have unwritten entries than are written in one batch.
     fn is_spread(&self) -> bool {
         self.unwritten.len() > queues_at_once()
     }
 
-    /// Whether no more may be gathered before some of it is written.
+    /// Returns true if the buffers must be written before more entries are added.
     fn has_enough(&self) -> bool {
         let gathered = self.queues.gathered();
         let is_spread = self.is_writing || self.unwritten.len() > QUEUES_AT_ONCE;
@@ -295,21 +299,22 @@ impl Dispatcher {
             || gathered >= if is_spread { ENTRIES_GATHERED_MAX } else { ENTRIES_AT_ONCE }
     }
 
-    /// Shows what was gathered and wakes who waits for it.
+    /// Makes the buffered entries visible and wakes waiting consumers.
     fn show(&mut self) {
         self.hidden.drain(..).for_each(|queue| queue.show());
-        // A key is found no earlier than its message.
+        // Publish keys after the queue entries, so that a key is never found before its message is
+        // visible.
         self.index.show();
         self.delays.apply(&mut self.delay_events, self.at.position);
     }
 
-    /// Whether what stands at the position was durable: then it is damaged, and not what a failed
-    /// sync has left.
+    /// Returns true if the current position is durable. Invalid data there is corruption, not the
+    /// result of a failed fsync.
     fn is_durable(&self) -> bool {
         self.at.position < self.log.flushed().reached()
     }
 
-    /// Goes on behind what cannot be read, which was durable once.
+    /// Quarantines the corrupt range at the current position and skips it.
     fn step_over(&mut self, cause: &str) -> io::Result<()> {
         let (from, durable_to) = (self.at.position, self.log.flushed().reached());
         let to = next_sound(self.log.segments(), from + 1, durable_to)?;
@@ -318,10 +323,9 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Writes the keys and the entries that are gathered by now; what comes meanwhile is gathered
-    /// and shown in between, unless `gathered` says that this has failed. Only when all are written
-    /// is dispatch as far as it was when this began: a checkpoint in between still says where it was
-    /// before.
+    /// Writes the currently buffered keys and entries. Between batches it buffers and publishes new
+    /// records, unless `buffered` contains an error. The shared progress advances only after all
+    /// the initial entries are written, so a concurrent checkpoint still records the old position.
     async fn write_gathered(
         &mut self,
         stop: &Stop,
@@ -361,7 +365,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Gathers the entries of records of one segment, at most to `limit`.
+    /// Buffers the entries for one chunk of records from one segment, stopping at `limit`.
     fn chunk(&mut self, limit: u64) -> Result<(), DispatchError> {
         let from = self.at.position;
         if let Some(to) = self.log.quarantine().end_of(from) {
@@ -417,7 +421,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// The first `needed` bytes of `rest`, for a record that is longer than a chunk.
+    /// Returns the first `needed` bytes of `rest`, for a record that is longer than a chunk.
     fn longer(
         &self,
         segment: &Segment,
@@ -430,7 +434,7 @@ impl Dispatcher {
         Ok(segment.slice(rest.start..rest.start + needed)?)
     }
 
-    /// Puts one record into its queue.
+    /// Buffers the queue entry of one record.
     fn record(&mut self, view: &View<'_>, tags: Option<&[u8]>) -> Result<(), DispatchError> {
         if view.physical_offset.0 != self.at.position {
             return Err(self.damaged(&format!("it says it stands at {}", view.physical_offset)));
@@ -460,8 +464,8 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// What filters see: the hash of the tags, or, as RocketMQ has it, the time when a delayed
-    /// message is due.
+    /// Returns the tags code of a record: the hash of its tags or, as in RocketMQ, the due time of
+    /// a delayed message.
     fn tags_code(&self, view: &View<'_>, tags: Option<&[u8]>) -> i64 {
         if view.topic == topic::SCHEDULE
             && let Some(level) = view.property(property::DELAY)

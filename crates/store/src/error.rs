@@ -1,4 +1,4 @@
-//! The ways the store fails: one enum per verb, each saying cause and remedy.
+//! The store's errors, with one enum per operation. Each message states the cause and the remedy.
 
 use std::io;
 
@@ -7,57 +7,58 @@ use runtime::sync::Closed;
 
 use crate::flow::Busy;
 
-/// A topic was not deleted.
+/// An error from deleting a topic.
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteError {
-    /// The disk refused; nothing is deleted.
+    /// `deleted.json` could not be written. Nothing was deleted.
     #[error("the topic is not deleted, because deleted.json cannot be written: {source}")]
     Disk {
-        /// What the disk says.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The store failed or ended meanwhile.
+    /// The store failed or shut down during the deletion.
     #[error("whether the topic is deleted is unknown: {0}; start the broker again and look")]
     Closed(Closed),
 }
 
-/// The store did not open. Nothing that was durable has been changed.
+/// An error from opening the store. No durable data has been changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// A setting with which nothing could be stored.
+    /// A setting is too small for the store to work.
     #[error("{setting} is {value}; set it to {least} or more")]
     Config {
-        /// Its name in [`StoreConfig`](crate::StoreConfig).
+        /// The setting's name in [`StoreConfig`](crate::StoreConfig).
         setting: &'static str,
-        /// What it is.
+        /// The configured value.
         value: u64,
-        /// The least that is taken.
+        /// The minimum allowed value.
         least: u64,
     },
-    /// Another process has the store.
+    /// Another process has locked the store.
     #[error("{path} is locked: {source}; stop the other broker or give this one a root of its own")]
     Locked {
         /// The lock file.
         path: String,
-        /// What the disk says.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Bytes that were durable do not read as records any more: bit rot, a lost file, a foreign
-    /// hand. Opening would cut off what was acknowledged, so it is refused.
+    /// Durable data no longer parses as records, because of bit rot, a lost file or outside
+    /// modification. The store refuses to open, because recovery would truncate acknowledged
+    /// messages.
     #[error(
         "the CommitLog is damaged at offset {offset} ({cause}), though it was durable up to \
          {durable_to}; restore the segment from a copy, or move the store aside"
     )]
     Damaged {
-        /// Where the first unreadable record starts.
+        /// The offset of the first unreadable record.
         offset: PhysicalOffset,
-        /// How far the checkpoint vouches for the log.
+        /// The offset up to which the checkpoint covers the log.
         durable_to: PhysicalOffset,
-        /// What is wrong there.
+        /// A description of the corruption.
         cause: String,
     },
-    /// Something says that this store had a CommitLog, and there is none: its disk is not mounted,
-    /// or its path is wrong. Opening would take all queues and all offsets for wrong.
+    /// The CommitLog is missing although other files show that the store had one. Its disk may be
+    /// unmounted or its path wrong. Opening would discard all queues and consumer offsets.
     #[error(
         "there is no message in {directory}, but this store has had some: {left} {} left of them. \
          {hint}If they are lost for good, move what is left away and start again: the broker keeps \
@@ -65,40 +66,40 @@ pub enum OpenError {
         if left.contains(',') { "are" } else { "is" }
     )]
     LogMissing {
-        /// Where the CommitLog should be.
+        /// The configured CommitLog directory.
         directory: String,
-        /// What says that there was one, by path.
+        /// The paths of the files that show that a CommitLog existed.
         left: String,
-        /// What to look at first.
+        /// A suggestion for what to check first.
         hint: String,
     },
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error("{what}: {source}; {}", remedy(source))]
     Disk {
-        /// What was tried, naming the path.
+        /// The failed operation, including the path.
         what: String,
-        /// What the disk says.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The store failed for ever while it opened.
+    /// The store failed permanently during recovery.
     #[error("the store failed while it recovered: {0}; check the disk and start again")]
     Failed(Closed),
 }
 
 impl OpenError {
-    /// The disk refused while `what` was tried.
+    /// Creates the error for an I/O failure on `what`.
     pub(crate) fn disk(what: &str, source: io::Error) -> Self {
         Self::Disk { what: what.into(), source }
     }
 
-    /// No record stands at `offset`, though one did.
+    /// Creates the error for a durable record at `offset` that is no longer readable.
     pub(crate) fn damaged(offset: u64, durable_to: u64, cause: String) -> Self {
         let (offset, durable_to) = (PhysicalOffset(offset), PhysicalOffset(durable_to));
         Self::Damaged { offset, durable_to, cause }
     }
 }
 
-/// What to do about an error of the operating system at a start.
+/// Returns the suggested remedy for an I/O error at startup.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
@@ -111,104 +112,106 @@ fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-/// A message was not appended. Nothing of it is in the log and no queue offset was used.
+/// An error from appending a message. Nothing was written to the log, and no queue offset was
+/// consumed.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// The next segment is being prepared: let go of the appender, await
-    /// [`Store::segment_ready`](crate::Store::segment_ready), try again.
+    /// The next segment is still being prepared. Drop the appender, await
+    /// [`Store::segment_ready`](crate::Store::segment_ready) and retry.
     #[error("the next segment is not ready yet; try again")]
     SegmentNotReady,
-    /// It can never be stored under this configuration.
+    /// The message exceeds a size limit of the current configuration.
     #[error("the {part} of {len} bytes exceeds {max}; send less")]
     TooLarge {
-        /// What is too large: body, properties, topic or record.
+        /// The part that is too large: body, properties, topic, record or batch.
         part: &'static str,
-        /// Its length in bytes.
+        /// The part's length in bytes.
         len: u64,
-        /// The most that is taken.
+        /// The maximum allowed length in bytes.
         max: u64,
     },
-    /// The properties hold a zero byte. In a log that is what a tear looks like: the checksum
-    /// covers the body alone, so recovery takes such a record for one that power failure tore.
+    /// The properties contain a zero byte. The checksum only covers the body, so recovery would
+    /// mistake such a record for one that was torn by a power loss.
     #[error("the properties hold a zero byte, which no record may; write binary values as text")]
     ZeroByte,
-    /// The topic cannot be the name of a directory.
+    /// The topic is not a valid directory name.
     #[error("the topic {topic:?} cannot be stored; rename it")]
     Topic {
-        /// As it was given.
+        /// The rejected topic name.
         topic: String,
     },
-    /// The store is a copy of another broker's, which alone takes messages.
+    /// The store is a replica. Only its master accepts messages.
     #[error("this broker is a slave; send to its master")]
     IsCopy,
-    /// The store has failed for ever (a sync, a write) or is shutting down.
+    /// The store is shutting down, or has failed permanently after an fsync or write error.
     #[error("{0}")]
     Poisoned(Closed),
-    /// Nothing is taken for the moment: flow control, which names its cause.
+    /// Flow control is temporarily rejecting appends.
     #[error("[{cause}] {why}; retry after {} ms", cause.retry_after_ms())]
     Busy {
-        /// What is short.
+        /// The exhausted resource.
         cause: Busy,
-        /// The same in words, with figures and, where somebody can help, the remedy.
+        /// A description of the cause, with measurements and, where there is one, a remedy.
         why: String,
     },
 }
 
-/// What another broker's log sent was not taken.
+/// An error from appending data replicated from another broker.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
-    /// It is not what follows here. Nothing of it, or a part that is whole, was taken.
+    /// The data does not continue this log. Whole records before the mismatch may have been
+    /// appended.
     #[error("what was sent does not continue this log at offset {at}: {cause}")]
     Misfit {
-        /// Where in the CommitLog.
+        /// The CommitLog offset of the mismatch.
         at: PhysicalOffset,
-        /// What is wrong.
+        /// A description of the mismatch.
         cause: String,
     },
-    /// There is no room at the moment, or no more for ever.
+    /// The store rejects appends, temporarily or permanently.
     #[error(transparent)]
     Append(#[from] AppendError),
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error("the log could not be copied: {0}; check the disk")]
     Disk(#[from] io::Error),
 }
 
-/// Something stored could not be read.
+/// An error from reading stored data.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// What stands there was a record once and is none any more.
+    /// The record was valid once and is now corrupt.
     #[error(
         "the record at offset {offset} of the CommitLog is damaged ({cause}); restore the segment \
          from a copy, or send the message again"
     )]
     Damaged {
-        /// Where in the CommitLog.
+        /// The CommitLog offset of the record.
         offset: PhysicalOffset,
-        /// What stands there instead.
+        /// A description of the corruption.
         cause: String,
     },
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error("offset {offset} cannot be read: {source}; check the disk")]
     Disk {
-        /// Where in the CommitLog.
+        /// The CommitLog offset of the failed read.
         offset: PhysicalOffset,
-        /// What the disk says.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
-/// The store did not end cleanly: the next start recovers.
+/// An error from shutting the store down. The next startup runs crash recovery.
 #[derive(Debug, thiserror::Error)]
 pub enum ShutdownError {
-    /// It had failed before, or failed while it flushed.
+    /// The store had already failed, or failed during the final flush.
     #[error("the store had failed: {0}; check the disk, the next start recovers")]
     Poisoned(Closed),
-    /// The disk refused the last steps.
+    /// An I/O operation failed in the last steps of the shutdown.
     #[error("{what}: {source}; the next start recovers")]
     Disk {
-        /// What was tried, naming the path.
+        /// The failed operation, including the path.
         what: String,
-        /// What the disk says.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }

@@ -1,7 +1,7 @@
-//! Flow control: why the store takes nothing for the moment, by name, and for how long that lasts.
+//! Flow control: the causes for which the store temporarily rejects appends, and their retry hints.
 //!
-//! *Invariant:* a refusal of this kind leaves no byte and no queue offset behind, and ends by
-//! itself: each cause is looked at anew by every append.
+//! *Invariant:* a rejected append writes no bytes and consumes no queue offset. The rejection ends
+//! automatically, because each cause is evaluated again for later appends.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,26 +9,27 @@ use std::time::Duration;
 
 use runtime::Monotonic;
 
-/// What is short.
+/// The exhausted resource that causes flow control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Busy {
-    /// Room on the disk.
+    /// The disk has too little free space.
     Disk,
-    /// The device: what was appended does not become durable fast enough.
+    /// The device cannot make appended data durable fast enough.
     Flush,
-    /// Buffers of the off-heap pool.
+    /// The off-heap pool has no free buffer.
     Memory,
-    /// The page cache: a write into the mapping stands still while the append lock is held.
+    /// A write to the page cache is stalled while holding the append lock.
     PageCache,
 }
 
 impl Busy {
-    /// When another try may succeed, in ms: the hint that clients get.
+    /// Returns the retry delay that is suggested to clients, in ms.
     pub fn retry_after_ms(self) -> u64 {
         match self {
-            // Space comes back with the next deletion of segments.
+            // Space is freed when the cleaner next deletes segments.
             Busy::Disk => 1_000,
-            // About a group commit of a device that is behind, or an interval of the pool.
+            // This is roughly one group commit on an overloaded device, or one commit interval of
+            // the pool.
             Busy::Flush | Busy::Memory | Busy::PageCache => 200,
         }
     }
@@ -45,22 +46,23 @@ impl fmt::Display for Busy {
     }
 }
 
-/// Since when something goes on; read without a lock.
+/// Measures how long an operation has been running. It can be read without a lock.
 #[derive(Default)]
 pub(crate) struct Since(AtomicU64);
 
 impl Since {
-    /// It begins, or begins anew.
+    /// Starts or restarts the measurement.
     pub(crate) fn begin(&self, now: Monotonic) {
         self.0.store(now.0.as_micros() as u64 + 1, Ordering::Relaxed);
     }
 
-    /// It has ended.
+    /// Stops the measurement.
     pub(crate) fn end(&self) {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// For how long it has lasted; `now` is asked only if it goes on at all.
+    /// Returns the elapsed time, or `None` if the stopwatch is stopped. Calls `now` only if it is
+    /// running.
     pub(crate) fn lasts(&self, now: impl FnOnce() -> Monotonic) -> Option<Duration> {
         let micros = self.0.load(Ordering::Relaxed).checked_sub(1)?;
         Some(now().since(Monotonic(Duration::from_micros(micros))))

@@ -1,4 +1,4 @@
-//! Reading a queue: RocketMQ's statuses, and always a place to go on from.
+//! Reads messages from a queue. Every result has a RocketMQ status and the offset to continue from.
 
 use std::io;
 use std::ops::Range;
@@ -15,89 +15,95 @@ use crate::mend::mend;
 use crate::proof::{Unproven, prove};
 use crate::segment_set::Segment;
 
-/// How many entries one call looks at, at least, when a filter passes none of them.
+/// The number of entries that one read scans when the filter rejects them all, unless `count_max`
+/// is larger.
 const SCAN_MAX: u64 = 800;
-/// The bytes that a pull gets by default; RocketMQ's `maxTransferBytesOnMessageInMemory`.
+/// The default byte limit of a pull. RocketMQ's `maxTransferBytesOnMessageInMemory`.
 pub const BYTES_MAX: u64 = 256 << 10;
-/// The messages that a pull gets by default; RocketMQ's `maxTransferCountOnMessageInMemory`.
+/// The default message limit of a pull. RocketMQ's `maxTransferCountOnMessageInMemory`.
 pub const COUNT_MAX: u64 = 32;
 
-/// What a consumer asks for.
+/// A request to read messages from a queue.
 pub struct GetRequest<'a> {
-    /// Of which queue.
+    /// The queue to read.
     pub queue: &'a QueueHandle,
-    /// From which place on.
+    /// The queue offset to start at.
     pub from: QueueOffset,
-    /// At most so many messages.
+    /// The maximum number of messages.
     pub count_max: u64,
-    /// At most so many bytes; the first message comes whatever its length.
+    /// The maximum number of bytes. The first message is returned regardless of its length.
     pub bytes_max: u64,
-    /// Which tags codes pass.
+    /// Returns true for the tags codes that the consumer wants.
     pub filter: &'a (dyn Fn(i64) -> bool + Sync),
 }
 
-/// How a read ended; RocketMQ's `GetMessageStatus`.
+/// The outcome of a read. RocketMQ's `GetMessageStatus`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GetStatus {
-    /// At least one message.
+    /// At least one message was found.
     Found,
-    /// There is no such queue. Only a caller that found none says this; a handle has one.
+    /// The queue does not exist. The store never returns this. It is for callers whose queue lookup
+    /// failed.
     NoMatchedLogicQueue,
-    /// The queue has never held a message.
+    /// The queue has never contained a message.
     NoMessageInQueue,
-    /// The place lies before the first message still stored.
+    /// The offset is below the first message that is still stored.
     OffsetTooSmall,
-    /// The place is the end: the next message will be there.
+    /// The offset is the end of the queue, where the next message will be stored.
     OffsetOverflowOne,
-    /// The place lies behind the end.
+    /// The offset is beyond the end of the queue.
     OffsetOverflowBadly,
-    /// Messages were there but none passed the filter.
+    /// Messages were scanned, but none passed the filter.
     NoMatchedMessage,
-    /// The messages looked at are no longer stored.
+    /// The scanned messages are no longer stored.
     MessageWasRemoving,
-    /// The queue's file with the place is gone; the next one may be there.
+    /// The queue file that contains the offset is missing. A later file may exist.
     OffsetFoundNull,
-    /// The disk refused to read; the log says more. Nothing is known about the messages.
+    /// The read failed, and the broker's log has the details. The state of the messages is unknown.
     ReadFailed,
 }
 
-/// What a consumer gets.
+/// The result of reading from a queue.
 #[derive(Clone, Debug)]
 pub struct GetResult {
-    /// How the read ended.
+    /// The outcome of the read.
     pub status: GetStatus,
-    /// Where to go on: following it skips no matching message and never loops.
+    /// The offset for the next read. Following it never skips a matching message and never loops.
     pub next_begin: QueueOffset,
-    /// The first message that is still stored.
+    /// The offset of the first message that is still stored.
     pub min_offset: QueueOffset,
-    /// The place behind the last visible message.
+    /// The offset after the last visible message.
     pub max_offset: QueueOffset,
-    /// The records, in order; those that are neighbours in the log share a slice of it.
+    /// The records in queue order. Records that are adjacent in the log share one slice.
     pub messages: Vec<Bytes>,
-    /// How many records there are.
+    /// The number of records.
     pub count: u64,
-    /// Their length in bytes.
+    /// The total length of the records in bytes.
     pub bytes: u64,
 }
 
-/// Which records a consumer wants, by their properties; see [`GetRequest::filter`] for the codes.
+/// A filter that selects records by their contents. [`GetRequest::filter`] selects by tags code
+/// instead.
 pub type RecordFilter<'a> = &'a (dyn Fn(&View<'_>) -> bool + Sync);
 
-/// Reads messages of a queue. Sees nothing that is not owed: dispatch stops at what is promised.
+/// Reads messages from a queue. Returns only messages that may be acknowledged, because dispatch
+/// never passes that point.
 pub(crate) async fn get(
     log: &CommitLog,
     request: &GetRequest<'_>,
     wants: Option<RecordFilter<'_>>,
 ) -> GetResult {
     let queue = request.queue.queue();
-    // Before the end: what is not visible by then will be.
+    // Read this before the visible end. Any recovered message that is not visible by then will
+    // become visible later.
     let found = queue.found_end();
-    // The end first: a minimum read later can only be higher, and then the answer is too small.
+    // Read the end before the minimum. A minimum that is read later can only be higher, which
+    // results in `OffsetTooSmall`.
     let max = queue.dispatched().reached();
     let (from, min) = (request.from.0, queue.min_offset());
     let (status, next_begin) = match from {
-        // Dispatch is still catching up with what recovery found. Whether the place lies behind
-        // the end is not known before, and a consumer must not be sent back for a guess.
+        // Dispatch is still catching up after recovery, so it is not yet known whether the offset
+        // is beyond the end. Do not reset the consumer on a guess.
         _ if from >= max && max < found => (GetStatus::OffsetOverflowOne, from),
         _ if max == 0 => (GetStatus::NoMessageInQueue, 0),
         _ if from < min => (GetStatus::OffsetTooSmall, min),
@@ -110,8 +116,8 @@ pub(crate) async fn get(
     Gathered::new(log, request, wants).result(status, next_begin, min, max)
 }
 
-/// Looks at the entries of one file from the place asked for. What turns out to be damaged is put
-/// on record, and the next look passes over it.
+/// Scans the entries of one queue file, starting at the requested offset. If it finds corruption,
+/// it repairs or records it and scans again.
 async fn scan(
     log: &CommitLog,
     request: &GetRequest<'_>,
@@ -127,8 +133,9 @@ async fn scan(
             return without_file(gathered, max);
         };
         let status = match scanned {
-            // The queue has not followed the log yet. A reader that was handed what comes behind
-            // would never hear that something is missing.
+            // Retention has deleted these records, but the queue has not been cleaned yet. Report
+            // that explicitly, because a consumer that received the later messages would not notice
+            // the gap.
             Ok(_) if gathered.gone_to > from => {
                 let next = gathered.gone_to;
                 queue.raise_min(next);
@@ -152,9 +159,10 @@ async fn scan(
     Gathered::new(log, request, wants).result(GetStatus::ReadFailed, from, min, max)
 }
 
-/// Whether it is known now what is damaged: the record, or the entry that should lead to it. False
-/// where nobody can tell, because it is not durable, or the store has failed and the cache may show
-/// what a failed sync has left. `repairs` is their count from before the read.
+/// Handles a failed scan by repairing or recording the corrupt record or queue entry. Returns true
+/// if the scan can be retried. Returns false if the cause cannot be determined, because the data is
+/// not durable or the store has failed and its page cache is unreliable. `repairs` is the repair
+/// count from before the scan.
 async fn is_on_record(
     log: &CommitLog,
     queue: &Queue,
@@ -165,7 +173,7 @@ async fn is_on_record(
     if log.examine(*at).await? || log.repairs() != repairs {
         return Ok(true);
     }
-    // The log is sound there, or ends before: then it is the entry.
+    // The log is valid at that offset or ends before it, so the queue entry must be corrupt.
     let is_told = *at < log.flushed().reached() || *at >= log.appended().reached();
     if !is_told || log.refusal().is_some() || !queue.is_durable(*place) {
         return Ok(false);
@@ -176,8 +184,8 @@ async fn is_on_record(
     Ok(true)
 }
 
-/// The answer when the place lies between the bounds and no file holds it: retention took it just
-/// now, or somebody took a file out of the middle.
+/// Builds the result for an offset that is within the queue's bounds but not in any file. Either
+/// retention has just removed the file, or a file in the middle was removed externally.
 fn without_file(gathered: Gathered<'_>, max: u64) -> GetResult {
     let request = gathered.request;
     let (queue, from) = (request.queue.queue(), request.from.0);
@@ -190,29 +198,30 @@ fn without_file(gathered: Gathered<'_>, max: u64) -> GetResult {
     gathered.result(GetStatus::OffsetFoundNull, next.min(max), min, max)
 }
 
-/// Why a scan ended early.
+/// The reason why a scan failed.
 #[derive(Debug, thiserror::Error)]
 enum Unread {
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error(transparent)]
     Disk(#[from] io::Error),
-    /// What an entry leads to is not its record.
+    /// A queue entry does not point to its valid record.
     #[error(transparent)]
     Record(#[from] Unproven),
 }
 
-/// Whether the record passes the filter. One that is damaged does: the check of its run says so. One that
-/// the disk does not give now is an error: it may be sound, and unwanted, when it is read again.
+/// Returns true if the record passes the filter. A corrupt record passes, so that the later
+/// verification reports it. An I/O error is propagated, because a second read could succeed and
+/// deliver a record that the filter would have rejected.
 fn is_wanted(segment: &Segment, range: &Range<u64>, wants: RecordFilter<'_>) -> io::Result<bool> {
     let record = segment.slice(range.clone())?;
     Ok(View::parse(&record).map_or(true, |view| wants(&view)))
 }
 
-/// Reads a byte of each cache line. These reads wait for memory side by side; those of the records' checks
-/// would wait one after the other.
+/// Reads one byte of each cache line. These loads overlap in the CPU, whereas the cache misses
+/// during verification would happen sequentially.
 fn prefetch(slices: &[Bytes]) {
     const CACHE_LINE: usize = 64;
-    /// In a longer slice the processor reads ahead by itself.
+    /// Beyond this length, the hardware prefetcher takes over.
     const LEN_MAX: usize = 4096;
     for slice in slices {
         let lines = slice[..slice.len().min(LEN_MAX)].iter().step_by(CACHE_LINE);
@@ -220,17 +229,17 @@ fn prefetch(slices: &[Bytes]) {
     }
 }
 
-/// Neighbours, in the log and in the queue.
+/// A sequence of records that are adjacent in both the log and the queue.
 struct Run {
     segment: Segment,
     range: Range<u64>,
-    /// The place of the first in the queue.
+    /// The queue offset of the first record.
     place: u64,
-    /// How many they are.
+    /// The number of records.
     count: usize,
 }
 
-/// What a scan has gathered so far.
+/// The messages and counters that a scan has collected so far.
 struct Gathered<'a> {
     log: &'a CommitLog,
     request: &'a GetRequest<'a>,
@@ -239,17 +248,19 @@ struct Gathered<'a> {
     count: u64,
     bytes: u64,
     removed: u64,
-    /// The place behind the first ones whose records retention has deleted; 0 where it has not.
+    /// The queue offset after the leading entries whose records retention has deleted, or 0 if
+    /// there are none.
     gone_to: u64,
-    /// Some of it had to be read from the device, so the smaller bounds hold.
+    /// Whether any record had to be read from the device, in which case the smaller size limits
+    /// apply.
     on_disk: bool,
-    /// Messages passed over because nothing can be read where they stood.
+    /// The number of messages skipped because they are corrupt or lost.
     skipped: u64,
-    /// A part of the log that is in memory.
+    /// A range of the log that is known to be in memory.
     loaded: Range<u64>,
-    /// What will be handed out, once it has proven what it is.
+    /// The records to return after they are verified.
     runs: Vec<Run>,
-    /// The lengths of all its records, as the queue's entries say.
+    /// The length of each record in `runs`, according to its queue entry.
     lens: Vec<u32>,
 }
 
@@ -276,11 +287,13 @@ impl<'a> Gathered<'a> {
         }
     }
 
-    /// Looks at up to `budget` entries of one file; gives the place behind the last one, `None`
-    /// when there is no such file. Reads more than are wanted only when a filter has left room.
+    /// Scans up to `budget` entries of one file. Returns the offset after the last scanned entry,
+    /// or `None` if no file contains the start offset. Reads more than `count_max` entries only if
+    /// the first read did not fill the batch.
     async fn take_from(&mut self, queue: &Queue, budget: u64) -> Result<Option<u64>, Unread> {
         let from = self.request.from.0;
-        // In the simulator a file has fewer entries than a pull wants: no second look without this.
+        // Queue files in the simulator have fewer entries than a pull requests, so the second read
+        // would never run without this.
         let short = runtime::buggify!("store: a read looks at one entry first");
         let first = if short { 1 } else { self.request.count_max.clamp(1, budget) };
         let entries = queue.entries(from, first).await?;
@@ -302,14 +315,15 @@ impl<'a> Gathered<'a> {
         Ok(Some(next))
     }
 
-    /// Gathers from the entries at `next` on; gives the place behind the last one looked at.
+    /// Collects the records of `entries`, which start at queue offset `next`. Returns the offset
+    /// after the last scanned entry.
     async fn take(&mut self, mut next: u64, entries: &[u8]) -> Result<u64, Unread> {
         let queue = self.request.queue.queue();
         for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
             let entry = bytes.first_chunk().and_then(Entry::decode);
             let lost = entry.is_some_and(|entry| entry.is_filler());
             if lost || self.log.quarantine().is_stray(queue, next) {
-                // The message that stood here is lost.
+                // The message at this offset is lost.
                 self.skip();
             } else if let Some(entry) = entry {
                 if (self.request.filter)(entry.tags_code) && !self.offer(&entry, next).await? {
@@ -324,7 +338,8 @@ impl<'a> Gathered<'a> {
         Ok(next)
     }
 
-    /// Takes the record of an entry, if it is wanted; false when there is no room for it.
+    /// Adds the record of `entry` to the batch if it passes the filter. Returns false if the scan
+    /// must stop before this entry.
     async fn offer(&mut self, entry: &Entry, place: u64) -> Result<bool, Unread> {
         let mut entry = *entry;
         if self.log.quarantine().end_of(entry.physical).is_some() {
@@ -338,7 +353,7 @@ impl<'a> Gathered<'a> {
         let Some(segment) = self.segment_of(&entry) else {
             if self.is_gone(&entry, place).await? {
                 self.removed += 1;
-                // Whatever stood before it, lost or not wanted, is gone, too.
+                // All earlier records, including lost and filtered ones, have been deleted as well.
                 if self.count == 0 {
                     self.gone_to = place + 1;
                 }
@@ -372,8 +387,10 @@ impl<'a> Gathered<'a> {
         Ok(true)
     }
 
-    /// What the entry at `place` should be, where it leads into damage by mistake: a log's entries
-    /// rise, and this one does not. An error where nobody can tell what it should be.
+    /// Handles an entry that points into a quarantined range. If it is out of order relative to its
+    /// neighbours, the entry itself is corrupt, and this returns the rebuilt entry. Returns `None`
+    /// if the message must be skipped, and an error if the entry cannot be rebuilt safely right
+    /// now.
     async fn mended(&self, entry: &Entry, place: u64) -> io::Result<Option<Entry>> {
         let queue = self.request.queue.queue();
         let falls = |one: &Entry, next: &Entry| {
@@ -401,15 +418,16 @@ impl<'a> Gathered<'a> {
         Ok(None)
     }
 
-    /// Whether retention took the record of the entry at `place`: it lies before the log, and the
-    /// one before it does not lie within. Bits of one that does not stand in order have turned.
+    /// Returns true if retention has deleted the record of `entry`: it points below the start of
+    /// the log, and the previous entry does not point into the log. If the previous entry does,
+    /// this entry is out of order and therefore corrupt.
     async fn is_gone(&self, entry: &Entry, place: u64) -> io::Result<bool> {
         let Some(first) = self.log.segments().first() else { return Ok(true) };
         if entry.physical >= first.base {
             return Ok(false);
         }
         let queue = self.request.queue.queue();
-        // The one before is gone, or was never here.
+        // The previous message was deleted or never stored here.
         if self.gone_to == place || place <= queue.min_offset() {
             return Ok(true);
         }
@@ -418,21 +436,21 @@ impl<'a> Gathered<'a> {
         Ok(before.is_none_or(|before| !within.contains(&before.physical)))
     }
 
-    /// Passes over a message that is lost.
+    /// Counts a lost message as skipped.
     fn skip(&mut self) {
         self.skipped += 1;
         self.removed += 1;
     }
 
-    /// The segment with the record: most often that of the one before.
+    /// Returns the segment that contains the record, trying the previous record's segment first.
     fn segment_of(&self, entry: &Entry) -> Option<Segment> {
         let last = self.runs.last().map(|run| &run.segment);
         let last = last.filter(|last| last.base <= entry.physical && entry.end() <= last.end());
         last.cloned().or_else(|| self.log.segments().find(entry.physical))
     }
 
-    /// Whether reading the range would wait for the device. The kernel is asked about more than
-    /// one record at a time, and never about what was just appended.
+    /// Returns true if reading `range` would wait for the device. One residency check covers many
+    /// records, and recently appended data is not checked at all.
     fn is_cold(&mut self, segment: &Segment, range: &Range<u64>) -> bool {
         if self.loaded.start <= range.start && range.end <= self.loaded.end {
             return false;
@@ -461,9 +479,9 @@ impl<'a> Gathered<'a> {
                 || self.on_disk && disk_is_full)
     }
 
-    /// Adds one record: to the last run if it is the neighbour of its last one, else as a new run.
+    /// Adds a record to the last run if it is adjacent to it, or starts a new run.
     fn add(&mut self, segment: Segment, record: Range<u64>, place: u64) {
-        // As the entry has it, whose length is a u32.
+        // The cast is safe because the length comes from the entry's `u32` field.
         let len = (record.end - record.start) as u32;
         self.count += 1;
         self.bytes += u64::from(len);
@@ -480,7 +498,7 @@ impl<'a> Gathered<'a> {
         }
     }
 
-    /// Slices the runs, once every record of them has proven what it is.
+    /// Reads the runs from the log and verifies every record in them.
     fn end_runs(&mut self) -> Result<(), Unread> {
         let mut slices = Vec::with_capacity(self.runs.len());
         for run in &self.runs {
@@ -499,7 +517,8 @@ impl<'a> Gathered<'a> {
 
     fn result(self, status: GetStatus, next: u64, min: u64, max: u64) -> GetResult {
         self.log.quarantine().note_skipped(self.skipped);
-        // A read that failed hands out nothing: its gathered half may lack the last slice.
+        // Return messages only on success, because a failed read may have collected an incomplete
+        // batch.
         let found = status == GetStatus::Found;
         GetResult {
             status,

@@ -3,15 +3,15 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// A set of hours of the local day, 0 to 23. Written as RocketMQ does: `04`, or `04;16`.
+/// A set of local hours from 0 to 23, in RocketMQ's syntax: `04` or `04;16`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Hours(u32);
 
-/// Why a text is no set of hours.
+/// An error from parsing a set of hours.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is no list of hours; write numbers from 00 to 23, separated by a semicolon")]
 pub struct HoursError {
-    /// As it was given.
+    /// The rejected string.
     text: String,
 }
 
@@ -19,7 +19,7 @@ impl Hours {
     /// Every hour of the day.
     pub const ALL: Self = Self((1 << 24) - 1);
 
-    /// Whether it is time in the hour that local time (UTC time and its offset, in ms) shows.
+    /// Returns true if the set contains the local hour at UTC time `now_ms`.
     pub(crate) fn contains(self, now_ms: u64, utc_offset_ms: i64) -> bool {
         const HOUR_MS: u64 = 3_600_000;
         let local_ms = now_ms.saturating_add_signed(utc_offset_ms);
@@ -28,7 +28,7 @@ impl Hours {
 }
 
 impl Default for Hours {
-    /// RocketMQ's `04`.
+    /// Returns RocketMQ's default, `04`.
     fn default() -> Self {
         Self(1 << 4)
     }

@@ -1,15 +1,15 @@
-//! Where things lie under the store's root, and the sizes that the format fixes.
+//! The paths of a store's files, and the sizes fixed by the file formats.
 
 /// The length of a ConsumeQueue entry in bytes.
 pub(crate) const ENTRY_LEN: u64 = 20;
-/// The blank at a segment's end starts with its length and a magic, four bytes each. So many
-/// bytes stay free behind every record.
+/// The length of the blank marker that pads the end of a segment: a 4-byte length and a 4-byte
+/// magic. At least this many bytes stay free after every record.
 pub(crate) const BLANK_HEAD_LEN: u64 = 8;
-/// The page that dirtiness is counted in.
+/// The page size in which the flush and commit thresholds are counted.
 pub(crate) const PAGE_LEN: u64 = 4096;
 
-/// Where the parts of a store are that are not below its root: paths on the [`Disk`](runtime::Disk)
-/// that the store is given. `None` is RocketMQ's name below the root.
+/// The locations of the parts of a store that are outside its root, as paths on the store's
+/// [`Disk`](runtime::Disk). `None` selects RocketMQ's default path under the root.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StorePaths {
     /// `storePathCommitLog`: the directory of the CommitLog's segments.
@@ -32,13 +32,13 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// A store with everything below `root`.
+    /// Creates the layout of a store with all files under `root`.
     #[cfg(test)]
     pub(crate) fn new(root: &str) -> Self {
         Self::with(root, &StorePaths::default())
     }
 
-    /// A store with parts elsewhere.
+    /// Creates the layout of a store whose parts may be outside `root`.
     pub(crate) fn with(root: &str, paths: &StorePaths) -> Self {
         let trimmed = |path: &Option<String>| path.as_ref().map(|path| trim(path).to_owned());
         let paths = StorePaths {
@@ -51,13 +51,13 @@ impl Layout {
         Self { root: trim(root).into(), paths }
     }
 
-    /// The directory of the store.
+    /// Returns the store's root directory.
     pub(crate) fn root(&self) -> &str {
         &self.root
     }
 
-    /// The directories of this store that were configured to be elsewhere, and so may be on other
-    /// disks, each with the key that says so. The CommitLog's is not among them.
+    /// Returns the directories that may be on a different disk than the CommitLog, each with its
+    /// configuration key.
     pub(crate) fn elsewhere(&self) -> Vec<(&'static str, &str)> {
         let directories = [
             ("storePathConsumeQueue", self.paths.queues.as_deref()),
@@ -69,125 +69,128 @@ impl Layout {
         given.chain(root).collect()
     }
 
-    /// Whether the CommitLog was configured to be elsewhere.
+    /// Returns true if the CommitLog has its own configured path.
     pub(crate) fn has_log_elsewhere(&self) -> bool {
         self.paths.commit_log.is_some()
     }
 
-    /// Held exclusively from before anything is read.
+    /// Returns the path of the lock file, which is locked exclusively before anything is read.
     pub(crate) fn lock(&self) -> String {
         join(&self.root, "lock")
     }
 
-    /// Exists while the store is open; found at a start, it tells of an unclean end.
+    /// Returns the path of the abort file, which exists while the store is open. Its presence at
+    /// startup indicates an unclean shutdown.
     pub(crate) fn abort(&self) -> String {
         self.paths.abort.clone().unwrap_or_else(|| self.default_abort())
     }
 
-    /// Where RocketMQ 4.9 keeps the abort file, whatever is configured.
+    /// Returns the path at which RocketMQ 4.9 keeps the abort file, regardless of configuration.
     pub(crate) fn default_abort(&self) -> String {
         join(&self.root, "abort")
     }
 
-    /// The page that says how far everything is durable.
+    /// Returns the path of the checkpoint file.
     pub(crate) fn checkpoint(&self) -> String {
         self.paths.checkpoint.clone().unwrap_or_else(|| self.default_checkpoint())
     }
 
-    /// Where RocketMQ 4.9 keeps the checkpoint, whatever is configured.
+    /// Returns the path at which RocketMQ 4.9 keeps the checkpoint, regardless of configuration.
     pub(crate) fn default_checkpoint(&self) -> String {
         join(&self.root, "checkpoint")
     }
 
-    /// What a clean end says about the queues.
+    /// Returns the path of the file in which a graceful shutdown saves the queues' offsets.
     pub(crate) fn queue_ends(&self) -> String {
         join(&self.root, "queues")
     }
 
-    /// The list of the ranges of the log that are damaged.
+    /// Returns the path of the list of corrupt log ranges.
     pub(crate) fn quarantine(&self) -> String {
         join(&self.root, "quarantine.json")
     }
 
-    /// What the next opening does with the log before anything else; only after a slave has found that
-    /// its log is another one than its master's.
+    /// Returns the path of the file that makes the next startup truncate the log or start it at
+    /// another offset. It exists only after a slave has found that its log does not match its
+    /// master's.
     pub(crate) fn plan(&self) -> String {
         join(&self.root, "cut-to")
     }
 
-    /// The queues that the next opening fills from the log.
+    /// Returns the path of the list of queues that the next startup rebuilds from the log.
     pub(crate) fn rebuild_queues(&self) -> String {
         join(&self.root, "rebuild-queues")
     }
 
-    /// With direct I/O: the newest part of the log, until it is in its segments.
+    /// Returns the path of the direct I/O ring file, which contains the newest log data until it is
+    /// written to the segments.
     pub(crate) fn ring(&self) -> String {
         join(&self.root, "ring")
     }
 
-    /// Where what is cut off a log is kept.
+    /// Returns the directory in which truncated records are preserved.
     pub(crate) fn cut(&self) -> String {
         join(&self.root, "cut")
     }
 
-    /// Which queues were deleted, and where they go on.
+    /// Returns the path of the list of deleted queues and their next offsets.
     pub(crate) fn deleted(&self) -> String {
         join(&self.root, "deleted.json")
     }
 
-    /// Where the clock went back.
+    /// Returns the path of the list of backward clock steps.
     pub(crate) fn clock_steps(&self) -> String {
         join(&self.root, "clocksteps.json")
     }
 
-    /// The broker's table of what groups have consumed.
+    /// Returns the path of the broker's consumer offset table.
     pub(crate) fn consumer_offsets(&self) -> String {
         join(&self.root, "config/consumerOffset.json")
     }
 
-    /// The directory of the CommitLog's segments.
+    /// Returns the directory of the CommitLog's segments.
     pub(crate) fn commit_log(&self) -> String {
         self.paths.commit_log.clone().unwrap_or_else(|| self.default_commit_log())
     }
 
-    /// Where the CommitLog is when nothing is configured.
+    /// Returns the default directory of the CommitLog.
     pub(crate) fn default_commit_log(&self) -> String {
         join(&self.root, "commitlog")
     }
 
-    /// The directory of the IndexFiles.
+    /// Returns the directory of the IndexFiles.
     pub(crate) fn index(&self) -> String {
         self.paths.index.clone().unwrap_or_else(|| join(&self.root, "index"))
     }
 
-    /// The directory of the index of delayed messages.
+    /// Returns the directory of the delay index.
     pub(crate) fn delays(&self) -> String {
         join(&self.root, "delay")
     }
 
-    /// The directory of all ConsumeQueues.
+    /// Returns the directory of all ConsumeQueues.
     pub(crate) fn queues(&self) -> String {
         self.paths.queues.clone().unwrap_or_else(|| join(&self.root, "consumequeue"))
     }
 
-    /// The directory of the queues of one topic.
+    /// Returns the directory of one topic's queues.
     pub(crate) fn topic(&self, topic: &str) -> String {
         join(&self.queues(), topic)
     }
 
-    /// The directory of one queue's files.
+    /// Returns the directory of one queue's files.
     pub(crate) fn queue(&self, topic: &str, queue_id: u32) -> String {
         join(&self.topic(topic), &queue_id.to_string())
     }
 }
 
-/// A path without slashes at its end; the root of a file system keeps its own.
+/// Strips trailing slashes from a path, except for the file system root.
 fn trim(path: &str) -> &str {
     let trimmed = path.trim_end_matches('/');
     if trimmed.is_empty() && path.starts_with('/') { "/" } else { trimmed }
 }
 
-/// The directory that holds `path`; the empty string for the disk's root.
+/// Returns the parent directory of `path`, or the empty string for the disk's root.
 pub(crate) fn parent(path: &str) -> &str {
     match path.rsplit_once('/') {
         Some(("", _)) => "/",
@@ -196,7 +199,7 @@ pub(crate) fn parent(path: &str) -> &str {
     }
 }
 
-/// `directory/name`; the name alone in the root.
+/// Returns `directory/name`, or just `name` if `directory` is empty.
 pub(crate) fn join(directory: &str, name: &str) -> String {
     match directory {
         "" => name.into(),
@@ -205,19 +208,19 @@ pub(crate) fn join(directory: &str, name: &str) -> String {
     }
 }
 
-/// The name of the segment whose first byte has the offset `base`: 20 digits.
+/// Returns the 20-digit file name of the segment that starts at offset `base`.
 pub(crate) fn segment_name(base: u64) -> String {
     format!("{base:020}")
 }
 
-/// The offset of a segment's first byte, from its name; `None` when it is not the name of one.
+/// Parses a segment's start offset from its file name. Returns `None` for any other name.
 pub(crate) fn segment_base(name: &str) -> Option<u64> {
     let digits = name.len() == 20 && name.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| name.parse().ok()).flatten()
 }
 
-/// Whether a topic can be the name of a directory: no path of its own, not too long for a file
-/// system. What a topic may be beyond this is the broker's to say.
+/// Returns true if `topic` is safe to use as a directory name: a single path component that is
+/// short enough for the file system. The broker enforces any further restrictions on topic names.
 pub(crate) fn is_directory_name(topic: &str) -> bool {
     !topic.is_empty()
         && topic.len() <= 255

@@ -1,4 +1,5 @@
-//! CommitLog, ConsumeQueue, dispatch, flush and recovery: messages kept, in RocketMQ's format.
+//! The message store in RocketMQ's file format: CommitLog, ConsumeQueues, key index, flushing and
+//! recovery.
 //!
 //! ```text
 //! append ──► appended ──commit──► committed ──flush──► flushed
@@ -11,11 +12,12 @@
 //!                  IndexFiles ─────────────────────────────► query
 //! ```
 //!
-//! *Invariant:* this package is handed a disk and never a socket. It knows no client, no request
-//! and no topic's configuration. What it acknowledges is what `promised` has reached; it never
-//! moves back, and a failed sync ends it for ever.
+//! *Invariant:* this crate has access to a disk but never to the network. It knows nothing about
+//! clients, requests or topic configuration. A message may be acknowledged once the `promised`
+//! watermark has reached its end. That watermark never decreases, and a failed fsync closes it
+//! permanently.
 //!
-//! The formats stand in `FORMAT.md` beside the manifest.
+//! The file formats are documented in this crate's `FORMAT.md`.
 
 mod checkpoint;
 mod clean;

@@ -1,7 +1,7 @@
-//! An entry of a queue that leads astray while its record is sound: the record is looked for in the
-//! log between those of its neighbours, and the entry is written anew.
+//! Rebuilds a corrupt queue entry whose record is still valid. The record is searched for in the
+//! log between the records of the neighbouring entries.
 //!
-//! Not synced: what a power failure takes of it is damaged as before, and mended again.
+//! The rebuilt entry is not fsynced. If a power loss undoes the write, the entry is rebuilt again.
 
 use std::io;
 use std::ops::Range;
@@ -14,22 +14,22 @@ use crate::commit_log::{Bad, CommitLog, Walk, sound_at};
 use crate::consume_queue::{Entry, Queue};
 use crate::proof::{is_light, is_of};
 
-/// How much of the log is looked through for one entry.
+/// The maximum number of log bytes searched for one entry.
 const LOOK_LEN_MAX: u64 = 64 << 20;
 
-/// How many neighbours on a side are asked where their records stand: they may be damaged, too.
+/// The number of neighbouring entries tried on each side, because they may also be corrupt.
 const NEIGHBOURS_MAX: u64 = 8;
 
-/// So many bytes of a neighbour's record are asked for before it is read.
+/// The number of bytes of a neighbour's record that are loaded before it is read.
 const HEAD_LEN: u64 = 4096;
 
-/// Writes the entry of `queue` at `place` anew, if its record is found. The caller knows that the
-/// entry is durable, and that it does not lead to its record. Says whether it did.
+/// Rewrites the entry of `queue` at `queue_offset` if its record can be found. Returns true if it
+/// was rewritten. The caller must know that the entry is durable and does not point to its record.
 ///
 /// # Errors
-/// What the disk says.
+/// Returns an error if an I/O operation fails.
 pub(crate) async fn mend(log: &CommitLog, queue: &Queue, place: u64) -> io::Result<bool> {
-    // The records of a light queue say that they are of another.
+    // The entries of a light queue point to records of other topics, so they cannot be identified.
     if is_light(queue) {
         return Ok(false);
     }
@@ -37,7 +37,7 @@ pub(crate) async fn mend(log: &CommitLog, queue: &Queue, place: u64) -> io::Resu
     let Some(record) = look(log, queue, place, range).await? else { return Ok(false) };
     let Ok(view) = View::parse(&record) else { return Ok(false) };
     let tags_code = match queue.entry(place).await? {
-        // When it is due, which the record does not say.
+        // Keep the due time, which is not stored in the record.
         Some(entry) if view.topic == topic::SCHEDULE => entry.tags_code,
         _ => view.property(property::TAGS).map_or(0, tags_code_of),
     };
@@ -55,7 +55,7 @@ pub(crate) async fn mend(log: &CommitLog, queue: &Queue, place: u64) -> io::Resu
     Ok(true)
 }
 
-/// Where the record of that place can stand.
+/// Returns the range of the log that can contain the record for `queue_offset`.
 async fn between_neighbours(log: &CommitLog, queue: &Queue, place: u64) -> io::Result<Range<u64>> {
     let mut from = log.segments().first().map_or(0, |first| first.base);
     for before in (place.saturating_sub(NEIGHBOURS_MAX)..place).rev() {
@@ -74,14 +74,14 @@ async fn between_neighbours(log: &CommitLog, queue: &Queue, place: u64) -> io::R
     Ok(from..to)
 }
 
-/// Where the record at that place stands, if its entry leads to it.
+/// Returns the log range of the record at `queue_offset`, if its entry points to it correctly.
 async fn record_of(log: &CommitLog, queue: &Queue, place: u64) -> io::Result<Option<Range<u64>>> {
     if place >= queue.end() {
         return Ok(None);
     }
     let Some(entry) = queue.entry(place).await? else { return Ok(None) };
     let Some(segment) = log.segments().find(entry.physical) else { return Ok(None) };
-    // Its length may be what is damaged: most records are no longer than this.
+    // Load a fixed length that covers most records, because the entry's length may be corrupt.
     let head = entry.physical..(entry.physical + HEAD_LEN).min(segment.end());
     if !segment.is_loaded(head.clone()) {
         log.load(&segment, head).await;
@@ -94,12 +94,12 @@ async fn record_of(log: &CommitLog, queue: &Queue, place: u64) -> io::Result<Opt
     Ok(record.map(|record| entry.physical..entry.physical + record.len() as u64))
 }
 
-/// Whether a record is the one that the entry of `queue` at `place` means.
+/// Returns true if `record` belongs to `queue` at `queue_offset`.
 pub(crate) fn leads_to(record: &Bytes, queue: &Queue, place: u64) -> bool {
     View::parse(record).is_ok_and(|view| is_of(&view, queue, place))
 }
 
-/// The record of that place, if it starts in that range and is sound.
+/// Searches `range` of the log for a valid record that belongs to `queue` at `queue_offset`.
 async fn look(
     log: &CommitLog,
     queue: &Queue,
@@ -114,7 +114,8 @@ async fn look(
             Ok(Some(_)) => {}
             Ok(None) => return Ok(None),
             Err(Bad::Disk(error)) => return Err(error),
-            // Damaged: it may be the one, or goes on record and is stepped over.
+            // Continue once the corrupt range is repaired or quarantined. It may contain the wanted
+            // record.
             Err(_) if log.examine(walk.at).await? || log.repairs() != repairs => {}
             Err(_) => return Ok(None),
         }

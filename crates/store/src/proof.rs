@@ -1,8 +1,9 @@
-//! What a record must prove before it is handed to a consumer: that it is whole, stands where it
-//! says, holds the body it was written with, and is the one that the queue's entry means.
+//! Verifies records before they are delivered to a consumer. A record must be complete, have the
+//! right offset field and body checksum, and match its queue entry.
 //!
-//! Of every record, every time: memory that was read back from a device may differ from what was
-//! written to it, and nobody says when the kernel did so. It costs one pass over the body.
+//! Every record is verified on every read. A page that was read back from the device may be
+//! corrupt, and the kernel does not report when it reloads a page. The cost is one pass over the
+//! body.
 
 use bytes::Bytes;
 use message::record::View;
@@ -10,23 +11,24 @@ use message::record::View;
 use crate::commit_log::{Bad, check};
 use crate::consume_queue::Queue;
 
-/// Topics whose entries lead to records of other topics: RocketMQ's light queues.
+/// The topic prefix of RocketMQ's light message queues, whose entries point to records of other
+/// topics.
 const LIGHT_PREFIX: &str = "%LMQ%";
 
-/// Why a record is not handed out.
+/// A record that failed verification.
 #[derive(Debug, thiserror::Error)]
 #[error("no record of place {place} stands at offset {at} of the CommitLog: {cause}")]
 pub(crate) struct Unproven {
-    /// Where in the log it should stand.
+    /// The log offset at which the record was expected.
     pub(crate) at: u64,
-    /// Its place in the queue.
+    /// The queue offset of the entry.
     pub(crate) place: u64,
-    /// What is wrong.
+    /// A description of the problem.
     pub(crate) cause: String,
 }
 
-/// Whether `run`, the log's bytes from `offset` on, is nothing but records of that queue that are
-/// as long as its entries say, the first of them at `place`.
+/// Verifies that `run`, the log bytes starting at `offset`, consists of valid, consecutive records
+/// of `queue`. The first must have `queue_offset`, and their lengths must equal `lens`.
 pub(crate) fn prove(
     run: &Bytes,
     offset: u64,
@@ -52,13 +54,14 @@ pub(crate) fn prove(
     Ok(())
 }
 
-/// Whether a record says that it is of that queue and place; all records may be of a light queue.
+/// Returns true if the record belongs to `queue` at `queue_offset`. Any record may belong to a
+/// light queue.
 pub(crate) fn is_of(view: &View<'_>, queue: &Queue, place: u64) -> bool {
     let named = (view.topic, view.queue_id, view.queue_offset.0);
     named == (queue.topic(), queue.queue_id(), place) || is_light(queue)
 }
 
-/// Whether the entries of a queue lead to records of other queues.
+/// Returns true if `queue` is a light queue, whose entries point to records of other queues.
 pub(crate) fn is_light(queue: &Queue) -> bool {
     queue.topic().starts_with(LIGHT_PREFIX)
 }

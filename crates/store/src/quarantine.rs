@@ -1,8 +1,8 @@
-//! Ranges of the log that were durable and do not read as records any more: bit rot, a lost
-//! segment. They are reported, skipped and kept as they are; never cut away.
+//! Tracks durable log ranges that no longer parse as records, because of bit rot or a lost segment.
+//! Such ranges are logged, skipped and left unchanged. They are never truncated.
 //!
-//! *Invariant:* a range starts where a record should and ends where one does (or at a segment's
-//! start), so that whoever walks along the log can step over it.
+//! *Invariant:* a range starts where a record is expected and ends at a record or at the start of a
+//! segment, so that a scan of the log can skip it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,48 +15,49 @@ use serde::{Deserialize, Serialize};
 
 use crate::consume_queue::Queue;
 
-/// Entries that lead astray are remembered, and so not looked into again: so many at the most.
+/// The maximum number of corrupt queue entries that are remembered, to avoid examining them again.
 const STRAYS_MAX: usize = 4096;
 
-/// A range of the log that holds no readable record though it once did.
+/// A corrupt range of the log that once contained valid records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Quarantined {
-    /// Where the first unreadable record starts.
+    /// The offset of the first unreadable record.
     pub from: u64,
-    /// Where the log goes on.
+    /// The offset at which the log continues.
     pub to: u64,
-    /// What stands there instead of a record.
+    /// A description of the corruption.
     pub cause: String,
-    /// When it was found, in ms.
+    /// When the corruption was found, in ms.
     pub found_at_ms: u64,
 }
 
-/// The file: `{"ranges":[…]}`.
+/// The contents of `quarantine.json`: `{"ranges":[…]}`.
 #[derive(Default, Serialize, Deserialize)]
 struct Page {
     ranges: Vec<Quarantined>,
 }
 
-/// All such ranges of one store.
+/// The corrupt log ranges and queue entries of one store.
 pub(crate) struct Quarantine {
     clock: Clock,
     path: String,
     ranges: RwLock<BTreeMap<u64, Quarantined>>,
-    /// Whether there is any, or a stray entry: what every read asks first.
+    /// Whether there is any corrupt range or queue entry. Reads check this first, to avoid taking
+    /// the locks.
     is_used: AtomicBool,
-    /// How many times a range was added or removed, and how many of them the file holds.
+    /// The number of changes to `ranges`, and how many of them have been written to the file.
     changes: Watermark,
     written: AtomicU64,
-    /// Entries of queues that lead astray: topic, queue, place.
+    /// The corrupt queue entries, as (topic, queue id, queue offset).
     strays: RwLock<BTreeSet<(String, u32, u64)>>,
-    /// How many messages were passed over because nothing can be read where they stood.
+    /// The number of messages that readers have skipped because they are unreadable.
     skipped: AtomicU64,
 }
 
 impl Quarantine {
-    /// What the file holds; nothing when there is none or when it cannot be understood: what is
-    /// damaged is found again by whoever meets it.
+    /// Reads the file. A missing or unparsable file yields an empty list, because readers will
+    /// detect the corrupt ranges again.
     pub(crate) async fn open(disk: &Disk, clock: Clock, path: String) -> io::Result<Self> {
         let page: Page = match disk.read(&path).await {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
@@ -80,7 +81,7 @@ impl Quarantine {
         })
     }
 
-    /// Where the log goes on, when `offset` lies in a range.
+    /// Returns the end of the quarantined range that contains `offset`, if there is one.
     pub(crate) fn end_of(&self, offset: u64) -> Option<u64> {
         if !self.is_used.load(Ordering::Acquire) {
             return None;
@@ -90,14 +91,14 @@ impl Quarantine {
         (offset < range.to).then_some(range.to)
     }
 
-    /// What stands at `offset` instead of a record, when it lies in a range.
+    /// Returns the cause of the quarantined range that contains `offset`, if there is one.
     pub(crate) fn cause_at(&self, offset: u64) -> Option<String> {
         self.end_of(offset)?;
         let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
         ranges.range(..=offset).next_back().map(|(_, range)| range.cause.clone())
     }
 
-    /// Whether the entry at `place` is known to lead astray.
+    /// Returns true if the entry at `queue_offset` is known to be corrupt.
     pub(crate) fn is_stray(&self, queue: &Queue, place: u64) -> bool {
         if !self.is_used.load(Ordering::Acquire) {
             return false;
@@ -106,7 +107,7 @@ impl Quarantine {
         self.strays.read().unwrap_or_else(PoisonError::into_inner).contains(&key)
     }
 
-    /// Notes that the durable entry at `place` does not lead to its message, and says so once.
+    /// Records and logs that the durable entry at `queue_offset` does not point to its message.
     pub(crate) fn note_stray(&self, queue: &Queue, place: u64, cause: &str) {
         let (topic, queue_id) = (queue.topic(), queue.queue_id());
         tracing::error!(
@@ -126,7 +127,7 @@ impl Quarantine {
         self.is_used.store(true, Ordering::Release);
     }
 
-    /// Adds a range and says so. It reaches the file with [`Quarantine::write`].
+    /// Quarantines a range and logs it. [`Quarantine::write`] persists the change.
     pub(crate) fn add(&self, from: u64, to: u64, cause: &str) {
         tracing::error!(
             from,
@@ -143,13 +144,13 @@ impl Quarantine {
         self.changes.raise_to(self.changes.reached() + 1);
     }
 
-    /// Forgets the range that begins at `from`: it was repaired.
+    /// Removes the range that starts at `from`, because it has been repaired.
     pub(crate) fn remove(&self, from: u64) {
         self.ranges.write().unwrap_or_else(PoisonError::into_inner).remove(&from);
         self.changes.raise_to(self.changes.reached() + 1);
     }
 
-    /// Forgets what lies outside the log: cleaned away in front, cut off behind.
+    /// Drops the ranges outside `log`, which have been deleted by retention or truncated.
     pub(crate) fn keep_within(&self, log: std::ops::Range<u64>) {
         let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
         ranges.retain(|_, range| range.from < log.end && log.start < range.to);
@@ -157,26 +158,27 @@ impl Quarantine {
         self.is_used.store(has_strays || !ranges.is_empty(), Ordering::Release);
     }
 
-    /// So many messages were passed over.
+    /// Adds `count` to the number of skipped messages.
     pub(crate) fn note_skipped(&self, count: u64) {
         self.skipped.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// How many messages were passed over since the store opened.
+    /// Returns the number of messages skipped since the store opened.
     pub(crate) fn skipped(&self) -> u64 {
         self.skipped.load(Ordering::Relaxed)
     }
 
-    /// All ranges, in the order of the log.
+    /// Returns all quarantined ranges in log order.
     pub(crate) fn all(&self) -> Vec<Quarantined> {
         let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
         ranges.values().cloned().collect()
     }
 
-    /// Writes the file, when it lacks something. Before any checkpoint that vouches for more.
+    /// Writes the file if the ranges have changed. Call this before writing a checkpoint that
+    /// covers a new range.
     ///
     /// # Errors
-    /// What the disk says; the old file stands.
+    /// Returns an error if the write fails. The old file remains valid.
     pub(crate) async fn write(&self, disk: &Disk) -> io::Result<()> {
         let changes = self.changes.reached();
         if self.written.load(Ordering::Acquire) == changes {

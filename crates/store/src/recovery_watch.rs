@@ -1,10 +1,10 @@
-//! How far a recovery is, for whoever shows it.
+//! Exposes the progress of recovery, for example to a progress bar.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How far the walk along the log is, seen from another task. By default nobody watches, and a
-/// long recovery tells itself in the log.
+/// A handle through which another task can observe the progress of the recovery scan. The default
+/// handle is unobserved, and a long recovery then logs its progress instead.
 #[derive(Clone, Debug, Default)]
 pub struct RecoveryWatch(Arc<Walk>);
 
@@ -16,13 +16,14 @@ struct Walk {
 }
 
 impl RecoveryWatch {
-    /// One that somebody watches, and shows: the log is spared lines about it.
+    /// Creates a handle whose owner displays the progress. This suppresses the progress log
+    /// messages.
     pub fn watched() -> Self {
         Self(Arc::new(Walk { is_watched: true, ..Walk::default() }))
     }
 
-    /// Bytes of the CommitLog read so far, and at the most to be read; `None` before the walk
-    /// along it begins.
+    /// Returns the number of CommitLog bytes read so far and an upper bound on the total. Returns
+    /// `None` before the scan starts, or if the handle is unobserved.
     pub fn seen(&self) -> Option<(u64, u64)> {
         let walk = self.is_watched().then_some(&self.0)?;
         let total = walk.total.load(Ordering::Acquire);
@@ -34,12 +35,12 @@ impl RecoveryWatch {
         self.0.read.load(Ordering::Relaxed)
     }
 
-    /// Whether somebody watches.
+    /// Returns true if the handle was created with [`RecoveryWatch::watched`].
     pub(crate) fn is_watched(&self) -> bool {
         self.0.is_watched
     }
 
-    /// So many bytes are read of so many.
+    /// Records that `read` of `total` bytes have been read.
     pub(crate) fn tell(&self, read: u64, total: u64) {
         self.0.read.store(read, Ordering::Relaxed);
         self.0.total.store(total, Ordering::Release);

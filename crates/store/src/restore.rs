@@ -1,8 +1,10 @@
-//! Quarantined ranges come back from other copies of the log: a start finds damage before it can ask anybody,
-//! and a copy that was away may be back.
+//! Restores quarantined ranges from other replicas. This is needed because recovery finds
+//! corruption before any replica can be contacted, and because an unreachable replica may return
+//! later.
 //!
-//! *Invariant:* a range leaves the quarantine only when its records stand in their queues, or those queues
-//! are listed in the file `rebuild-queues`, which the next opening fills from the log.
+//! *Invariant:* a range leaves the quarantine only when its records have their queue entries, or
+//! when the affected queues are listed in the `rebuild-queues` file for the next startup to
+//! rebuild.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +16,7 @@ use crate::commit_log::{CommitLog, takes_place};
 use crate::consume_queue::Queues;
 use crate::layout::Layout;
 
-/// Topics and queue ids.
+/// A set of queues, as (topic, queue id).
 type Listed = BTreeSet<(String, u32)>;
 
 /// See [`crate::Store::repair_quarantined`].
@@ -39,7 +41,8 @@ pub(crate) async fn restore(
             }
             if !lacking.is_empty() {
                 if !is_new {
-                    // Dispatch has refused these very bytes, and would again after each opening.
+                    // Dispatch has already rejected these same bytes and would do so again after
+                    // every restart.
                     continue;
                 }
                 tracing::warn!(
@@ -57,7 +60,8 @@ pub(crate) async fn restore(
     };
     match restored.await {
         Err(error) if !needs_opening => Err(error),
-        // An error must not hide that queues are listed. What failed is tried again after the opening.
+        // An error must not hide that a restart is needed. The failed step is retried after the
+        // restart.
         _ => Ok(needs_opening),
     }
 }
@@ -80,7 +84,8 @@ async fn listed(disk: &Disk, layout: &Layout) -> io::Result<Listed> {
     }
 }
 
-/// Removes the files of the listed queues, and then the list. Says whether there were any.
+/// Removes the files of the queues listed in `rebuild-queues`, and then the list. Returns true if
+/// any queues were listed.
 pub(crate) async fn empty_listed(
     queues: &Queues,
     disk: &Disk,

@@ -1,27 +1,30 @@
-//! How long messages are kept and how full the disk may get.
+//! The settings for message retention and disk usage limits.
 
 use crate::error::OpenError;
 use crate::hours::Hours;
 
-/// When old segments go. The defaults are those of RocketMQ 4.9.
+/// The settings that determine when old segments are deleted. The defaults are those of RocketMQ
+/// 4.9.
 #[derive(Clone, Debug)]
 pub struct Retention {
-    /// `fileReservedTime`, in ms: a segment may go when its newest record is older.
+    /// `fileReservedTime`, in ms: a segment expires when its newest record is older than this.
     pub reserved_ms: u64,
-    /// `deleteWhen`: in these hours of the local day expired segments go.
+    /// `deleteWhen`: the local hours in which expired segments are deleted.
     pub hours: Hours,
-    /// `diskMaxUsedSpaceRatio`, in percent: above it expired segments go at any hour.
+    /// `diskMaxUsedSpaceRatio`, in percent: above this disk usage, expired segments are deleted at
+    /// any hour.
     pub disk_used_max_percent: u64,
-    /// `diskSpaceCleanForciblyRatio`, in percent: above it the oldest segments go whatever their
-    /// age, until the disk is below it again.
+    /// `diskSpaceCleanForciblyRatio`, in percent: above this disk usage, the oldest segments are
+    /// deleted regardless of age until usage is below it again.
     pub disk_forcible_percent: u64,
-    /// `diskSpaceWarningLevelRatio`, in percent: above it nothing is appended.
+    /// `diskSpaceWarningLevelRatio`, in percent: above this disk usage, appends are rejected.
     pub disk_warning_percent: u64,
-    /// `cleanFileForciblyEnable`: whether segments that are not expired may go at all.
+    /// `cleanFileForciblyEnable`: whether segments may be deleted before they expire.
     pub forcible: bool,
-    /// `deleteCommitLogFilesInterval`, in ms: the pause between two files.
+    /// `deleteCommitLogFilesInterval`, in ms: the delay between two segment deletions.
     pub delete_pause_ms: u64,
-    /// `cleanResourceInterval`, in ms: from the start of one pass to that of the next.
+    /// `cleanResourceInterval`, in ms: the time from the start of one cleaning pass to the start of
+    /// the next.
     pub interval_ms: u64,
 }
 
@@ -41,7 +44,7 @@ impl Default for Retention {
 }
 
 impl Retention {
-    /// Refuses a pause of nothing, with which the cleaner would never rest.
+    /// Rejects an interval of 0, with which the cleaner would run continuously.
     pub(crate) fn check(&self) -> Result<(), OpenError> {
         if self.interval_ms == 0 {
             return Err(OpenError::Config { setting: "retention.interval_ms", value: 0, least: 1 });

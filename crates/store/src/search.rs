@@ -1,4 +1,4 @@
-//! Finding messages by place in the log and by time.
+//! Finds messages by log offset and by store time.
 
 use std::ops::Range;
 
@@ -11,34 +11,37 @@ use crate::consume_queue::{Entry, QueueHandle};
 use crate::error::ReadError;
 use crate::mend::{leads_to, mend};
 
-/// So many bytes of a record are asked for, when it is looked for by its place alone.
+/// The number of bytes loaded for a record that is looked up by offset, when its length is unknown.
 const HEAD_LEN: u64 = 4096;
 
-/// A message so close to a time that is searched for, in ms, was stored by the clock that is meant.
+/// A message stored within this many ms of the search time is considered a match, even if the clock
+/// has stepped back.
 const CLOSE_MS: u64 = 3_600_000;
 
-/// Which message is meant when none has exactly the time asked for, or several have.
+/// Selects the message that a search by time returns when no message, or several, have exactly that
+/// time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Boundary {
-    /// The first at this time or later; the end of the queue when there is none.
+    /// The first message stored at or after the time, or the end of the queue if there is none.
     #[default]
     Lower,
-    /// The last at this time or earlier; the start of the queue when there is none.
+    /// The last message stored at or before the time, or the start of the queue if there is none.
     Upper,
 }
 
-/// What a queue says of one of its messages.
+/// The ConsumeQueue entry of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueEntry {
-    /// Where its record stands in the CommitLog.
+    /// The CommitLog offset of the record.
     pub physical: PhysicalOffset,
-    /// The length of that record in bytes.
+    /// The length of the record in bytes.
     pub len: u32,
-    /// The hash of its tags; of a delayed message the time when it is due.
+    /// The hash of the message's tags, or the due time of a delayed message.
     pub tags_code: i64,
 }
 
-/// Up to `count` visible entries of a queue from `from` on; fewer at the end of a file.
+/// Returns up to `count` visible entries of a queue starting at `from`. Returns fewer at the end of
+/// a file.
 pub(crate) async fn entries(
     queue: &QueueHandle,
     from: QueueOffset,
@@ -46,7 +49,7 @@ pub(crate) async fn entries(
 ) -> Result<Vec<QueueEntry>, ReadError> {
     let visible = queue.max_offset().0.saturating_sub(from.0);
     let bytes = queue.queue().entries(from.0, count.min(visible)).await;
-    // The offset in the log is what could not be read.
+    // The log offset is unknown, because the entry that contains it could not be read.
     let bytes = bytes.map_err(|source| ReadError::Disk { offset: PhysicalOffset(0), source })?;
     let (entries, _) = bytes.as_chunks();
     let entries = entries.iter().filter_map(Entry::decode);
@@ -59,7 +62,7 @@ pub(crate) async fn entries(
         .collect())
 }
 
-/// The record at `offset`, if a whole one that is owed starts there.
+/// Returns the record at `offset` if a valid, visible record starts there.
 pub(crate) async fn message_at(
     log: &CommitLog,
     offset: PhysicalOffset,
@@ -71,8 +74,8 @@ pub(crate) async fn message_at(
         return Err(ReadError::Damaged { offset, cause });
     }
     let Some(segment) = log.segments().find(offset.0) else { return Ok(None) };
-    // Its length is not known: most records are within a page or two, and the kernel loads more
-    // than it is asked for.
+    // The record's length is unknown. Most records fit into a page or two, and a load reads ahead
+    // anyway.
     let head = offset.0..segment.end().min(offset.0 + HEAD_LEN);
     if !log.recent().contains(&offset.0) && !segment.is_loaded(head.clone()) {
         log.load(&segment, head).await;
@@ -80,18 +83,19 @@ pub(crate) async fn message_at(
     match sound_at(&segment, offset.0) {
         Ok(record) => Ok(Some(record)),
         Err(Bad::Disk(source)) => Err(ReadError::Disk { offset, source }),
-        // Whoever asks may have made the offset up: only what looks like a record is looked into.
+        // The offset may be arbitrary client input, so scan for corruption only if the bytes look
+        // like a record.
         Err(Bad::Crc | Bad::TornProperties) => {
             refuse_damaged(log, offset).await?;
-            // It may have been repaired.
+            // The scan may have repaired the record, so read it again.
             Ok(sound_at(&segment, offset.0).ok())
         }
         Err(_) => Ok(None),
     }
 }
 
-/// The same without waiting: for a record that was appended lately, and so is in memory. `None` says
-/// nothing; [`message_at`] does.
+/// Like [`message_at`], but never waits and only finds recently appended records, which are in
+/// memory. `None` is inconclusive, so the caller must then use [`message_at`].
 pub(crate) fn recent_message_at(log: &CommitLog, offset: PhysicalOffset) -> Option<Bytes> {
     let is_recent = offset.0 < log.visible().reached() && log.recent().contains(&offset.0);
     if !is_recent || log.quarantine().cause_at(offset.0).is_some() {
@@ -100,10 +104,11 @@ pub(crate) fn recent_message_at(log: &CommitLog, offset: PhysicalOffset) -> Opti
     sound_at(&log.segments().find(offset.0)?, offset.0).ok()
 }
 
-/// The record at `offset`, where an entry of a queue or of the index says that one stands.
+/// Returns the record at `offset`, to which a queue or index entry points. Returns `None` if the
+/// entry is wrong or the record has been deleted.
 ///
 /// # Errors
-/// [`ReadError`]; `None` when the entry leads astray, or the record is gone.
+/// Returns a [`ReadError`] if the read fails or the record is corrupt.
 pub(crate) async fn meant_at(
     log: &CommitLog,
     offset: PhysicalOffset,
@@ -119,7 +124,7 @@ pub(crate) async fn meant_at(
     Ok(record)
 }
 
-/// Says so if the record at `offset` is damaged.
+/// Scans for corruption at `offset` and returns an error if the record is corrupt.
 async fn refuse_damaged(log: &CommitLog, offset: PhysicalOffset) -> Result<(), ReadError> {
     let examined = log.examine(offset.0).await;
     examined.map_err(|source| ReadError::Disk { offset, source })?;
@@ -128,7 +133,7 @@ async fn refuse_damaged(log: &CommitLog, offset: PhysicalOffset) -> Result<(), R
         .map_or(Ok(()), |cause| Err(ReadError::Damaged { offset, cause }))
 }
 
-/// When the message at `at` of the queue was stored, in ms; `None` when it is not stored.
+/// Returns the store time in ms of the message at queue offset `at`, or `None` if it is not stored.
 pub(crate) async fn store_time(
     log: &CommitLog,
     queue: &QueueHandle,
@@ -137,14 +142,14 @@ pub(crate) async fn store_time(
     if at < queue.min_offset() || at >= queue.max_offset() {
         return Ok(None);
     }
-    // The offset in the log is what could not be read.
+    // The log offset is unknown, because the entry that contains it could not be read.
     let failed = |source| ReadError::Disk { offset: PhysicalOffset(0), source };
     let mut entry = queue.queue().entry(at.0).await.map_err(failed)?;
     let mut record = led_to(log, queue, at, entry).await?;
     let log_first = log.segments().first().map_or(0, |first| first.base);
     let is_gone = entry.is_some_and(|entry| entry.is_filler() || entry.physical < log_first);
     let is_durable = queue.queue().is_durable(at.0) && log.refusal().is_none();
-    // The time of another message, or none, would send a search anywhere.
+    // Rebuild a corrupt entry, because a wrong or missing time would derail a binary search.
     if record.is_none()
         && !is_gone
         && is_durable
@@ -154,7 +159,8 @@ pub(crate) async fn store_time(
         record = led_to(log, queue, at, entry).await?;
     }
     if let Some(entry) = entry.filter(|_| record.is_none() && !is_gone) {
-        // Its message was somewhere: when it was stored is unknown, which is not "long ago".
+        // The message exists but its store time is unknown. `None` would make a search treat it as
+        // deleted and therefore old.
         let offset = PhysicalOffset(entry.physical);
         let cause = format!("the entry at {at} of its queue leads astray");
         return Err(ReadError::Damaged { offset, cause });
@@ -162,7 +168,7 @@ pub(crate) async fn store_time(
     Ok(record.and_then(|record| View::parse(&record).ok().map(|view| view.store_timestamp)))
 }
 
-/// The record that the entry at `at` leads to, if that is its own.
+/// Returns the record that `entry` points to, if that record belongs to queue offset `at`.
 async fn led_to(
     log: &CommitLog,
     queue: &QueueHandle,
@@ -174,8 +180,8 @@ async fn led_to(
     Ok(record.filter(|record| leads_to(record, queue.queue(), at.0)))
 }
 
-/// The first of these places whose message is not damaged, and when it was stored. The time of a
-/// damaged one is unknown, and unknown is neither old nor young.
+/// Returns the first offset in `queue_offsets` whose message is not corrupt, and its store time.
+/// Corrupt messages are skipped because their time is unknown.
 async fn readable_time(
     log: &CommitLog,
     queue: &QueueHandle,
@@ -190,7 +196,7 @@ async fn readable_time(
     Ok(None)
 }
 
-/// When the first message of the queue that can be read was stored, in ms; `None` without one.
+/// Returns the store time in ms of the queue's first readable message, or `None` if there is none.
 pub(crate) async fn earliest_time(
     log: &CommitLog,
     queue: &QueueHandle,
@@ -199,13 +205,13 @@ pub(crate) async fn earliest_time(
     Ok(readable_time(log, queue, places).await?.and_then(|(_, stored)| stored))
 }
 
-/// The offset in the queue of the message stored at `timestamp_ms`, or next to it.
+/// Returns the queue offset of the message stored at or nearest to `timestamp_ms`.
 ///
-/// Where the clock was set back the queue falls into runs in each of which times rise. The answer is
-/// in the first run (for the upper boundary: the last) that has a message of exactly that time, or
-/// times on both sides of it and one that is close: so each message is found by its own time, and a
-/// run that began when the clock was a year ahead is not taken for one that goes on to there. When
-/// there is none, the nearest message counts.
+/// Backward clock steps split the queue into runs of increasing store times. The result is in the
+/// first run (the last, for the upper boundary) that has a message with exactly that time, or that
+/// spans the time and has a message within [`CLOSE_MS`] of it. Every message is thus found by its
+/// own time, and a run in which the clock jumped a year ahead does not capture searches for the
+/// skipped year. If no run qualifies, the nearest message is returned.
 pub(crate) async fn search_offset(
     log: &CommitLog,
     queue: &QueueHandle,
@@ -224,7 +230,7 @@ pub(crate) async fn search_offset(
     if boundary == Boundary::Upper {
         runs.reverse();
     }
-    // How far off its time is, and the offset.
+    // The best candidate so far, as (time difference, queue offset).
     let mut nearest: Option<(u64, u64)> = None;
     for run in runs {
         let behind = first_behind(log, queue, timestamp_ms, boundary, run.clone()).await?;
@@ -233,7 +239,8 @@ pub(crate) async fn search_offset(
             Boundary::Upper => behind.checked_sub(1).filter(|at| *at >= run.start),
         };
         let Some(found) = found else {
-            // Later than all that this clock, the one that is believed now, has stored.
+            // The time is later than every message stored since the last clock step, and the
+            // current clock is trusted.
             if boundary == Boundary::Lower && run.end == max {
                 return Ok(QueueOffset(max));
             }
@@ -251,12 +258,12 @@ pub(crate) async fn search_offset(
             nearest = Some((off_by, found));
         }
     }
-    // Before all, or after all.
+    // Without a candidate, the time is before or after all messages.
     let nothing = if boundary == Boundary::Lower { max } else { min };
     Ok(QueueOffset(nearest.map_or(nothing, |(_, found)| found)))
 }
 
-/// The parts of a queue in each of which store times rise, oldest first; at least one.
+/// Splits a queue into ranges of increasing store times, oldest first. Returns at least one range.
 async fn runs(log: &CommitLog, queue: &QueueHandle) -> Result<Vec<Range<u64>>, ReadError> {
     let (min, max) = (queue.min_offset().0, queue.max_offset().0);
     let (mut start, max) = (min, max.max(min));
@@ -273,7 +280,8 @@ async fn runs(log: &CommitLog, queue: &QueueHandle) -> Result<Vec<Range<u64>>, R
     Ok(runs)
 }
 
-/// The first offset of a run that lies behind: stored not before the time asked for, or after it.
+/// Returns the first offset in `run` that was stored at or after `timestamp_ms` (lower boundary),
+/// or strictly after it (upper boundary).
 async fn first_behind(
     log: &CommitLog,
     queue: &QueueHandle,
@@ -288,7 +296,7 @@ async fn first_behind(
     let (mut low, mut high) = (run.start, run.end);
     while low < high {
         let middle = low + (high - low) / 2;
-        // One that is gone is older than every one that is there.
+        // A deleted message is treated as older than every stored message.
         match readable_time(log, queue, middle..high).await? {
             None => high = middle,
             Some((at, stored)) if stored.is_none_or(|stored| !is_behind(stored)) => low = at + 1,

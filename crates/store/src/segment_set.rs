@@ -1,7 +1,7 @@
-//! The segments of one log in one directory, by the offset of their first byte.
+//! The segment files of a log in one directory, keyed by their start offsets.
 //!
-//! The CommitLog is such a set. A segment's end is its base and the length its file has, so a store
-//! whose configured sizes changed still reads.
+//! A segment's end is its start offset plus its actual file length, so a store stays readable after
+//! the configured segment size changes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,39 +16,38 @@ use crate::layout::{join, segment_base, segment_name};
 /// One segment of a log.
 #[derive(Clone)]
 pub(crate) struct Segment {
-    /// The offset of its first byte in the log.
+    /// The log offset of the segment's first byte.
     pub(crate) base: u64,
-    /// Its bytes.
     pub(crate) file: SegmentFile,
 }
 
 impl Segment {
-    /// The offset behind its last byte.
+    /// Returns the log offset at which the segment ends.
     pub(crate) fn end(&self) -> u64 {
         self.base + self.file.len()
     }
 
-    /// The offset up to which it has blocks, and so may be written.
+    /// Returns the log offset up to which the segment has allocated blocks and may be written.
     pub(crate) fn allocated_to(&self) -> u64 {
         self.base + self.file.allocated()
     }
 
-    /// The bytes of the log in `range`, which lies in this segment.
+    /// Returns the log bytes in `range`, which must be within this segment.
     pub(crate) fn slice(&self, range: Range<u64>) -> io::Result<Bytes> {
         self.file.slice(range.start - self.base, range.end - range.start)
     }
 
-    /// Writes the parts at an offset of the log that lies in this segment.
+    /// Writes `parts` at log offset `offset`, which must be within this segment.
     pub(crate) fn write(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.file.write_at(offset - self.base, parts)
     }
 
-    /// Writes the parts at the end of the log, which lies in this segment.
+    /// Appends `parts` at `offset`, the end of the log, which must be within this segment.
     pub(crate) fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.file.append(offset - self.base, parts)
     }
 
-    /// Syncs the part of `range` that lies in this segment.
+    /// Fsyncs the part of `range` that is within this segment.
     pub(crate) async fn sync(&self, range: Range<u64>) -> io::Result<()> {
         let (from, to) = (range.start.max(self.base), range.end.min(self.end()));
         if from >= to {
@@ -57,34 +56,34 @@ impl Segment {
         self.file.sync(from - self.base..to - self.base).await
     }
 
-    /// Makes the pages of `range`, which lies in this segment, be there. A hint.
+    /// Advises the kernel to populate the pages of `range`, which must be within this segment.
     pub(crate) async fn populate(&self, range: Range<u64>) {
         self.file.populate(range.start - self.base..range.end - self.base).await;
     }
 
-    /// Reads the part of `range` that lies in this segment into memory.
+    /// Loads the part of `range` that is within this segment into memory.
     pub(crate) async fn load(&self, range: Range<u64>) {
         self.file.load(self.own(range)).await;
     }
 
-    /// Whether the part of `range` that lies in this segment is in memory.
+    /// Returns true if the part of `range` that is within this segment is in memory.
     pub(crate) fn is_loaded(&self, range: Range<u64>) -> bool {
         self.file.is_loaded(self.own(range))
     }
 
-    /// The part of `range` that lies in this segment will not be read again soon.
+    /// Advises the kernel that the part of `range` within this segment will not be read again soon.
     pub(crate) fn release(&self, range: Range<u64>) {
         self.file.release(self.own(range));
     }
 
-    /// The part of `range` that lies in this segment, in bytes of its file.
+    /// Clamps `range` to this segment and converts it to file positions.
     fn own(&self, range: Range<u64>) -> Range<u64> {
         let (from, to) = (range.start.max(self.base), range.end.min(self.end()));
         from - self.base..to.max(from) - self.base
     }
 
-    /// Makes `range` zero: up to `surely_to` by writing, behind it only where it is not. Says
-    /// whether it wrote.
+    /// Zeroes `range`. Writes unconditionally up to `surely_to`, and beyond that only where the
+    /// bytes are not zero. Returns true if it wrote anything.
     pub(crate) fn zero(&self, range: Range<u64>, surely_to: u64) -> io::Result<bool> {
         static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
         let (mut from, mut wrote) = (range.start, false);
@@ -108,13 +107,13 @@ pub(crate) struct SegmentSet {
 }
 
 impl SegmentSet {
-    /// A set without segments, whose directory need not exist yet.
+    /// Creates an empty set. The directory does not have to exist yet.
     pub(crate) fn new(directory: String) -> Self {
         Self { directory, segments: RwLock::default() }
     }
 
-    /// Opens every segment in `directory`. An empty file is the rest of a creation that a crash
-    /// cut short: it is removed. Names that are no segment's are left alone.
+    /// Opens every segment in `directory`. Removes empty files, which are left over from a crash
+    /// during creation. Ignores files that are not named like segments.
     pub(crate) async fn open(disk: &Disk, directory: String) -> io::Result<Self> {
         let set = Self::new(directory);
         for entry in disk.list(&set.directory).await? {
@@ -134,12 +133,12 @@ impl SegmentSet {
         Ok(set)
     }
 
-    /// Where its files are.
+    /// Returns the directory of the segments.
     pub(crate) fn directory(&self) -> &str {
         &self.directory
     }
 
-    /// The segment that holds the byte at `offset`.
+    /// Returns the segment that contains `offset`.
     pub(crate) fn find(&self, offset: u64) -> Option<Segment> {
         let segments = self.read();
         let (base, file) = segments.range(..=offset).next_back()?;
@@ -147,31 +146,31 @@ impl SegmentSet {
         (offset < segment.end()).then_some(segment)
     }
 
-    /// The oldest segment.
+    /// Returns the oldest segment.
     pub(crate) fn first(&self) -> Option<Segment> {
         self.read().first_key_value().map(|(base, file)| segment(*base, file))
     }
 
-    /// The newest segment.
+    /// Returns the newest segment.
     pub(crate) fn last(&self) -> Option<Segment> {
         self.read().last_key_value().map(|(base, file)| segment(*base, file))
     }
 
-    /// All of them, oldest first.
+    /// Returns all segments, oldest first.
     pub(crate) fn all(&self) -> Vec<Segment> {
         self.read().iter().map(|(base, file)| segment(*base, file)).collect()
     }
 
-    /// Those that hold a part of `range`, oldest first.
+    /// Returns the segments that overlap `range`, oldest first.
     pub(crate) fn within(&self, range: Range<u64>) -> Vec<Segment> {
         let mut segments = self.all();
         segments.retain(|segment| segment.base < range.end && range.start < segment.end());
         segments
     }
 
-    /// Creates a segment, of which the first `allocated` bytes have blocks, and adds it once its
-    /// length and its name are durable, so that nothing is ever written into a segment that a power
-    /// failure takes back.
+    /// Creates a segment with blocks for its first `allocated` bytes. The segment is added to the
+    /// set only after its length and name are durable, so that nothing is written to a file that a
+    /// power loss could remove.
     pub(crate) async fn create_durably(
         &self,
         disk: &Disk,
@@ -187,8 +186,8 @@ impl SegmentSet {
         Ok(Segment { base, file })
     }
 
-    /// Removes the segments from `base` on, newest first and each durably before the next: a crash
-    /// in between leaves no hole in the chain.
+    /// Removes the segments that start at or after `base`, newest first. Each removal is durable
+    /// before the next, so a crash leaves no gap.
     pub(crate) async fn remove_from(&self, disk: &Disk, base: u64) -> io::Result<()> {
         while let Some(last) = self.last().filter(|last| last.base >= base) {
             disk.remove_file(&join(&self.directory, &segment_name(last.base))).await?;
@@ -198,13 +197,15 @@ impl SegmentSet {
         Ok(())
     }
 
-    /// Removes the segments that end at `below` or before, oldest first and each durably before the
-    /// next, never the last one. Gives how many. Each leaves the set before its name goes, so that
-    /// the first offset has risen when a reader can miss the file; whoever holds a slice keeps it.
-    /// The first that cannot be removed ends it: a log has no holes.
+    /// Removes the segments that end at or before `below`, oldest first, but never the last
+    /// segment. Each removal is durable before the next. Returns the number of segments removed.
+    ///
+    /// A segment leaves the set before its file is unlinked, so a reader never finds a listed
+    /// segment missing. Existing slices stay valid.
     ///
     /// # Errors
-    /// What the disk says; a segment that could not be removed is in the set as before.
+    /// Stops at the first failure, so that the log has no gap. A segment that could not be unlinked
+    /// stays in the set.
     pub(crate) async fn remove_front(&self, disk: &Disk, below: u64) -> Result<u64, RemoveError> {
         let mut removed = 0;
         while let Some(first) = self.take_front(below) {
@@ -219,7 +220,7 @@ impl SegmentSet {
         Ok(removed)
     }
 
-    /// Takes the oldest segment out if it ends at `below` or before and is not the last.
+    /// Takes the oldest segment out of the set if it ends at or before `below` and is not the last.
     fn take_front(&self, below: u64) -> Option<Segment> {
         let mut segments = self.write();
         let (base, file) = segments.first_key_value()?;
@@ -244,21 +245,21 @@ fn segment(base: u64, file: &SegmentFile) -> Segment {
     Segment { base, file: file.clone() }
 }
 
-/// Why there is no new segment.
+/// An error from creating a segment.
 #[derive(Debug)]
 pub(crate) enum CreateError {
-    /// It could not be created: worth another try.
+    /// The file could not be created, which can be retried.
     Create(io::Error),
-    /// Its name could not be made durable: final.
+    /// The file or its name could not be made durable, which is fatal.
     Sync(io::Error),
 }
 
-/// Why a segment was not removed.
+/// An error from removing a file.
 #[derive(Debug)]
 pub(crate) enum RemoveError {
-    /// It could not be removed: worth another try.
+    /// The file could not be unlinked, which can be retried.
     Remove(io::Error),
-    /// The removal could not be made durable: final.
+    /// The removal could not be made durable, which is fatal.
     Sync(io::Error),
 }
 

@@ -1,4 +1,4 @@
-//! The store as the broker holds it.
+//! The store's public interface, including startup and shutdown.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -40,22 +40,22 @@ use crate::vouch::{VouchError, Voucher};
 /// How long a shutdown waits for dispatch, which may stall on a full disk.
 const DISPATCH_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The most bytes in one file of what is cut off a log.
+/// The maximum size of one file of truncated records in `cut/`.
 const CUT_LEN_MAX: u64 = 64 << 20;
 
-/// The doors a store opens. It has no net.
+/// The runtime handles that a store needs. It has no network access.
 #[derive(Clone)]
 pub struct StoreHandles {
-    /// Where the files are.
+    /// The disk that contains the store's files.
     pub disk: Disk,
-    /// Store timestamps and flush intervals.
+    /// The clock for store timestamps and flush intervals.
     pub clock: Clock,
-    /// Flush, dispatch and preparation run as tasks.
+    /// Spawns the background tasks, such as flush, dispatch and segment preparation.
     pub tasks: Tasks,
 }
 
-/// An open store. Cheap to clone. End it with [`Store::shutdown`]; dropped without, it is recovered
-/// at the next start like one whose process was killed.
+/// An open store. It is cheap to clone. Close it with [`Store::shutdown`]. If it is dropped
+/// instead, the next startup recovers it as if the process had been killed.
 #[derive(Clone)]
 pub struct Store(Arc<Shared>);
 
@@ -69,20 +69,21 @@ struct Shared {
     delays: Arc<Saver>,
     deleter: Arc<Deleter>,
     progress: Arc<Progress>,
-    /// The end of what recovery found in the log.
+    /// The end offset of the log after recovery.
     found_to: u64,
     /// Set once [`Store::cut_at_next_open`] has been called.
     truncation_pending: AtomicBool,
     voucher: Arc<Voucher>,
     cleaner: Arc<Cleaner>,
     running: Running,
-    /// Given back by a shutdown: the ring, the lock of the store and, when it is elsewhere, that of its log.
+    /// The ring, the store's lock and, if the log has its own path, the log's lock. A shutdown
+    /// releases them.
     locks: Mutex<Vec<DiskLock>>,
 }
 
-/// The tasks of a store, in the order in which a shutdown ends them.
+/// The store's background tasks.
 struct Running {
-    /// With a pool only.
+    /// Runs only if the transient store pool is in use.
     committing: Option<(Stop, Task)>,
     flushing: (Stop, Task),
     preparing: (Stop, Task),
@@ -96,10 +97,12 @@ struct Running {
 }
 
 impl Store {
-    /// Opens the store: lock, recovery, tasks. Nothing is read before the lock is held.
+    /// Opens the store: acquires its lock, runs recovery and starts the background tasks. Nothing
+    /// is read before the lock is held.
     ///
     /// # Errors
-    /// [`OpenError`].
+    /// Returns an [`OpenError`] if the configuration is invalid, the store is locked, or recovery
+    /// fails.
     pub async fn open(handles: StoreHandles, config: StoreConfig) -> Result<Store, OpenError> {
         config.check()?;
         let StoreHandles { disk, clock, tasks } = handles;
@@ -112,15 +115,17 @@ impl Store {
         let mut locks = vec![lock(&disk, layout.lock()).await?];
         refuse_missing_log(&disk, &layout).await?;
         if layout.has_log_elsewhere() {
-            // Another root may name the same log.
+            // Lock the log's directory as well, because a store with another root may be configured
+            // to use it.
             let directory = layout.commit_log();
             let made = disk.create_dir(&directory).await;
             made.map_err(|error| OpenError::disk(&directory, error))?;
             locks.push(lock(&disk, directory).await?);
         }
-        // Also without direct I/O: the last process may have had it.
+        // Open the ring even without direct I/O, because the previous process may have left data in
+        // it.
         let ring = disk.open_ring(&layout.ring(), &layout.commit_log(), config.ring_len).await;
-        // First, so that it is closed before another process can open the store.
+        // Put the ring first, so that it is closed before another process can open the store.
         locks.insert(0, ring.map_err(|error| OpenError::disk(&layout.ring(), error))?);
         let ground = Ground { disk, clock, layout, config };
         let recovered = recover(&ground).await?;
@@ -201,7 +206,7 @@ impl Store {
         &self.0.log.config().delay_levels
     }
 
-    /// The end of what recovery found in the log.
+    /// Returns the end offset of the log after recovery.
     pub(crate) fn found_to(&self) -> u64 {
         self.0.found_to
     }
@@ -210,36 +215,38 @@ impl Store {
         &self.0.delays
     }
 
-    /// The queue, made if there was none. Keep it: looking it up costs more than using it.
+    /// Returns the queue, creating it if necessary. Keep the handle, because the lookup costs more
+    /// than using it.
     pub fn queue(&self, topic: &str, queue_id: u32) -> QueueHandle {
         QueueHandle::new(self.0.queues.get(topic, queue_id))
     }
 
-    /// The queue, if there is one.
+    /// Returns the queue if it exists.
     pub fn find_queue(&self, topic: &str, queue_id: u32) -> Option<QueueHandle> {
         self.0.queues.find(topic, queue_id).map(QueueHandle::new)
     }
 
-    /// All queues, by topic and number.
+    /// Returns all queues, ordered by topic and queue id.
     pub fn queues(&self) -> Vec<QueueHandle> {
         self.0.queues.all().into_iter().map(QueueHandle::new).collect()
     }
 
-    /// Deletes every message of a topic, and the files of its queues. When it returns, none of them is
-    /// ever shown again, also not after a crash or when the topic is made again; the queues go on with
-    /// the numbers they had. The log keeps the records until their segments go.
+    /// Deletes all messages of a topic and the files of its queues. After this returns, the
+    /// messages are never served again, even after a crash or if the topic is recreated. The queues
+    /// continue from their previous offsets. The records stay in the log until retention deletes
+    /// their segments.
     ///
     /// # Errors
-    /// [`DeleteError`]: whether the messages are deleted is unknown with `Closed` only.
+    /// Returns a [`DeleteError`]. Only with [`DeleteError::Closed`] is the outcome unknown.
     pub async fn delete_topic(&self, topic: &str) -> Result<(), DeleteError> {
         self.delete_topic_unless(topic, || false).await.map(drop)
     }
 
-    /// As [`Store::delete_topic`], unless the topic is in use: that is asked while nobody can append. Gives
-    /// whether there was something to delete.
+    /// Like [`Store::delete_topic`], but does nothing if `is_used` returns true. `is_used` is
+    /// called under the append lock. Returns true if any messages were deleted.
     ///
     /// # Errors
-    /// As [`Store::delete_topic`].
+    /// Same as [`Store::delete_topic`].
     pub async fn delete_topic_unless(
         &self,
         topic: &str,
@@ -247,7 +254,8 @@ impl Store {
     ) -> Result<bool, DeleteError> {
         let mut queues = self.0.queues.of_topic(topic);
         {
-            // No message comes between two looks.
+            // Hold the append lock, so that no message arrives between the check and reading the
+            // offsets.
             let _appender = self.0.log.appender();
             if is_used() {
                 return Ok(false);
@@ -267,21 +275,22 @@ impl Store {
         }
     }
 
-    /// What was deleted with its topic, as a text for copies of this log.
+    /// Returns the list of deleted queues as JSON, for sending to replicas.
     pub fn deletions(&self) -> Bytes {
         self.0.deleter.text()
     }
 
-    /// Another number whenever [`Store::deletions`] is another text.
+    /// Returns a counter that changes whenever [`Store::deletions`] changes.
     pub fn deletions_made(&self) -> u64 {
         self.0.deleter.leaving().asked.reached()
     }
 
-    /// Deletes what was deleted in the log that this one is a copy of. When it returns, none of it is ever
-    /// shown again.
+    /// Applies the master's list of deleted queues to this replica. After this returns, the deleted
+    /// messages are never served again.
     ///
     /// # Errors
-    /// The text is none of [`Store::deletions`], or the disk fails.
+    /// Returns an error if `text` does not come from [`Store::deletions`], or if an I/O operation
+    /// fails.
     pub async fn take_deletions(&self, text: &[u8]) -> io::Result<()> {
         let (theirs, ours) = (Deleted::decode(text)?, Deleted::decode(&self.deletions())?);
         let is_new = |(topic, id, first): &(&str, u32, u64)| *first > ours.first(topic, *id);
@@ -295,40 +304,43 @@ impl Store {
         Ok(())
     }
 
-    /// How many ConsumeQueue files are open, over all queues; at most
+    /// Returns the number of open ConsumeQueue files across all queues. It is at most
     /// [`StoreConfig::queue_files_open_max`](crate::StoreConfig::queue_files_open_max).
     pub fn queue_files_open(&self) -> usize {
         self.0.queues.files_open()
     }
 
-    /// Takes the append lock, unless its holder stands still: what whoever serves clients calls.
-    /// Synchronous; let go of it before any await.
+    /// Acquires the append lock unless its current holder is stalled. Use this when serving
+    /// clients. The call blocks, and the guard must be dropped before any await.
     ///
     /// # Errors
-    /// [`AppendError::Busy`], cause [`Busy::PageCache`](crate::Busy::PageCache).
+    /// Returns [`AppendError::Busy`] with cause [`Busy::PageCache`](crate::Busy::PageCache) if the
+    /// holder is stalled.
     pub fn admit(&self) -> Result<Appender<'_>, AppendError> {
         self.0.log.admit()
     }
 
-    /// Takes the append lock, however long that takes. Synchronous; let go of it before any await.
+    /// Acquires the append lock, however long that takes. The call blocks, and the guard must be
+    /// dropped before any await.
     pub fn appender(&self) -> Appender<'_> {
         self.0.log.appender()
     }
 
-    /// Returns when an append that ended with `SegmentNotReady` is worth another try.
+    /// Waits until an append that failed with `SegmentNotReady` is worth retrying.
     ///
     /// # Errors
-    /// [`Closed`] when the store has failed or ended.
+    /// Returns [`Closed`] if the store has failed or shut down.
     pub async fn segment_ready(&self) -> Result<(), Closed> {
         self.0.log.segment_ready().await
     }
 
-    /// The end of what was appended.
+    /// Returns the watermark of appended records.
     pub fn appended(&self) -> &Watermark {
         self.0.log.appended()
     }
 
-    /// The end of what survives power loss. Closed for ever by a failed sync.
+    /// Returns the watermark of records that survive a power loss. A failed fsync closes it
+    /// permanently.
     pub fn flushed(&self) -> &Watermark {
         self.0.log.flushed()
     }
@@ -344,32 +356,35 @@ impl Store {
         self.flushed().wait(end).await
     }
 
-    /// What an acknowledgement waits for: `flushed` under `SYNC_FLUSH`, `appended` otherwise.
+    /// Returns the watermark that an acknowledgement waits for: `flushed` under `SYNC_FLUSH` and
+    /// `appended` otherwise. If replicas count, it is the commit point set by [`Store::agree`].
     pub fn promised(&self) -> &Watermark {
         self.0.log.promised()
     }
 
-    /// What nothing visible passes: `flushed` under `SYNC_FLUSH`, otherwise what stands in the
-    /// segments, which is less than what is promised only with the pool.
+    /// Returns the watermark that limits what consumers see. Under `SYNC_FLUSH` it is `flushed`.
+    /// Otherwise it is the end of the records written to the segments, which lags behind
+    /// [`Store::promised`] only with the pool. If replicas count, it is the commit point.
     pub fn visible(&self) -> &Watermark {
         self.0.log.visible()
     }
 
-    /// The end of what was dispatched to the queues.
+    /// Returns the watermark of records that have been dispatched to the queues.
     pub fn dispatched(&self) -> &Watermark {
         &self.0.progress.position
     }
 
-    /// The half messages, by the offsets of their records, whose committed messages recovery has
-    /// dispatched. A power loss may have taken what else said that they are decided.
+    /// Returns the log offsets of the half messages whose commits were found in the recovered
+    /// records. A power loss may have dropped the other evidence that these transactions are
+    /// committed.
     pub fn committed_halves(&self) -> BTreeSet<u64> {
         self.0.progress.committed_halves()
     }
 
-    /// Returns once everything that recovery found is visible. Appends need not wait for it.
+    /// Waits until all recovered records are visible. Appends do not have to wait for this.
     ///
     /// # Errors
-    /// [`Closed`] when the store fails or ends before.
+    /// Returns [`Closed`] if the store fails or shuts down first.
     pub async fn caught_up(&self) -> Result<(), Closed> {
         match race(self.0.progress.position.wait(self.0.found_to), self.failed()).await {
             Either::Left(reached) => reached,
@@ -377,90 +392,94 @@ impl Store {
         }
     }
 
-    /// The damage that readers meet from now on, for whoever can reach other copies of the log. Readers wait
-    /// until each is repaired or dropped. Only the first caller hears of any.
+    /// Subscribes to the corrupt ranges that readers find, so that the caller can repair them from
+    /// replicas. A reader waits until its report is repaired or dropped. Only the first subscriber
+    /// receives reports.
     pub fn damages(&self) -> tokio::sync::mpsc::Receiver<crate::Damage> {
         self.0.log.damages()
     }
 
-    /// Reports every quarantined range to [`Store::damages`], and ends the quarantine of those that are repaired.
-    /// True when the store must be opened again before their messages can be read.
+    /// Reports every quarantined range through [`Store::damages`] and releases the repaired ones
+    /// from quarantine. Returns true if the store must be reopened before their messages can be
+    /// read.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if an I/O operation fails.
     pub async fn repair_quarantined(&self) -> io::Result<bool> {
         let Shared { log, queues, disk, layout, .. } = &*self.0;
         crate::restore::restore(log, queues, disk, layout).await
     }
 
-    /// How many damaged ranges were repaired since the store opened.
+    /// Returns the number of corrupt ranges repaired since the store opened.
     pub fn repairs(&self) -> u64 {
         self.0.log.repairs()
     }
 
-    /// The bytes of a range of the log as they are, for a copy that is damaged there.
+    /// Reads a range of the log without validation, for a replica on which that range is corrupt.
     ///
     /// # Errors
-    /// What the disk says; `NotFound` when no segment holds all of it, or it is longer than 64 MiB.
+    /// Returns an I/O error if the read fails, or `NotFound` if the range is not within one segment
+    /// or is longer than 64 MiB.
     pub async fn unchecked(&self, range: std::ops::Range<u64>) -> io::Result<Bytes> {
         self.0.log.unchecked(range).await
     }
 
-    /// The ranges of the log that are damaged, in its order; `quarantine.json` holds the same.
+    /// Returns the corrupt ranges of the log in offset order, as recorded in `quarantine.json`.
     pub fn quarantined(&self) -> Vec<Quarantined> {
         self.0.log.quarantine().all()
     }
 
-    /// How many messages readers were told are gone, since the store opened, because nothing can
-    /// be read where they stood.
+    /// Returns the number of unreadable messages that readers have skipped since the store opened.
     pub fn skipped_count(&self) -> u64 {
         self.0.log.quarantine().skipped()
     }
 
-    /// The first offset of the log that is still stored.
+    /// Returns the first log offset that is still stored.
     pub fn min_offset(&self) -> PhysicalOffset {
         PhysicalOffset(self.0.log.min_offset())
     }
 
-    /// Enough copies hold everything before `to`: it is promised and visible as far as this one does.
-    /// Without effect where [`Copies::Ignored`](crate::Copies::Ignored).
+    /// Advances the commit point because enough replicas have everything before `to`. Those records
+    /// can be acknowledged and become visible, up to [`Store::held`]. Has no effect with
+    /// [`Copies::Ignored`](crate::Copies::Ignored).
     pub fn agree(&self, to: u64) {
         self.0.log.agree(to);
     }
 
-    /// The end of what would be visible if there were no other copies: what this one holds as the
-    /// flush mode says.
+    /// Returns the watermark of records that this replica has stored as its flush mode requires.
+    /// Without replication, these records would be visible.
     pub fn held(&self) -> &Watermark {
         self.0.log.visible_here()
     }
 
-    /// The end of what [`Store::part`] can read: all that was appended, unless there is a pool.
+    /// Returns the watermark of records that [`Store::part`] can read. It equals
+    /// [`Store::appended`] unless there is a pool.
     pub fn readable(&self) -> &Watermark {
         self.0.log.committed()
     }
 
-    /// What stands at `from` in the log, visible or not: whole records, up to `bytes_max` bytes of them
-    /// or one. `None` at the end.
+    /// Reads whole records starting at `from`, whether or not they are visible. Returns at most
+    /// `bytes_max` bytes, but at least one record. Returns `None` at the end of the log.
     ///
     /// # Errors
-    /// What the disk says; `NotFound` when it was cleaned away.
+    /// Returns an I/O error if the read fails, or `NotFound` if retention has deleted the offset.
     pub async fn part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
         self.0.log.part(from, bytes_max).await
     }
 
-    /// As [`Store::part`], but also records that were appended lately are checked.
+    /// Like [`Store::part`], but also validates recently appended records.
     ///
     /// # Errors
-    /// The same.
+    /// Same as [`Store::part`].
     pub async fn checked_part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
         self.0.log.read_part(from, bytes_max, false).await
     }
 
-    /// Shows, in order, the records that are no older than `age`, visible or not, within the last `len_max`
-    /// bytes of the log.
+    /// Calls `seen`, in log order, for each record that is no older than `age` and within the last
+    /// `len_max` bytes of the log. Includes records that are not visible yet.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the log cannot be read.
     pub async fn each_newest(
         &self,
         age: Duration,
@@ -471,15 +490,15 @@ impl Store {
         self.0.log.each_since(since_ms, len_max, seen).await
     }
 
-    /// Where the next part of a copy begins.
+    /// Returns the offset at which the next replicated part must start.
     pub fn copied_to(&self) -> u64 {
         self.0.log.copied_to()
     }
 
-    /// Takes over a part of another broker's log; all of it is appended when this returns.
+    /// Appends a part of another broker's log. On success, the whole part has been appended.
     ///
     /// # Errors
-    /// [`CopyError`]; [`Store::copied_to`] says what was taken before it.
+    /// Returns a [`CopyError`]. [`Store::copied_to`] then returns how much was appended.
     pub async fn append_copied(&self, part: &Part) -> Result<(), CopyError> {
         let log = &self.0.log;
         let (mut from, mut rest) = match part {
@@ -502,11 +521,12 @@ impl Store {
         Ok(())
     }
 
-    /// Has the next opening cut off what stands from `to` on, where a record begins. What is cut off
-    /// is kept below `cut/`, in files named by the offsets of their first byte and the one behind.
+    /// Makes the next startup truncate the log at `to`, which must be the start of a record. The
+    /// records to be truncated are first saved under `cut/`, in files named after their start and
+    /// end offsets.
     ///
     /// # Errors
-    /// What the disk says; nothing will be cut then.
+    /// Returns an error if an I/O operation fails. The log will not be truncated in that case.
     pub async fn cut_at_next_open(&self, to: u64) -> io::Result<()> {
         let Shared { disk, layout, log, .. } = &*self.0;
         self.0.truncation_pending.store(true, Ordering::Release);
@@ -529,10 +549,12 @@ impl Store {
         self.0.truncation_pending.load(Ordering::Acquire)
     }
 
-    /// Has the next opening begin the log at `at`, where a segment of the original begins.
+    /// Makes the next startup begin the log at `at`, which must be the start of a segment on the
+    /// master.
     ///
     /// # Errors
-    /// What the disk says, or that the log is not empty; it stays as it is then.
+    /// Returns an error if the log is not empty or an I/O operation fails. The log stays unchanged
+    /// in that case.
     pub async fn begin_at_next_open(&self, at: u64) -> io::Result<()> {
         let Shared { disk, layout, log, .. } = &*self.0;
         if log.appended().reached() > log.min_offset() {
@@ -541,44 +563,46 @@ impl Store {
         disk.replace(&layout.plan(), Plan::BeginAt(at).encode().as_bytes()).await
     }
 
-    /// Reads messages of a queue.
+    /// Reads messages from a queue.
     pub async fn get(&self, request: &GetRequest<'_>) -> GetResult {
         get(&self.0.log, request, None).await
     }
 
-    /// Reads messages of a queue of which `wants` wants the records: what a queue's entry cannot
-    /// tell. Those it does not want are passed over like those of other tags.
+    /// Like [`Store::get`], but also filters by record contents, which the queue entries do not
+    /// contain. Records that `wants` rejects are skipped like those with other tags.
     pub async fn get_where(&self, request: &GetRequest<'_>, wants: RecordFilter<'_>) -> GetResult {
         get(&self.0.log, request, Some(wants)).await
     }
 
-    /// The record at `offset`, if a whole one that is promised starts there.
+    /// Returns the record at `offset` if a valid, visible record starts there.
     ///
     /// # Errors
-    /// [`ReadError`] when the disk refuses, or the record is damaged.
+    /// Returns a [`ReadError`] if the read fails or the record is corrupt.
     pub async fn message_at(&self, offset: PhysicalOffset) -> Result<Option<Bytes>, ReadError> {
         message_at(&self.0.log, offset).await
     }
 
-    /// The same without waiting, for a record that was appended lately. `None` says nothing:
-    /// [`Store::message_at`] does.
+    /// Like [`Store::message_at`], but never waits and only finds recently appended records. `None`
+    /// is inconclusive, so the caller must then use [`Store::message_at`].
     pub fn recent_message_at(&self, offset: PhysicalOffset) -> Option<Bytes> {
         recent_message_at(&self.0.log, offset)
     }
 
-    /// Messages by unique key or by a word of KEYS: the newest that match, in the order of the log.
-    /// Every one was read and compared. Records before [`Store::dispatched`] are in the index.
+    /// Looks up messages by unique key or by a key in the KEYS property. Returns the newest matches
+    /// in log order, each read and compared with the key. All records before [`Store::dispatched`]
+    /// are indexed.
     ///
     /// # Errors
-    /// [`ReadError`] when the disk refuses, or all that could have matched is damaged.
+    /// Returns a [`ReadError`] if a read fails, or if nothing matches and a candidate record is
+    /// corrupt.
     pub async fn query(&self, request: &QueryRequest<'_>) -> Result<QueryResult, ReadError> {
         query(&self.0.index, &self.0.log, request).await
     }
 
-    /// The place in the queue of the message stored at `timestamp_ms`, or next to it.
+    /// Returns the queue offset of the message stored at or nearest to `timestamp_ms`.
     ///
     /// # Errors
-    /// [`ReadError`] when the disk refuses.
+    /// Returns a [`ReadError`] if a read fails.
     pub async fn search_offset(
         &self,
         queue: &QueueHandle,
@@ -588,18 +612,19 @@ impl Store {
         search_offset(&self.0.log, queue, timestamp_ms, boundary).await
     }
 
-    /// When the first message of the queue that is still there was stored, in ms.
+    /// Returns the store time in ms of the queue's first remaining message.
     ///
     /// # Errors
-    /// [`ReadError`] when the disk refuses.
+    /// Returns a [`ReadError`] if a read fails.
     pub async fn earliest_time(&self, queue: &QueueHandle) -> Result<Option<u64>, ReadError> {
         earliest_time(&self.0.log, queue).await
     }
 
-    /// When a message was stored, in ms; `None` when it is not there.
+    /// Returns the store time in ms of the message at queue offset `at`, or `None` if it is not
+    /// stored.
     ///
     /// # Errors
-    /// [`ReadError`] when the disk refuses.
+    /// Returns a [`ReadError`] if a read fails or the message is corrupt.
     pub async fn store_time(
         &self,
         queue: &QueueHandle,
@@ -608,21 +633,21 @@ impl Store {
         store_time(&self.0.log, queue, at).await
     }
 
-    /// When the first message of the log that is still there was stored, in ms; `None` when there is
-    /// none.
+    /// Returns the store time in ms of the log's first remaining message, or `None` if the log is
+    /// empty.
     ///
     /// # Errors
-    /// [`ReadError`] when the disk refuses, or its record is damaged.
+    /// Returns a [`ReadError`] if the read fails or the record is corrupt.
     pub async fn earliest_store_time(&self) -> Result<Option<u64>, ReadError> {
         let first = self.message_at(self.min_offset()).await?;
         Ok(first.and_then(|record| Some(View::parse(&record).ok()?.store_timestamp)))
     }
 
-    /// What a queue says of its messages from `from` on; at most `count`, and fewer at the end of a
+    /// Returns up to `count` entries of a queue starting at `from`. Returns fewer at the end of a
     /// file.
     ///
     /// # Errors
-    /// [`ReadError`] when the disk refuses.
+    /// Returns a [`ReadError`] if a read fails.
     pub async fn queue_entries(
         &self,
         queue: &QueueHandle,
@@ -632,50 +657,50 @@ impl Store {
         entries(queue, from, count).await
     }
 
-    /// Deletes the segments that are expired, whatever the hour, in the next passes of the cleaner:
-    /// at once, and for some minutes more. Returns before anything is deleted.
+    /// Makes the cleaner delete expired segments regardless of the hour, starting immediately and
+    /// continuing for a few minutes. Returns before anything is deleted.
     pub fn delete_expired(&self) {
         self.0.cleaner.delete_expired();
     }
 
-    /// Lets every queue's lowest place and files follow the log's lowest offset.
+    /// Cleans all queues and the key index up to the log's minimum offset.
     ///
     /// # Errors
-    /// [`Closed`] when a removal could not be made durable: the store has failed.
+    /// Returns [`Closed`] if a removal could not be made durable, which fails the store.
     pub async fn clean_queues(&self) -> Result<(), Closed> {
         self.0.cleaner.follow().await
     }
 
-    /// How long things took.
+    /// Returns the store's latency histograms.
     pub fn timings(&self) -> &Timings {
         &self.0.log.timings
     }
 
-    /// For how long an append has been under way, in ms; 0 while there is none.
+    /// Returns how long the append lock has been held in ms, or 0 if it is free.
     pub fn append_held_ms(&self) -> u64 {
         u64::try_from(self.0.log.held().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Why nothing is taken because the disk is too full, if so.
+    /// Returns the reason if appends are rejected because a disk is too full.
     pub fn disk_full(&self) -> Option<&'static str> {
         self.0.log.guard().full().map(Partition::cause)
     }
 
-    /// The space of the disk that holds the CommitLog.
+    /// Returns the total and free space of the CommitLog's disk.
     ///
     /// # Errors
-    /// What the operating system says; the space is unknown then.
+    /// Returns an error if the operating system cannot report the space.
     pub fn disk_space(&self) -> std::io::Result<DiskSpace> {
         self.0.disk.space_at(&self.0.layout.commit_log())
     }
 
-    /// Why the store takes nothing more, if so.
+    /// Returns the reason if the store has failed or is shutting down.
     pub fn poisoned(&self) -> Option<Closed> {
         self.0.log.refusal()
     }
 
-    /// Returns when the store takes nothing more: a sync or a write has failed, or it was shut
-    /// down.
+    /// Waits until the store stops accepting messages, because an fsync or write failed or it was
+    /// shut down. Returns the reason.
     pub async fn failed(&self) -> Closed {
         match self.flushed().wait(u64::MAX).await {
             Err(closed) => closed,
@@ -683,11 +708,12 @@ impl Store {
         }
     }
 
-    /// Ends the store: takes nothing more, flushes and dispatches what was taken, writes the
-    /// checkpoint, removes the abort file and gives the lock back. Again is harmless.
+    /// Shuts the store down gracefully. Rejects new appends, flushes and dispatches the accepted
+    /// ones, writes the checkpoint, removes the abort file and releases the lock. Further calls do
+    /// nothing.
     ///
     /// # Errors
-    /// [`ShutdownError`]: the next start recovers what a crash would have left.
+    /// Returns a [`ShutdownError`] if a step fails. The next startup then runs crash recovery.
     pub async fn shutdown(&self) -> Result<(), ShutdownError> {
         let held_to_the_end =
             std::mem::take(&mut *self.0.locks.lock().unwrap_or_else(PoisonError::into_inner));
@@ -718,13 +744,15 @@ impl Store {
         ended
     }
 
-    /// The last steps of a sound store, each vouching for the one before.
+    /// Runs the final shutdown steps of a store that has not failed. Each step relies on the
+    /// previous one being durable.
     async fn finish(&self) -> Result<(), ShutdownError> {
         let Shared { disk, clock, layout, log, index, progress, voucher, running, .. } = &*self.0;
         log.commit().await.map_err(ShutdownError::Poisoned)?;
         log.flush().await.map_err(ShutdownError::Poisoned)?;
         if log.config().shows_found {
-            // Nobody reads any more, and the next start shows it anyway.
+            // No consumer reads from here on, and the next startup would make these records visible
+            // anyway.
             log.agree(u64::MAX);
         }
         let dispatched = progress.position.wait(log.visible().reached());
@@ -738,8 +766,8 @@ impl Store {
             Err(SaveError::Closed(closed)) => return Err(ShutdownError::Poisoned(closed)),
             Err(error) => tracing::warn!(%error, "the next start reads more of the log"),
         }
-        // Otherwise the next start recovers, and makes the slots again: a follower that has just been elected
-        // does not wait for 20 MB of them to be written.
+        // Write the index slots only if dispatch is complete. Otherwise the next startup rebuilds
+        // them anyway, and a newly elected follower should not wait for a 20 MB write.
         if progress.position.reached() >= log.appended().reached() {
             index.write_back().map_err(|error| failed(&layout.index(), error))?;
         }
@@ -749,7 +777,8 @@ impl Store {
             VouchError::Checkpoint(error) => failed(&layout.checkpoint(), error),
         })?;
         if vouched < log.appended().reached() {
-            // Without its abort file RocketMQ would take the queues for complete.
+            // Keep the abort file, because without it RocketMQ would assume that the queues are
+            // complete.
             tracing::warn!(vouched, "queues lack what the log holds; the next start recovers");
             return Ok(());
         }
@@ -769,7 +798,7 @@ impl Store {
     }
 }
 
-/// Takes the lock of a file or directory of the store.
+/// Locks a file or directory of the store.
 async fn lock(disk: &Disk, path: String) -> Result<DiskLock, OpenError> {
     disk.lock(&path).await.map_err(|source| match source.kind() {
         std::io::ErrorKind::WouldBlock => OpenError::Locked { path, source },
@@ -781,7 +810,8 @@ fn failed(what: &str, source: std::io::Error) -> ShutdownError {
     ShutdownError::Disk { what: what.into(), source }
 }
 
-/// Starts a task that ends when its flag is raised, at one of its waits and never amid a sync.
+/// Spawns a task with a stop flag. The task checks the flag at its wait points, never during an
+/// fsync.
 fn start<F>(tasks: &Tasks, name: &'static str, task: impl FnOnce(Stop) -> F) -> (Stop, Task)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -791,18 +821,18 @@ where
     (stop, task)
 }
 
-/// Starts the task that commits, where there is a pool.
+/// Starts the commit task if the transient store pool is in use.
 fn commit(tasks: &Tasks, log: &Arc<CommitLog>, config: &StoreConfig) -> Option<(Stop, Task)> {
     let pool = config.pool_in_use().cloned()?;
     Some(start(tasks, "store.commit", |stop| keep_committing(log.clone(), pool, stop)))
 }
 
-/// Starts the warm-up, where it is wanted.
+/// Starts the warm-up task if it is enabled.
 fn warm(tasks: &Tasks, log: &Arc<CommitLog>, config: &StoreConfig) -> Option<(Stop, Task)> {
     config.warm.then(|| start(tasks, "store.warm", |stop| keep_warm(log.clone(), stop)))
 }
 
-/// Ends a task and waits until it has ended.
+/// Stops a task and waits for it to finish.
 async fn end((stop, task): &(Stop, Task)) {
     stop.stop();
     task.join().await;

@@ -1,5 +1,5 @@
-//! Vouching: log, then queues, then the index, then the checkpoint that says so. Never in another
-//! order.
+//! Writes checkpoints. The order is always: fsync the log, then the queues, then the index, and
+//! finally write the checkpoint file.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -15,7 +15,7 @@ use crate::dispatch::Progress;
 use crate::index::{Index, SyncError};
 use crate::layout::Layout;
 
-/// Writes the checkpoint, after making durable what it vouches for.
+/// Makes dispatched data durable and then records it in the checkpoint file.
 pub(crate) struct Voucher {
     pub(crate) disk: Disk,
     pub(crate) clock: Clock,
@@ -24,38 +24,38 @@ pub(crate) struct Voucher {
     pub(crate) queues: Arc<Queues>,
     pub(crate) index: Arc<Index>,
     pub(crate) progress: Arc<Progress>,
-    /// The pause between two checkpoints.
+    /// The interval between two checkpoints.
     pub(crate) interval: Duration,
-    /// How far the checkpoint on the disk vouches.
+    /// The log offset covered by the checkpoint on disk.
     pub(crate) vouched: Watermark,
-    /// Why nothing can be vouched for any more: a sync has failed, and the next one, which finds
-    /// nothing left to sync, would say that all is well.
+    /// Set once an fsync has failed. No further checkpoint may be written, because a retry would
+    /// find no dirty pages and falsely succeed.
     pub(crate) failed: OnceLock<Closed>,
 }
 
-/// Why nothing was vouched for.
+/// An error from writing a checkpoint.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum VouchError {
     /// The store has failed.
     #[error("{0}")]
     Closed(#[from] Closed),
-    /// The checkpoint could not be written; the old one stands and still tells the truth.
+    /// The checkpoint file could not be written. The previous checkpoint remains valid.
     #[error("the checkpoint could not be written: {0}")]
     Checkpoint(io::Error),
-    /// What the header or the slots of an IndexFile have become could not be written.
+    /// The header or the slots of an IndexFile could not be written.
     #[error("an IndexFile could not be written: {0}")]
     Index(io::Error),
 }
 
-/// As soon as so many bytes are dispatched that no checkpoint vouches for, the next one is written:
-/// an unclean start has to read them again.
+/// A checkpoint is written early once this many bytes have been dispatched since the last one,
+/// because recovery from an unclean shutdown must read them again.
 const UNVOUCHED_LEN: u64 = 64 << 20;
-/// Into how many parts an interval is divided, at most, however much is dispatched in it.
+/// The maximum number of checkpoints per interval, however much is dispatched.
 const HURRY_MAX: u32 = 8;
 
 impl Voucher {
-    /// Vouches for what is dispatched, an interval after it was, until it is stopped or the store
-    /// fails. Idle, it sets no timer.
+    /// Checkpoints dispatched records within one interval, until `stop` is raised or the store
+    /// fails. Sets no timer while idle.
     pub(crate) async fn keep_vouching(self: Arc<Self>, stop: Stop) {
         loop {
             let due = self.due(self.vouched.reached());
@@ -68,13 +68,13 @@ impl Voucher {
         }
     }
 
-    /// How far the checkpoint on the disk vouches for log and queues.
+    /// Returns the watermark up to which the checkpoint on disk covers the log and the queues.
     pub(crate) fn vouched(&self) -> &Watermark {
         &self.vouched
     }
 
-    /// Returns when there is something to vouch for: an interval after it came, or sooner when it
-    /// is much.
+    /// Waits until a checkpoint is due: one interval after new records are dispatched, or sooner if
+    /// there are many.
     async fn due(&self, vouched: u64) -> Result<(), Closed> {
         self.progress.position.wait(vouched + 1).await?;
         let pause = self.interval / HURRY_MAX;
@@ -86,11 +86,12 @@ impl Voucher {
         }
     }
 
-    /// Vouches for everything that is dispatched by now, once it is flushed. Gives the offset up to
-    /// which. It waits for nothing that comes later, so that no load can keep it from its end.
+    /// Waits for the currently dispatched records to be flushed and writes a checkpoint for them.
+    /// Returns the checkpointed offset. It does not wait for later records, so it finishes under
+    /// any load.
     ///
-    /// Scenario that the order is for: a checkpoint that is newer than the queues it vouches for
-    /// makes recovery start behind their holes, which nobody ever fills then.
+    /// The order of the steps matters. If a checkpoint were ahead of the durable queue entries,
+    /// recovery would start after the missing entries and never rebuild them.
     pub(crate) async fn vouch(&self) -> Result<u64, VouchError> {
         if let Some(failed) = self.failed.get() {
             return Err(failed.clone().into());
@@ -105,7 +106,8 @@ impl Voucher {
     async fn try_to_vouch(&self) -> Result<u64, VouchError> {
         let now = self.progress.snapshot();
         if now.position < self.vouched.reached() {
-            // Only the index is dispatched again here; the queues have all of it.
+            // Dispatch is only rebuilding an index here. The queues are already checkpointed beyond
+            // this position.
             return Ok(now.position);
         }
         self.log.flushed().wait(now.position).await?;
@@ -125,7 +127,7 @@ impl Voucher {
             index,
             store_timestamp: now.store_timestamp,
         };
-        // What it skips is on record first.
+        // Persist the quarantined ranges and clock steps before the checkpoint that covers them.
         self.log.quarantine().write(&self.disk).await.map_err(VouchError::Checkpoint)?;
         self.log.clock_steps().write(&self.disk).await.map_err(VouchError::Checkpoint)?;
         let written = self.disk.replace(&self.layout.checkpoint(), &page.encode()).await;

@@ -1,68 +1,69 @@
-//! Which segments go: pure, from what is known at one moment.
+//! The retention policy: pure functions that select the segments to delete.
 //!
-//! | rule | when | what |
+//! | rule | applies when | deletes |
 //! |---|---|---|
-//! | hour | the local hour is one of `deleteWhen` | expired segments |
-//! | manual | an operator asked | expired segments |
-//! | space | the disk is above `diskMaxUsedSpaceRatio` | expired segments |
-//! | forced | it is above `diskSpaceCleanForciblyRatio` | the oldest, until it is below |
+//! | hour | the local hour is in `deleteWhen` | expired segments |
+//! | manual | an operator requested it | expired segments |
+//! | space | disk usage is above `diskMaxUsedSpaceRatio` | expired segments |
+//! | forced | disk usage is above `diskSpaceCleanForciblyRatio` | the oldest, until usage is below |
 //!
-//! A segment's age is that of its newest record, by the store time in the records: a file's
-//! modification time says when somebody copied it. Where the newest time or the disk's space is
-//! not known, no rule that needs it holds: unknown is neither old nor full.
+//! A segment's age is the store time of its newest record. File modification times are not used,
+//! because copying a file resets them. A rule does not apply if the age or the disk usage that it
+//! needs is unknown.
 
 use runtime::DiskSpace;
 
 use crate::retention::Retention;
 
-/// At most so many segments go in one pass.
+/// The maximum number of segments deleted in one pass.
 pub(super) const BATCH_MAX: usize = 10;
 
-/// One segment that could go: it is not written any more and all of it is dispatched.
+/// A segment that is eligible for deletion: it is no longer written and is fully dispatched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
-    /// Its length in bytes.
+    /// The segment's length in bytes.
     pub(super) len: u64,
-    /// No record of it was stored later, in ms by the node's clock; `None` where nobody knows.
+    /// An upper bound on the store times of the segment's records, in ms by the node's clock.
+    /// `None` if unknown.
     pub(super) newest_ms: Option<u64>,
 }
 
-/// What is known at the moment of a pass.
+/// The inputs to one cleaning pass.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     /// The node's wall clock in ms.
     pub(super) now_ms: u64,
     /// Local time minus UTC in ms.
     pub(super) utc_offset_ms: i64,
-    /// Whether an operator asked for this pass.
+    /// Whether an operator requested this pass.
     pub(super) manual: bool,
-    /// The disk's space, if it said so.
+    /// The disk's total and free space, if known.
     pub(super) space: Option<DiskSpace>,
 }
 
-/// Why a segment goes.
+/// The reason for deleting a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
-    /// Its newest record is older than what is kept.
+    /// The segment's newest record is older than the retention time.
     Expired,
-    /// The disk is too full for it.
+    /// Disk usage is above the threshold for forced deletion.
     Forced,
 }
 
-/// Whether so much of the disk is used, and more. `None` when nobody knows.
+/// Returns whether more than `percent` of the disk is used, or `None` if the usage is unknown.
 pub(super) fn is_above(space: Option<DiskSpace>, percent: u64) -> Option<bool> {
     let DiskSpace { total, available } = space.filter(|space| space.total > 0)?;
     let used = u128::from(total.saturating_sub(available));
     Some(used * 100 > u128::from(percent) * u128::from(total))
 }
 
-/// Whether any rule holds, so that it is worth looking at the segments.
+/// Returns true if any rule applies, so that the segments are worth inspecting.
 pub(super) fn is_due(moment: &Moment, policy: &Retention) -> bool {
     deletes_expired(moment, policy) || forces(moment.space, policy)
 }
 
-/// Which of the candidates, oldest first, go: those from the head on for which the answer has a
-/// reason.
+/// Selects a prefix of `candidates`, which are ordered oldest first, for deletion. Returns one
+/// reason per selected segment.
 pub(super) fn decide(candidates: &[Candidate], moment: &Moment, policy: &Retention) -> Vec<Reason> {
     let deletes_expired = deletes_expired(moment, policy);
     let mut freed = 0;
@@ -73,7 +74,7 @@ pub(super) fn decide(candidates: &[Candidate], moment: &Moment, policy: &Retenti
         } else if forces(with_freed(moment.space, freed), policy) {
             Reason::Forced
         } else {
-            // Never a later one before an earlier one: the log has no holes.
+            // Stop at the first segment that must be kept, so that the log never has a gap.
             break;
         };
         freed += candidate.len;
@@ -97,8 +98,8 @@ fn is_expired(candidate: &Candidate, moment: &Moment, policy: &Retention) -> boo
     newest_ms.is_some_and(|newest| newest.saturating_add(policy.reserved_ms) < moment.now_ms)
 }
 
-/// The space when so many bytes are gone: a file's blocks come back once nobody reads it any more,
-/// and a slow reader is no reason to delete more.
+/// Returns `space` with `freed` bytes added to the free space. The blocks of a deleted file are
+/// released only when its last reader is done, and a slow reader must not cause more deletions.
 fn with_freed(space: Option<DiskSpace>, freed: u64) -> Option<DiskSpace> {
     space.map(|space| DiskSpace { available: space.available.saturating_add(freed), ..space })
 }

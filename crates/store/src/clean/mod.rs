@@ -1,11 +1,11 @@
-//! Cleaning: old segments go, from the head of the log; and nothing is taken while the disk is
+//! Retention: deletes old segments from the head of the log, and rejects appends while the disk is
 //! nearly full.
 //!
-//! *Invariant:* what goes is the log's oldest file, and only one that is not written any more,
-//! whose records are dispatched and vouched for. The log's lowest offset rises before the file
-//! goes, the removal is durable before the next one, and the first that cannot go ends the pass.
+//! *Invariant:* only the oldest segment is deleted, and only if it is no longer written and all its
+//! records are dispatched and checkpointed. The segment leaves the segment set before its file is
+//! removed. Each removal is durable before the next begins, and the first failure ends the pass.
 //!
-//! `decide` says what goes, without a handle; `task` does it.
+//! `policy` selects the segments without doing any I/O, and `task` deletes them.
 
 mod decide;
 mod task;

@@ -1,4 +1,4 @@
-//! The one task that deletes, and that looks at the disk's space.
+//! The background task that deletes old files and monitors disk usage.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,12 +20,13 @@ use crate::retention::Retention;
 use crate::segment_set::{RemoveError, Segment};
 use crate::vouch::Voucher;
 
-/// How many passes an operator's wish lasts; RocketMQ's number.
+/// The number of passes for which a manual deletion request stays active, as in RocketMQ.
 const MANUAL_PASSES: u32 = 20;
-/// How often the disk is looked at while it refuses appends: how late they are taken again.
+/// How often disk usage is checked while appends are rejected. This bounds the delay until they are
+/// accepted again.
 const LOOK_WHILE_FULL: Duration = Duration::from_secs(1);
 
-/// What cleans one open store.
+/// Enforces retention for one open store.
 pub(crate) struct Cleaner {
     pub(crate) disk: Disk,
     pub(crate) layout: Layout,
@@ -40,30 +41,30 @@ pub(crate) struct Cleaner {
     pub(crate) wishes: Wishes,
 }
 
-/// What operators asked for.
+/// The cleaner's mutable state, including manual deletion requests.
 #[derive(Default)]
 pub(crate) struct Wishes {
-    /// Passes that are still to delete what is expired, whatever the hour.
+    /// The number of remaining passes that delete expired segments regardless of the hour.
     passes: AtomicU32,
-    /// How often somebody asked.
+    /// The number of manual deletion requests so far.
     asked: Watermark,
-    /// Since when, in ms of the node's monotonic clock, segments stay for a delayed message that the
-    /// disk does not give; 0 when none does.
+    /// When an unreadable delayed message first blocked the deletion of a segment, in ms of the
+    /// node's monotonic clock. 0 if no deletion is blocked.
     pub(super) unreadable_since: AtomicU64,
-    /// The lowest offset that the queues have followed. One at a time lets them follow: files go
-    /// oldest first.
+    /// The minimum log offset to which the queues have been cleaned. The mutex serializes queue
+    /// cleaning, because files must be removed oldest first.
     followed: tokio::sync::Mutex<u64>,
 }
 
 impl Cleaner {
-    /// Deletes what is expired in the next passes, whatever the hour. Returns at once.
+    /// Makes the next passes delete expired segments regardless of the hour. Returns immediately.
     pub(crate) fn delete_expired(&self) {
         self.wishes.passes.store(MANUAL_PASSES, Ordering::Relaxed);
         self.wishes.asked.raise_to(self.wishes.asked.reached() + 1);
     }
 
-    /// Passes, again and again, until it is stopped or the store fails. A pass that finds nothing
-    /// to do asks the disk for its space and touches no file.
+    /// Runs cleaning passes until `stop` is raised or the store fails. A pass with nothing to do
+    /// only queries the free space and touches no file.
     pub(crate) async fn keep_cleaning(self: Arc<Self>, stop: Stop) {
         self.guard(self.space());
         self.guard_elsewhere();
@@ -73,16 +74,17 @@ impl Cleaner {
             if self.log.refusal().is_some() || self.pass(&stop).await.is_err() {
                 return;
             }
-            // Also what an earlier process left undone, or a removal that failed.
+            // Run this even if the pass deleted nothing, to finish the work of an earlier process
+            // or retry a failed removal.
             if self.follow().await.is_err() {
                 return;
             }
         }
     }
 
-    /// Waits until the next pass is due, and lets queues follow meanwhile that left a stale file
-    /// behind. False when it is stopped, or the store has failed. The interval counts from when the last
-    /// pass `began`: freeing its files may have taken all of it.
+    /// Waits until the next pass is due, and meanwhile cleans queues that report a stale file.
+    /// Returns false if the task was stopped or the store has failed. The interval is measured from
+    /// when the last pass `began`, because deleting its files may have taken the whole interval.
     async fn until_due(&self, began: Monotonic, stop: &Stop) -> bool {
         let asked = self.wishes.asked.wait(self.wishes.asked.reached() + 1);
         let is_full = self.log.guard().full().is_some();
@@ -104,10 +106,10 @@ impl Cleaner {
         }
     }
 
-    /// Looks once and deletes what must go.
+    /// Runs one cleaning pass and deletes the segments that the policy selects.
     ///
     /// # Errors
-    /// The removal of a file could not be made durable: the store has failed.
+    /// Returns an error if the removal of a file could not be made durable, which fails the store.
     async fn pass(&self, stop: &Stop) -> Result<(), Closed> {
         let moment = self.moment();
         self.guard(moment.space);
@@ -141,10 +143,10 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Lets the queues and the index follow the log's lowest offset.
+    /// Removes the queue and index files that only refer to offsets below the log's minimum offset.
     ///
     /// # Errors
-    /// The store has failed.
+    /// Returns an error if the store has failed.
     pub(crate) async fn follow(&self) -> Result<(), Closed> {
         let mut followed = self.wishes.followed.lock().await;
         let (min, durable_to) = (self.log.min_offset(), self.log.flushed().reached());
@@ -164,7 +166,8 @@ impl Cleaner {
         Ok(())
     }
 
-    /// What became of a removal that failed: tried again in the next pass, or final.
+    /// Handles a failed removal. A failed unlink is retried in the next pass, but a failed
+    /// directory fsync fails the store.
     fn failed(&self, what: &str, error: RemoveError) -> Result<(), Closed> {
         match error {
             RemoveError::Remove(error) => {
@@ -186,7 +189,7 @@ impl Cleaner {
         Moment { now_ms, utc_offset_ms, manual: left > 0, space: self.space() }
     }
 
-    /// The space of the log's disk; `None` when it does not say.
+    /// Returns the space of the CommitLog's disk, or `None` if it cannot be determined.
     fn space(&self) -> Option<DiskSpace> {
         self.space_at(&self.layout.commit_log())
     }
@@ -201,8 +204,8 @@ impl Cleaner {
         }
     }
 
-    /// Lets appends be refused or taken by how full the disks are that hold other parts of the
-    /// store. No segment goes for them: that would make no room there.
+    /// Blocks or unblocks appends according to the usage of the disks that store the other parts of
+    /// the store. No segment is deleted for these disks, because that would not free space on them.
     fn guard_elsewhere(&self) {
         let elsewhere = self.layout.elsewhere();
         if elsewhere.is_empty() {
@@ -221,15 +224,16 @@ impl Cleaner {
         }
     }
 
-    /// Lets appends be refused or taken. Space that nobody knows changes nothing.
+    /// Blocks or unblocks appends according to the usage of the CommitLog's disk. Unknown usage
+    /// leaves the state unchanged.
     fn guard(&self, space: Option<DiskSpace>) {
         if let Some(is_full) = is_above(space, self.policy.disk_warning_percent) {
             self.log.guard().set(Partition::Log, is_full);
         }
     }
 
-    /// The oldest segments that are not written any more, and of which everything is dispatched
-    /// and vouched for: a start would otherwise look for records that are gone.
+    /// Returns the oldest segments that are no longer written and are fully dispatched and
+    /// checkpointed. Deleting any other segment would remove records that recovery needs.
     fn candidates(&self) -> Vec<Candidate> {
         let end = self.log.active_base().min(self.voucher.vouched().reached());
         let segments = self.log.segments().all();
@@ -242,8 +246,9 @@ impl Cleaner {
     }
 }
 
-/// The store time of the first record from these segments on: no record before them was stored
-/// later, as far as the node's clock did not step back. `None` when none can be read.
+/// Returns the store time of the first readable record at the start of one of `segments`, or `None`
+/// if there is no such record. Unless the clock stepped back, this is an upper bound on the store
+/// times in all earlier segments.
 fn first_time(segments: &[Segment]) -> Option<u64> {
     segments.iter().find_map(|segment| match next_at(segment, segment.base) {
         Ok(Found::Record(record)) => View::parse(&record).ok().map(|view| view.store_timestamp),

@@ -1,5 +1,5 @@
-//! Delayed messages outlive the log's retention: before a segment goes, those that still wait in it
-//! are appended again.
+//! Keeps delayed messages beyond the log's retention time. Before a segment is deleted, its pending
+//! delayed messages are appended to the log again.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -16,25 +16,25 @@ use crate::consume_queue::QueueHandle;
 use crate::delay::{DelayIndex, Entry, Hold, cause_field};
 use crate::error::AppendError;
 
-/// How many messages are appended under one hold of the lock.
+/// The maximum number of messages copied per acquisition of the append lock.
 const COPIED_AT_ONCE: usize = 256;
-/// How long a copy may wait for the next segment, or to be dispatched.
+/// The maximum time to wait for the next segment, for dispatch, or for an in-flight delivery.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// The pause before another look at a message that is being delivered.
+/// The polling interval for a message whose delivery is in flight.
 const PAUSE_WHILE_BUSY: Duration = Duration::from_millis(10);
-/// So long a segment stays for a message that the disk does not give: the disk would fill up
-/// otherwise.
+/// The maximum time that a read error on a delayed message can block the deletion of its segment.
+/// Without this limit the disk would fill up.
 const UNREADABLE_MAX: Duration = Duration::from_secs(3_600);
 
-/// Messages that are not delivered while they are copied. Those that are not copied in the end are
-/// let go.
+/// Delayed messages whose delivery is suspended while they are copied. Dropping this releases the
+/// messages that were not copied.
 struct Held<'a> {
     index: &'a DelayIndex,
     entries: Vec<Entry>,
 }
 
 impl Held<'_> {
-    /// The first `count` were copied: their copies end the hold.
+    /// Marks the first `count` messages as copied. Dispatching their copies releases the holds.
     fn copied(&mut self, count: usize) {
         self.entries.drain(..count);
     }
@@ -47,12 +47,12 @@ impl Drop for Held<'_> {
 }
 
 impl Cleaner {
-    /// Appends again what waits within `range` of the log. Each copy waits for the same time, and
-    /// names the record it was made of, which is done when the copy is dispatched. When this returns
-    /// the copies are durable, and no start needs the range.
+    /// Re-appends the pending delayed messages whose records are in `range` of the log. Each copy
+    /// keeps its due time and refers to the original record, which is marked done when the copy is
+    /// dispatched. On return the copies are durable and recovery no longer needs the range.
     ///
     /// # Errors
-    /// Why the segment must stay.
+    /// Returns the reason why the segment cannot be deleted yet.
     pub(super) async fn copy_waiting(&self, range: Range<u64>) -> Result<(), String> {
         let index = self.delays.index();
         if self.delays.saved_to() >= range.end && index.is_empty() {
@@ -86,7 +86,7 @@ impl Cleaner {
                 give_way().await;
             }
         }
-        // Their copies are on the way to their own topics, or come back.
+        // Wait for the messages that were busy. Each is either delivered or becomes pending again.
         let deadline = self.clock.monotonic() + WAIT_MAX;
         while let Some(entry) = busy.pop() {
             match index.hold(&entry) {
@@ -123,7 +123,7 @@ impl Cleaner {
         }
     }
 
-    /// Appends the copies of the messages that are held; gives the end of the last.
+    /// Appends copies of the held messages. Returns the end offset of the last copy.
     async fn copy(&self, queue: &QueueHandle, held: &mut Held<'_>) -> Result<u64, String> {
         let mut records = Vec::with_capacity(held.entries.len());
         let mut damaged = Held { index: held.index, entries: Vec::new() };
@@ -134,7 +134,7 @@ impl Cleaner {
                 Some(Err(Bad::Disk(error))) if !self.gives_up_reading() => {
                     return Err(format!("a message in it cannot be read: {error}"));
                 }
-                // It could not be delivered either.
+                // Skip the unreadable message, which could not have been delivered either.
                 _ => {
                     tracing::error!(
                         offset = entry.physical,
@@ -164,7 +164,7 @@ impl Cleaner {
         Ok(end)
     }
 
-    /// Whether segments have stayed long enough for a message that the disk does not give.
+    /// Returns true if a read error has blocked segment deletion for more than [`UNREADABLE_MAX`].
     fn gives_up_reading(&self) -> bool {
         let now_ms = self.clock.monotonic().0.as_millis() as u64;
         let since = &self.wishes.unreadable_since;
@@ -172,14 +172,15 @@ impl Cleaner {
         first.is_err_and(|first_ms| now_ms - first_ms > UNREADABLE_MAX.as_millis() as u64)
     }
 
-    /// Appends copies under one hold of the lock, and says how many were appended.
+    /// Appends copies under one acquisition of the append lock. Returns the outcome and the number
+    /// of copies appended.
     fn append_from(
         &self,
         queue: &QueueHandle,
         records: &[(Entry, Bytes)],
         end: &mut u64,
     ) -> (Result<(), AppendError>, usize) {
-        // Also while the disk is too full for others: this is what frees it.
+        // Bypass flow control, because these appends are what allows a full disk to be freed.
         let mut appender = self.log.appender_for_cleaning();
         for (at, (entry, record)) in records.iter().enumerate() {
             match append_copy(&mut appender, queue, entry, record) {
@@ -191,16 +192,17 @@ impl Cleaner {
     }
 }
 
-/// Appends the copy of one message and gives its end.
+/// Appends a copy of one delayed message. Returns the copy's end offset.
 fn append_copy(
     appender: &mut Appender<'_>,
     queue: &QueueHandle,
     entry: &Entry,
     record: &Bytes,
 ) -> Result<u64, AppendError> {
-    // It was parsed when it was read.
+    // This cannot fail, because the record was validated when it was read.
     let Ok(view) = View::parse(record) else { return Err(AppendError::ZeroByte) };
-    // Only once, or the properties of a message that waits for years would grow too long.
+    // Add the due time only if it is missing. Otherwise the properties of a message that is delayed
+    // for years would grow with every copy.
     let known = view.property(property::TIMER_OUT_MS).unwrap_or_default();
     let due = match known == entry.due_ms.to_string().as_bytes() {
         true => String::new(),

@@ -1,8 +1,8 @@
-//! Blocks for the log, ahead of its tail: a segment is as long as RocketMQ's from the start, and takes
-//! room on the disk as it fills.
+//! Allocates disk blocks ahead of the log tail. A segment has its full length from the start, as in
+//! RocketMQ, but only consumes disk space as it fills.
 //!
-//! *Invariant:* nothing is appended where there are no blocks. A write into a hole of a mapped file
-//! that finds none on a full disk would end the process.
+//! *Invariant:* nothing is appended to a range without allocated blocks. On a full disk, a write
+//! into a hole of a mapped file would kill the process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,15 +12,16 @@ use runtime::sync::{Either, Stop, race};
 use super::log::CommitLog;
 use crate::segment_set::Segment;
 
-/// How many bytes ahead of the tail of a quiet log have blocks.
+/// The number of bytes allocated ahead of the tail of an idle log.
 pub(crate) const ALLOCATED_MIN: u64 = 1 << 20;
-/// The pause after a failed attempt.
+/// The backoff after a failed allocation.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// Keeps blocks ahead of the tail until it is stopped or the store fails. Idle, it sets no timer.
+/// Keeps blocks allocated ahead of the tail until `stop` is raised or the store fails. Sets no
+/// timer while idle.
 pub(crate) async fn keep_allocated(log: Arc<CommitLog>, stop: Stop) {
     loop {
-        // Counted before looking, so that a segment that comes in between is not missed.
+        // Read the counter before checking, so that a segment prepared in between is not missed.
         let preparations = log.preparations.reached();
         let wanted = log.wanted.reached();
         let (tail, ahead) = (log.appended.reached(), log.allocated_ahead());
@@ -48,10 +49,10 @@ pub(crate) async fn keep_allocated(log: Arc<CommitLog>, stop: Stop) {
 }
 
 impl CommitLog {
-    /// How far ahead of the tail there are to be blocks: as far as was appended since the start, up to a
-    /// segment, and always twice as far as somebody found too near. A segment that gets blocks takes no
-    /// record meanwhile, for as long as the device needs to say which are free: a busy log gives them to
-    /// the next segment before it comes there.
+    /// Returns how many bytes should be allocated ahead of the tail. This is the amount appended
+    /// since startup, capped at one segment, and at least twice the largest append that lacked
+    /// space. Allocation blocks writes to a segment while the device finds free blocks, so a busy
+    /// log allocates the next segment before reaching it.
     pub(super) fn allocated_ahead(&self) -> u64 {
         if self.config.warm {
             return self.config.segment_size;
@@ -61,8 +62,9 @@ impl CommitLog {
         appended.clamp(ALLOCATED_MIN, most).max(2 * self.wanted.reached())
     }
 
-    /// The segment that lacks blocks for `len` bytes at `tail`, and from where on. What does not fit
-    /// there goes into the next one, and what is shorter does not: both need theirs.
+    /// Returns the segment that lacks blocks for `len` bytes at `tail`, and the offset to allocate
+    /// from. Near the end of a segment, a long record goes into the next segment while a short one
+    /// does not, so both segments need blocks.
     pub(super) fn without_blocks(&self, tail: u64, len: u64) -> Option<(Segment, u64)> {
         let segment = self.segments.find(tail)?;
         let end = segment.end();
@@ -73,14 +75,14 @@ impl CommitLog {
         (next.allocated_to() < next.end().min(end + len)).then_some((next, end))
     }
 
-    /// The tail from which on [`CommitLog::without_blocks`] may say something else than at `tail`,
-    /// where it found nothing.
+    /// Returns the lowest tail offset at which [`CommitLog::without_blocks`] may return a segment,
+    /// given that it returned `None` for `tail`.
     fn looked_at_from(&self, tail: u64, len: u64) -> u64 {
         let allocated_to = self.segments.find(tail).map_or(tail, |segment| segment.allocated_to());
         if tail + len <= allocated_to { allocated_to - len + 1 } else { allocated_to + 1 }
     }
 
-    /// Whether the longest that ever found no blocks, or no next segment, finds them now.
+    /// Returns true if the largest append that ever lacked blocks or a next segment would now fit.
     pub(super) fn has_what_is_wanted(&self) -> bool {
         let (tail, end) = {
             let tail = self.locked();

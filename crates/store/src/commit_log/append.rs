@@ -1,4 +1,4 @@
-//! Appending: offsets, store time and the one copy, under one lock.
+//! The append path: assigns offsets and the store time and copies the record, all under one lock.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,70 +17,70 @@ use crate::flow::Busy;
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
 
-/// One message to append, borrowed from wherever it was received.
+/// A message to append. Its data is borrowed from the receive buffer.
 #[derive(Clone, Copy)]
 pub struct Append<'a> {
-    /// The topic and queue it goes to.
+    /// The destination topic and queue.
     pub queue: &'a QueueHandle,
-    /// The user's flag.
+    /// The application-defined flag.
     pub flag: i32,
-    /// The system's flags; the host bits are set from the hosts.
+    /// The system flags. The IPv6 host bits are derived from `born_host` and `store_host`.
     pub sys_flag: SysFlag,
-    /// When the producer made it, in ms.
+    /// When the producer created the message, in ms.
     pub born_timestamp: u64,
-    /// Who made it.
+    /// The producer's address.
     pub born_host: SocketAddr,
     /// This broker's advertised address.
     pub store_host: SocketAddr,
-    /// How often it was handed back.
+    /// The number of times a consumer has sent the message back for a retry.
     pub reconsume_times: u32,
-    /// Of a committed transaction: where its half message stands.
+    /// For a committed transaction, the CommitLog offset of its half message.
     pub prepared_transaction_offset: PhysicalOffset,
     /// The payload.
     pub body: &'a [u8],
-    /// Its [checksum](message::record::body_crc), made before the append lock is taken, so that
-    /// nobody waits for it.
+    /// The body's [checksum](message::record::body_crc). The caller computes it before taking the
+    /// append lock, to keep the critical section short.
     pub body_crc: u32,
-    /// The properties string, in parts that follow each other.
+    /// The properties string, as parts that are concatenated.
     pub properties: &'a [&'a [u8]],
 }
 
-/// Where a message stands now. It is owed to nobody before
+/// The location of an appended message. The message must not be acknowledged until
 /// [`Store::promised`](crate::Store::promised) has reached `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// The offset of its record.
+    /// The CommitLog offset of the record.
     pub physical: PhysicalOffset,
-    /// The offset behind its record: what to wait for.
+    /// The end offset of the record, which the acknowledgement waits for.
     pub end: u64,
-    /// Its place in the queue.
+    /// The message's offset in its queue.
     pub queue_offset: QueueOffset,
-    /// When it was stored, in ms.
+    /// The store time in ms.
     pub store_timestamp: u64,
-    /// The length of its record in bytes.
+    /// The length of the record in bytes.
     pub len: u32,
 }
 
-/// The append lock. Hold it for a batch, never across an await: it is not `Send`. `appended` rises
-/// once, when this is dropped.
+/// A guard for the append lock. Hold it for one batch and never across an await (it is not `Send`).
+/// The `appended` watermark advances once, when the guard is dropped.
 pub struct Appender<'a> {
     pub(super) log: &'a CommitLog,
     pub(super) tail: MutexGuard<'a, Tail>,
-    /// Where the tail was when the lock was taken.
+    /// The end of the log when the lock was acquired.
     start: u64,
-    /// The store time of all messages of this batch, read under the lock, in ms.
+    /// The store time of all messages in this batch, in ms. It is read under the lock.
     store_timestamp: u64,
-    /// Whether anything may be appended under this hold of the lock; [`Self::refused`] says why
-    /// not.
+    /// Whether appends are allowed through this guard. If not, [`Self::refused`] returns the
+    /// reason.
     open: bool,
 }
 
 impl CommitLog {
-    /// Takes the append lock, unless somebody has held it for so long that waiting for it would
-    /// only make the queue longer.
+    /// Acquires the append lock, unless its current holder has held it for longer than
+    /// `lock_held_ms_max`. Waiting would then only lengthen the backlog.
     ///
     /// # Errors
-    /// [`AppendError::Busy`], cause [`Busy::PageCache`].
+    /// Returns [`AppendError::Busy`] with cause [`Busy::PageCache`] in that case.
     pub(crate) fn admit(&self) -> Result<Appender<'_>, AppendError> {
         let max = Duration::from_millis(self.config.lock_held_ms_max);
         match self.lock_held.lasts(|| self.clock.monotonic()) {
@@ -92,12 +92,12 @@ impl CommitLog {
         }
     }
 
-    /// For how long the append lock has been held; 0 while it is free.
+    /// Returns how long the append lock has been held, or zero if it is free.
     pub(crate) fn held(&self) -> Duration {
         self.lock_held.lasts(|| self.clock.monotonic()).unwrap_or_default()
     }
 
-    /// Takes the append lock.
+    /// Acquires the append lock.
     pub(crate) fn appender(&self) -> Appender<'_> {
         let tail = self.locked();
         self.lock_held.begin(self.clock.monotonic());
@@ -106,24 +106,26 @@ impl CommitLog {
         Appender { log: self, tail, start, store_timestamp: self.clock.now_ms(), open }
     }
 
-    /// Takes the append lock for what lets the cleaner free the disk: flow control does not refuse it.
+    /// Acquires the append lock and bypasses flow control, for appends that let the cleaner free
+    /// disk space.
     pub(crate) fn appender_for_cleaning(&self) -> Appender<'_> {
         let mut appender = self.appender();
         appender.open = appender.tail.refusal.is_none() && !self.is_copy();
         appender
     }
 
-    /// Whether this log takes copied records and no others.
+    /// Returns true if this log is a replica, which accepts only replicated records.
     fn is_copy(&self) -> bool {
         self.config.copies == Copies::Followed
     }
 
-    /// What keeps the store from taking more at the moment.
+    /// Returns the flow control error that currently blocks appends, if any.
     pub(super) fn busy(&self, tail: &Tail) -> Option<AppendError> {
         if let Some(partition) = self.guard().full() {
             return Some(AppendError::Busy { cause: Busy::Disk, why: partition.cause().into() });
         }
-        // What recovery found is on its way to the device; nobody is kept waiting for it.
+        // Exclude the recovered tail that is still being flushed, so that it does not block
+        // producers.
         let found_to = self.unsettled.as_ref().map_or(0, |unsettled| unsettled.to);
         let unflushed = tail.end - self.flushed.reached().max(found_to);
         let stuck_max = Duration::from_millis(self.config.flush_stuck_ms_max);
@@ -141,16 +143,16 @@ impl CommitLog {
 }
 
 impl Appender<'_> {
-    /// The store time of everything that is appended under this hold of the lock, in ms.
+    /// Returns the store time of all messages appended through this guard, in ms.
     pub(crate) fn store_timestamp(&self) -> u64 {
         self.store_timestamp
     }
 
-    /// Whether messages whose records take `len` bytes in all can be appended one behind the other
-    /// under this lock: what a batch asks before its first message, so that it goes in whole.
+    /// Checks that records totalling `len` bytes can be appended through this guard. Call this
+    /// before the first message of a batch, so that the batch is appended completely or not at all.
     ///
     /// # Errors
-    /// What the first append that finds no room would say; nothing is changed.
+    /// Returns the error that the first failing append would return. The log is unchanged.
     pub fn has_room(&self, len: u64) -> Result<(), AppendError> {
         if !self.open {
             return Err(self.refused());
@@ -165,7 +167,7 @@ impl Appender<'_> {
             }
             self.next_segment(len)?;
         }
-        // Of those that go on in the next segment the first may still go into this one.
+        // Even if the batch rolls over, its first records may still go into the current segment.
         self.check_blocks(segment, *end, len)?;
         let Some(pool) = pool else { return Ok(()) };
         match pool.has_room_for_batch(segment, *end, len, rolls) {
@@ -175,16 +177,16 @@ impl Appender<'_> {
         }
     }
 
-    /// Appends one message. It stands in the segment when the lock is given back.
+    /// Appends one message. The record is written by the time the lock is released.
     ///
     /// # Errors
-    /// [`AppendError`]; the log and the queue are as before then.
+    /// Returns an [`AppendError`] if the message is rejected. The log and the queue are unchanged.
     pub fn append(&mut self, message: &Append<'_>) -> Result<Appended, AppendError> {
         if !self.open {
             return Err(self.refused());
         }
         let queue = message.queue.queue();
-        // A half or rolled back record takes no place in its queue.
+        // Half messages and rolled back messages do not get a queue offset.
         let takes_place = takes_place(message.sys_flag);
         let mut fields = Fields {
             queue_id: queue.queue_id(),
@@ -224,7 +226,7 @@ impl Appender<'_> {
         fields.physical_offset = PhysicalOffset(self.tail.end);
         fields.with_parts(|parts| self.write(parts))?;
         self.tail.end += len;
-        // Only now: a message that was refused uses no queue offset.
+        // Advance the queue offset last, so that a rejected message does not consume one.
         if takes_place {
             queue.assign_from(fields.queue_offset.0 + 1);
         }
@@ -238,13 +240,14 @@ impl Appender<'_> {
         })
     }
 
-    /// Why nothing can be appended under this hold of the lock.
+    /// Returns the reason why this guard rejects appends.
     #[cold]
     fn refused(&self) -> AppendError {
         match &self.tail.refusal {
             Some(closed) => AppendError::Poisoned(closed.clone()),
             None if self.log.is_copy() => AppendError::IsCopy,
-            // It may have ended meanwhile; the next hold of the lock will do.
+            // The condition may have cleared since the lock was acquired. A retry will then
+            // succeed.
             None => self.log.busy(&self.tail).unwrap_or(AppendError::Busy {
                 cause: Busy::Flush,
                 why: "the flush has just caught up".into(),
@@ -252,7 +255,7 @@ impl Appender<'_> {
         }
     }
 
-    /// The length of the record, if every part of it can be stored.
+    /// Checks the size limits of the record's parts and returns the record's length.
     fn checked_len(&self, fields: &Fields<'_>) -> Result<u64, AppendError> {
         let config = &self.log.config;
         let check = |part, len: usize, max: u64| {
@@ -268,17 +271,17 @@ impl Appender<'_> {
         check("record", fields.encoded_len(), config.record_len_max())
     }
 
-    /// Goes on in the next segment, leaving a blank behind. Nothing is written before the next
-    /// segment is there.
+    /// Pads the rest of the segment with a blank marker and rolls over to the next segment. Writes
+    /// nothing if the next segment is not ready.
     fn roll(&mut self, len: u64) -> Result<(), AppendError> {
         let (end, segment_end) = (self.tail.end, self.tail.segment.end());
         let next = self.next_segment(len)?;
         if len + BLANK_HEAD_LEN > next.file.len() {
-            // Only in a segment of another size than the configured one.
+            // This only happens if the segment was created with a different configured size.
             let max = next.file.len().saturating_sub(BLANK_HEAD_LEN);
             return Err(AppendError::TooLarge { part: "record", len, max });
         }
-        // The blank needs its own.
+        // The blank marker needs allocated blocks as well.
         self.check_blocks(&self.tail.segment, end, 0)?;
         if let Some(pool) = &self.tail.pool
             && !pool.has_room_to_roll(&self.tail.segment, end)
@@ -292,7 +295,7 @@ impl Appender<'_> {
         self.enter(next)
     }
 
-    /// Goes on at the start of another segment.
+    /// Moves the tail to the start of `next`.
     pub(super) fn enter(&mut self, next: Segment) -> Result<(), AppendError> {
         self.write_staged()?;
         self.tail.end = next.base;
@@ -301,7 +304,8 @@ impl Appender<'_> {
         Ok(())
     }
 
-    /// The next segment, if it is there and has blocks for `len` bytes; if not, they are asked for.
+    /// Returns the next segment if it exists and has blocks for `len` bytes. Otherwise requests
+    /// them from the background tasks and returns an error.
     pub(super) fn next_segment(&self, len: u64) -> Result<Segment, AppendError> {
         let Some(next) = self.log.segments.find(self.tail.segment.end()) else {
             self.log.wanted.raise_to(len + BLANK_HEAD_LEN);
@@ -311,8 +315,8 @@ impl Appender<'_> {
         Ok(next)
     }
 
-    /// Whether the segment has blocks for `len` bytes at `at` and a blank behind them, or to its end;
-    /// if not, they are asked for.
+    /// Checks that `segment` has blocks for `len` bytes at `at` plus a blank marker, or up to its
+    /// end. Otherwise requests an allocation and returns an error.
     pub(super) fn check_blocks(
         &self,
         segment: &Segment,
@@ -340,7 +344,7 @@ impl Appender<'_> {
         }
     }
 
-    /// Writes at the tail.
+    /// Writes `parts` at the log tail, through the pool or the staging buffer.
     pub(super) fn write(&mut self, parts: &[&[u8]]) -> Result<(), AppendError> {
         let Tail { segment, end, pool, staged, .. } = &mut *self.tail;
         if let Some(pool) = pool {
@@ -350,13 +354,14 @@ impl Appender<'_> {
         staged.put(segment, *end, parts).map_err(|error| self.failed(&error))
     }
 
-    /// Writes what was gathered for the segment.
+    /// Writes the staged records to the segment.
     fn write_staged(&mut self) -> Result<(), AppendError> {
         let Tail { segment, staged, .. } = &mut *self.tail;
         staged.write(segment).map_err(|error| self.failed(&error))
     }
 
-    /// A write that fails leaves an unknown range behind, like a sync.
+    /// Fails the store after a write error. Like a failed fsync, a failed write leaves a range with
+    /// unknown contents.
     #[cold]
     fn failed(&mut self, error: &io::Error) -> AppendError {
         let end = self.tail.end;
@@ -368,7 +373,7 @@ impl Appender<'_> {
     }
 }
 
-/// All buffers are filled, or being committed.
+/// Returns the error for an append that finds all pool buffers full or being committed.
 #[cold]
 fn pool_exhausted() -> AppendError {
     runtime::sometimes!("store: no buffer of the pool was free");
@@ -378,7 +383,7 @@ fn pool_exhausted() -> AppendError {
 
 impl Drop for Appender<'_> {
     fn drop(&mut self) {
-        // Whoever waits for what could not be written learns it from the log, which is closed then.
+        // A failed write closes the log's watermarks, which reports the error to all waiters.
         let _ = self.write_staged();
         self.log.lock_held.end();
         if self.tail.end > self.start && self.tail.refusal.is_none() {
@@ -387,7 +392,8 @@ impl Drop for Appender<'_> {
     }
 }
 
-/// Whether a record takes a place in its queue: half and rolled back ones do not.
+/// Returns true if a record with these flags gets a queue offset. Half messages and rolled back
+/// messages do not.
 pub(crate) fn takes_place(flag: SysFlag) -> bool {
     matches!(flag.transaction(), TransactionType::None | TransactionType::Commit)
 }

@@ -1,4 +1,4 @@
-//! Committing: from the pool's buffers to the segments, without the append lock.
+//! Commits the transient store pool: copies its buffers into the segments, outside the append lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use super::pool::Filled;
 use crate::config::PoolConfig;
 use crate::layout::PAGE_LEN;
 
-/// How many bytes are written before others get their turn: a commit of a whole buffer would keep
-/// its thread from everybody for milliseconds.
+/// The number of bytes written between yields. Writing a whole buffer at once would block the
+/// thread for milliseconds.
 const COMMIT_LEN: usize = 1 << 20;
 
-/// Commits what was appended until it is stopped or the store fails. Idle, it sets no timer.
+/// Commits appended records until `stop` is raised or the store fails. Sets no timer while idle.
 pub(crate) async fn keep_committing(log: Arc<CommitLog>, pool: PoolConfig, stop: Stop) {
     loop {
         let due = log.commit_due(&pool);
@@ -23,13 +23,13 @@ pub(crate) async fn keep_committing(log: Arc<CommitLog>, pool: PoolConfig, stop:
             return;
         }
     }
-    // Whatever ended it, a shutdown or a failed sync: this was acknowledged, and once it stands in
-    // the page cache the end of this process does not take it.
+    // Commit once more, after a shutdown or a failed fsync alike. The buffered records were
+    // acknowledged, and once they are in the page cache they survive the exit of this process.
     let _ = log.commit().await;
 }
 
 impl CommitLog {
-    /// Returns when a commit is due.
+    /// Waits until a commit is due.
     async fn commit_due(&self, pool: &PoolConfig) -> Result<(), Closed> {
         let committed = self.committed.reached();
         self.appended.wait(committed + 1).await?;
@@ -38,14 +38,15 @@ impl CommitLog {
         self.clock.timeout(pause, least).await.unwrap_or(Ok(()))
     }
 
-    /// Copies everything appended so far into the segments and raises `committed`, which is the end
-    /// of a record and so rises when all is written, not in between. Without a pool there is
-    /// nothing to do. One at a time, and never dropped half-way: what it took from the pool stands
-    /// nowhere else.
+    /// Copies everything appended so far into the segments and advances `committed`. That watermark
+    /// must be the end of a record, so it advances only after the last write. Does nothing without
+    /// a pool.
+    ///
+    /// Calls must not overlap, and the future must not be cancelled, because it owns the only copy
+    /// of the data that it took from the pool.
     ///
     /// # Errors
-    /// [`Closed`] when the store has failed: now, because a segment could not be written, or
-    /// before.
+    /// Returns [`Closed`] if a segment cannot be written or the store has already failed.
     pub(crate) async fn commit(&self) -> Result<(), Closed> {
         let (to, filled) = {
             let mut tail = self.locked();

@@ -1,8 +1,8 @@
-//! One log as a copy of another: reading what is appended and not yet visible, and taking over what
-//! was read elsewhere, byte for byte.
+//! Log replication: reads appended records, visible or not, on the master, and appends them byte
+//! for byte on a replica.
 //!
-//! *Invariant:* a copy holds whole records, each checked before it is taken, at the same offsets and
-//! in segments that end where the original's do.
+//! *Invariant:* a replica contains only whole, validated records, at the same offsets and with the
+//! same segment boundaries as the master.
 
 use std::io;
 
@@ -18,29 +18,29 @@ use crate::error::{AppendError, CopyError};
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
 
-/// A piece of a log, on its way to a copy.
+/// A contiguous part of a log, as it is sent to a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Whole records of one segment, and the head of the blank behind them where the segment ends.
+    /// Whole records from one segment, followed by the blank marker if the segment ends there.
     Records {
-        /// The offset of the first one.
+        /// The offset of the first record.
         from: u64,
-        /// Their bytes.
+        /// The bytes of the records.
         bytes: Bytes,
-        /// Where the log goes on.
+        /// The offset at which the log continues.
         next: u64,
     },
-    /// Nothing readable stands here; the log goes on at `to`.
+    /// A corrupt range without readable records. The log continues at `to`.
     Damaged {
-        /// Where the range begins.
+        /// The start of the corrupt range.
         from: u64,
-        /// Where the log goes on.
+        /// The offset at which the log continues.
         to: u64,
     },
 }
 
 impl Part {
-    /// What is left of it behind `at`, up to where a copy has taken it.
+    /// Returns the rest of this part for a replica that has already appended it up to `at`.
     pub fn behind(self, at: u64) -> Self {
         match self {
             Self::Records { from, bytes, next } if at > from => {
@@ -51,7 +51,7 @@ impl Part {
         }
     }
 
-    /// Where the log goes on behind it.
+    /// Returns the offset at which the log continues after this part.
     pub fn next(&self) -> u64 {
         match self {
             Self::Records { next, .. } => *next,
@@ -60,26 +60,28 @@ impl Part {
     }
 }
 
-/// What a copy has taken over of some records.
+/// The result of appending replicated records.
 pub(crate) struct Taken {
-    /// The length of their bytes.
+    /// The number of bytes appended.
     pub len: usize,
-    /// The length of the record behind them, when it is damaged although it looks sound.
+    /// The length of the next record, if it passes validation but has a corrupt queue offset.
     pub damaged: Option<u64>,
 }
 
 impl CommitLog {
-    /// What stands at `from`, up to `bytes_max` bytes of it or one record; `None` at the end of what
-    /// can be read, whether it is visible or not.
+    /// Reads whole records starting at `from`, whether or not they are visible. Returns at most
+    /// `bytes_max` bytes, but at least one record. Returns `None` at the end of the readable log.
     ///
     /// # Errors
-    /// What the disk says; `NotFound` when the segment was cleaned away.
+    /// Returns an I/O error if the read fails, or `NotFound` if retention has deleted the segment.
     pub(crate) async fn part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
-        // Each record is checked that may have changed since it was written.
+        // Validate all but the most recent records, because older ones may have been corrupted on
+        // disk.
         self.read_part(from, bytes_max, self.recent().contains(&from)).await
     }
 
-    /// The same; what `is_recent` is taken to be in memory and sound.
+    /// Like [`CommitLog::part`]. If `is_recent` is true, the records are assumed to be valid and in
+    /// memory.
     pub(crate) async fn read_part(
         &self,
         from: u64,
@@ -104,7 +106,8 @@ impl CommitLog {
         if !is_recent && !segment.is_loaded(from..end.min(from + bytes_max)) {
             self.load(&segment, from..end.min(from + bytes_max)).await;
         }
-        // A copy that keeps up takes all there is, which ends where a record ends.
+        // Fast path: a replica that keeps up gets all remaining bytes, which end on a record
+        // boundary.
         let is_all = is_recent && end - from <= bytes_max && end + BLANK_HEAD_LEN <= segment.end();
         let is_all = is_all && !self.quarantine().all().iter().any(|damage| damage.to > from);
         let (mut at, mut next) = (if is_all { end } else { from }, None);
@@ -137,8 +140,8 @@ impl CommitLog {
         Ok(Some(Part::Records { from, bytes: segment.slice(from..at)?, next }))
     }
 
-    /// What cannot be read at `from` is put on record, if it was durable; until it is, it may be
-    /// anything.
+    /// Quarantines the unreadable range at `from` and returns it as a part. Returns an error if the
+    /// range is not durable yet, because it cannot be classified as corrupt until then.
     async fn damaged_part(&self, from: u64, end: u64, cause: &str) -> io::Result<Option<Part>> {
         if !self.examine(from).await? {
             return Err(io::Error::new(io::ErrorKind::InvalidData, cause.to_owned()));
@@ -147,17 +150,17 @@ impl CommitLog {
         Ok(Some(Part::Damaged { from, to: to.min(end) }))
     }
 
-    /// Where the next part of a copy must begin.
+    /// Returns the offset at which the next replicated part must start.
     pub(crate) fn copied_to(&self) -> u64 {
         let tail = self.locked();
         behind(&tail.segment, tail.end)
     }
 
-    /// Takes over as many records of a part as there is room for, at most up to a damaged one.
-    /// `from` is where the part begins.
+    /// Appends as many replicated records as there is space for, stopping at a corrupt one. `from`
+    /// is the log offset of `bytes`.
     ///
     /// # Errors
-    /// [`CopyError`]; what stands before the record that caused it was taken.
+    /// Returns a [`CopyError`]. The records before the one that caused it have been appended.
     pub(crate) fn copy_some(
         &self,
         queues: &mut Known,
@@ -190,16 +193,17 @@ impl CommitLog {
         Ok(Taken { len, damaged: None })
     }
 
-    /// Steps over a range that the original cannot read, to `to` in the same segment or its end.
+    /// Skips a range that the master cannot read. `to` must be in the same segment as `from`, or at
+    /// its end.
     ///
     /// # Errors
-    /// [`CopyError`].
+    /// Returns a [`CopyError`] if the range does not continue this log or cannot be recorded.
     pub(crate) async fn copy_damage(&self, from: u64, to: u64) -> Result<(), CopyError> {
         let expected = self.copied_to();
         if from != expected || to <= from {
             return Err(misfit(expected, format!("a damaged range from {from} to {to}")));
         }
-        // On record before anything stands behind it.
+        // Persist the quarantine entry before anything is appended after the range.
         self.quarantine().add(from, to, "the master cannot read it");
         self.quarantine().write(&self.disk).await?;
         let mut appender = self.appender();
@@ -215,14 +219,15 @@ impl CommitLog {
 }
 
 impl Appender<'_> {
-    /// Takes the record, or the head of a blank, that `bytes` begin with; gives its length.
+    /// Appends the record or blank marker at the start of `bytes`. Returns its length.
     fn copy_one(&mut self, queues: &mut Known, bytes: &[u8]) -> Result<usize, CopyError> {
         self.leave_full_segment()?;
         let (at, segment_end) = (self.tail.end, self.tail.segment.end());
         let view = match View::parse(bytes) {
             Ok(view) => view,
             Err(RecordError::Blank { len }) if u64::from(len) == segment_end - at => {
-                // As much as is left here does not fit: whoever waits is to wait for the next one.
+                // Request more space than this segment has left, so that `segment_ready` waits for
+                // the next segment.
                 let next = self.next_segment(segment_end - at)?;
                 self.check_blocks(&self.tail.segment, at, 0)?;
                 self.write(&[&bytes[..BLANK_HEAD_LEN as usize]])?;
@@ -241,14 +246,15 @@ impl Appender<'_> {
         self.write(&[&bytes[..len as usize]])?;
         self.tail.end += len;
         if takes_place(view.sys_flag) {
-            // A master that follows must not give the place again.
+            // Track the queue offset, so that this replica does not assign it again if it becomes
+            // the master.
             let queue = queues.get(view.topic, view.queue_id);
             queue.assign_from(queue.next_offset().max(view.queue_offset.0 + 1));
         }
         Ok(len as usize)
     }
 
-    /// Goes on in the next segment where not even a blank fits behind the last record.
+    /// Rolls over to the next segment if not even a blank marker fits after the last record.
     fn leave_full_segment(&mut self) -> Result<(), AppendError> {
         let left = self.tail.segment.end() - self.tail.end;
         if left < BLANK_HEAD_LEN {
@@ -259,20 +265,20 @@ impl Appender<'_> {
     }
 }
 
-/// The length of the record that `bytes` begin with, when its place in the queue must be damaged: no
-/// checksum covers it.
+/// Returns the length of the record at the start of `bytes` if its queue offset is implausibly far
+/// ahead. No checksum covers that field, so this is how its corruption is detected.
 fn far_record(queues: &mut Known, bytes: &[u8]) -> Option<u64> {
     let view = View::parse(bytes).ok().filter(|view| takes_place(view.sys_flag))?;
     let queue = queues.get(view.topic, view.queue_id);
     queue.is_far(view.queue_offset.0).then_some(u64::from(view.store_size))
 }
 
-/// Where the log goes on behind a record that ends at `end`.
+/// Returns the offset at which the log continues after a record that ends at `end`.
 fn behind(segment: &Segment, end: u64) -> u64 {
     if segment.end() - end < BLANK_HEAD_LEN { segment.end() } else { end }
 }
 
-/// The length of the record at `at`, which is known to be one; `None` for a blank.
+/// Returns the length of the record at `at` without validating it, or `None` for a blank marker.
 fn record_len(segment: &Segment, at: u64) -> io::Result<Option<u64>> {
     let head = segment.slice(at..at + BLANK_HEAD_LEN)?;
     let (len, magic) = head.split_at(4);

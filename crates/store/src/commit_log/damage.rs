@@ -1,4 +1,5 @@
-//! What a store tells those who can reach other copies of its log, and which bytes it takes from them.
+//! Corruption reports for the replication layer, and validation of the bytes that it offers as a
+//! repair.
 
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -11,7 +12,8 @@ use tokio::sync::{mpsc, oneshot};
 use super::read::check;
 use crate::layout::BLANK_HEAD_LEN;
 
-/// A damaged range that a reader waits for. Dropped without [`Damage::repair`], it is quarantined.
+/// A corrupt range of the log that a reader is waiting for. If this is dropped without a successful
+/// [`Damage::repair`], the range is quarantined.
 #[derive(Debug)]
 pub struct Damage {
     pub(super) range: Range<u64>,
@@ -20,20 +22,20 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// Where it is in the log.
+    /// Returns the corrupt range of CommitLog offsets.
     pub fn range(&self) -> Range<u64> {
         self.range.clone()
     }
 
-    /// Offers what another copy of the same log holds there.
+    /// Repairs the range with `bytes`, the contents of the same range on another replica.
     ///
     /// # Errors
-    /// Itself, when those bytes are damaged, too.
+    /// Returns `self` if `bytes` are also corrupt.
     pub fn repair(self, bytes: Bytes) -> Result<(), Self> {
         if !self.is_filled_by(&bytes) {
             return Err(self);
         }
-        // The reader may have given up.
+        // The reader may have been cancelled.
         let _ = self.answer.send(bytes);
         Ok(())
     }
@@ -57,7 +59,7 @@ impl Damage {
 
 #[derive(Default)]
 pub(super) struct Repairs {
-    /// To whoever can reach other copies.
+    /// The channel that reports corrupt ranges to the replication layer.
     pub(super) reports: OnceLock<mpsc::Sender<Damage>>,
     pub(super) count: AtomicU64,
 }

@@ -1,8 +1,8 @@
-//! What a reader does who meets no sound record where one should stand: the log is read from the
-//! start of the segment on, and what is damaged is repaired from another copy or put on record.
+//! Handles a read that finds no valid record where one is expected. The segment is scanned from its
+//! start, and each corrupt range is repaired from a replica or quarantined.
 //!
-//! From the segment's start, because nothing else is known to be the start of a record: the size
-//! of a damaged one, or the place that somebody asks for, may be anything.
+//! The scan begins at the segment start because that is the only known record boundary. Neither the
+//! size field of a corrupt record nor an offset supplied by a client can be trusted.
 
 use std::io;
 
@@ -12,15 +12,15 @@ use super::sound::next_sound;
 use super::walk::Walk;
 
 impl CommitLog {
-    /// Whether the record at `offset` is damaged: it was durable once, and is none any more. What
-    /// is damaged before it in its segment is put on record, too. One examination at a time, under
-    /// the budget of cold reads.
+    /// Returns true if the record at `offset` was durable and is now corrupt. Earlier corruption in
+    /// the same segment is also repaired or quarantined. Only one examination runs at a time, and
+    /// it is subject to the cold read limits.
     ///
-    /// False also where nobody can tell: what is not durable may be anything, and after a failed
-    /// sync the cache may show what the device holds.
+    /// Returns false if corruption cannot be established: the offset is not durable yet, or an
+    /// fsync has failed and the page cache may have reverted to the device's contents.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the segment cannot be read.
     pub(crate) async fn examine(&self, offset: u64) -> io::Result<bool> {
         let _one_at_a_time = self.examining.lock().await;
         let durable_to = self.flushed.reached();
@@ -41,7 +41,8 @@ impl CommitLog {
                 Err(bad) => {
                     let to =
                         next_sound(&self.segments, walk.at + 1, durable_to.min(segment.end()))?;
-                    // Once: a disk may not keep what is written there.
+                    // Try each repair only once, because a faulty disk may not retain the rewritten
+                    // bytes.
                     let is_first = tried_at.replace(walk.at) != Some(walk.at);
                     if !(is_first && self.repair(&segment, walk.at..to).await) {
                         walk.pass(&bad, to)?;

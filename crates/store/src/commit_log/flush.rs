@@ -1,4 +1,5 @@
-//! Flushing: from what stands in the segments to durable. One task: the watermark has one raiser.
+//! Flushes the CommitLog to disk. A single task does this, so the `flushed` watermark has one
+//! writer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +10,13 @@ use super::log::CommitLog;
 use crate::config::FlushMode;
 use crate::layout::PAGE_LEN;
 
-/// When so many bytes wait, asynchronous flush makes no pause: a fast producer writes as much as the device
-/// takes, which must not stand still half of the time. Few of them, because a flush of 64 MiB stops a
-/// virtual machine for 20 ms.
+/// Asynchronous flush starts without waiting for its interval once this many bytes are pending. A
+/// fast producer can saturate the device, which must not sit idle half of the time. The value is
+/// small because a 64 MiB flush stalls a virtual machine for 20 ms.
 const FLUSHED_AT_ONCE: u64 = 4 << 20;
 
-/// Syncs what was appended, as the flush mode says, until it is stopped or a sync fails. A sync
-/// that has begun is always waited for: its result must not be lost.
+/// Flushes appended records according to the flush mode until `stop` is raised or an fsync fails.
+/// An fsync in flight is always awaited, so that its result is never lost.
 pub(crate) async fn keep_flushing(log: Arc<CommitLog>, stop: Stop) {
     if log.settle().await.is_err() {
         return;
@@ -29,11 +30,11 @@ pub(crate) async fn keep_flushing(log: Arc<CommitLog>, stop: Stop) {
 }
 
 impl CommitLog {
-    /// Settles what recovery left to be done while messages are taken already, and raises
-    /// `flushed` to its end.
+    /// Makes the recovered log tail durable, if recovery deferred that, and advances `flushed` to
+    /// its end. The store already accepts messages while this runs.
     ///
     /// # Errors
-    /// [`Closed`] when that failed: the store is poisoned, now and for ever.
+    /// Returns [`Closed`] if a write or fsync fails, which fails the store permanently.
     pub(crate) async fn settle(&self) -> Result<(), Closed> {
         let Some(unsettled) = &self.unsettled else { return Ok(()) };
         let settled = unsettled.settle(&self.segments).await;
@@ -45,10 +46,10 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Syncs everything that stands in the segments and raises `flushed`: one group commit.
+    /// Performs one group commit: fsyncs everything written to the segments and advances `flushed`.
     ///
     /// # Errors
-    /// [`Closed`] when the sync failed: the store is poisoned, now and for ever.
+    /// Returns [`Closed`] if the fsync fails, which fails the store permanently.
     pub(crate) async fn flush(&self) -> Result<(), Closed> {
         let (from, to) = (self.flushed.reached(), self.committed.reached());
         for segment in self.segments.within(from..to) {
@@ -66,7 +67,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Returns when a flush is due; an idle log sets no timer.
+    /// Waits until a flush is due. Sets no timer while the log is idle.
     async fn due(&self) -> Result<(), Closed> {
         let flushed = self.flushed.reached();
         self.committed.wait(flushed + 1).await?;
@@ -80,7 +81,7 @@ impl CommitLog {
         }
     }
 
-    /// Returns when a flush is due that nobody waits for.
+    /// Waits until the periodic asynchronous flush is due.
     async fn ordinary_due(&self, flushed: u64) -> Result<(), Closed> {
         let thorough =
             self.clock.monotonic() + Duration::from_millis(self.config.flush_thorough_ms);

@@ -1,7 +1,8 @@
-//! The log's state: its segments, its tail, and the watermarks every promise is made of.
+//! The CommitLog's state: its segments, its tail, and the watermarks behind the durability
+//! guarantees.
 //!
-//! *Invariant:* `flushed ≤ committed ≤ appended`, and all are always the end of a record (or 0, or
-//! the start of a segment). Whatever lies below `appended` is never written again, unless it is damaged.
+//! *Invariant:* `flushed ≤ committed ≤ appended`, and each is the end of a record, the start of a
+//! segment, or 0. Bytes below `appended` are never changed, except to repair corruption.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,90 +30,91 @@ pub(crate) struct CommitLog {
     pub(super) clock: Clock,
     pub(super) config: Arc<StoreConfig>,
     pub(super) segments: SegmentSet,
-    /// The append lock and what it guards.
+    /// The append lock and the state that it protects.
     pub(super) tail: Mutex<Tail>,
-    /// The end of what was appended.
+    /// The end offset of the appended records.
     pub(super) appended: Watermark,
-    /// The end of what stands in the segments: `appended` itself, unless there is a pool.
+    /// The end offset of the records written to the segments. Equals `appended` unless there is a
+    /// pool.
     pub(super) committed: Watermark,
-    /// The end of what survives power loss.
+    /// The end offset of the records that survive a power loss.
     pub(super) flushed: Watermark,
-    /// The end of what enough copies hold; `None` when they do not matter.
+    /// The commit point: the end offset of the records that enough replicas have. `None` if
+    /// replicas do not affect acknowledgements.
     agreed: Option<Watermark>,
-    /// Up to where somebody waits for `flushed` who is not to wait for the next ordinary flush.
+    /// The highest offset for which an immediate flush was requested.
     flush_wanted: Watermark,
-    /// What recovery left to be made durable.
+    /// The recovered log tail, if recovery deferred making it durable.
     pub(super) unsettled: Option<Unsettled>,
     quarantine: Quarantine,
     clock_steps: ClockSteps,
-    /// Held by who looks for what is damaged: one at a time.
+    /// Serializes the scans for corruption.
     pub(super) examining: tokio::sync::Mutex<()>,
     pub(super) repairs: Repairs,
     /// The end of the log when it was opened.
     pub(super) opened_at: u64,
-    /// How many bytes somebody wanted to append who found no blocks for them, or no next segment:
-    /// the most so far.
+    /// The size of the largest append so far that lacked allocated blocks or a next segment.
     pub(super) wanted: Watermark,
-    /// How many attempts to prepare a segment, or blocks, have ended, well or badly.
+    /// The number of finished attempts, successful or not, to create a segment or allocate blocks.
     pub(super) preparations: Watermark,
-    /// Why the last attempt ended badly.
+    /// The error of the last such attempt, if it failed.
     pub(super) preparation_failure: Mutex<Option<String>>,
-    /// Reads of what is not in memory.
+    /// Schedules reads of data that is not in the page cache.
     cold: ColdReads,
-    /// Since when the append lock is held.
+    /// Measures how long the append lock has been held.
     pub(super) lock_held: Since,
-    /// Since when a sync lasts.
+    /// Measures how long the current fsync has been running.
     pub(super) syncing: Since,
     /// The first offset that is still stored.
     min: AtomicU64,
-    /// Whether the disk has room for more.
+    /// Tracks which disks are too full for appends.
     guard: Guard,
     pub(crate) timings: Timings,
 }
 
-/// Where the next record goes.
+/// The write position of the log, protected by the append lock.
 pub(super) struct Tail {
     pub(super) segment: Segment,
     /// The offset of the next record, in `segment` or at its end.
     pub(super) end: u64,
-    /// Up to where `segment` had blocks when it was last looked at.
+    /// The cached offset up to which `segment` has allocated blocks.
     pub(super) allocated: u64,
-    /// Set once nothing may be appended any more.
+    /// Set once the store has failed or is shutting down. All appends are then rejected.
     pub(super) refusal: Option<Closed>,
-    /// Where appends go instead of the segment.
+    /// The transient store pool. If present, appends go to it instead of the segment.
     pub(super) pool: Option<Pool>,
-    /// What this hold of the lock has appended to the segment and not written yet.
+    /// Records that the current lock holder has appended but not yet written to the segment.
     pub(super) staged: Staged,
 }
 
 impl Tail {
-    /// Refuses every further append with `reason`. The first reason stays.
+    /// Rejects all further appends with `reason`, unless an earlier reason is already set.
     pub(super) fn refuse(&mut self, reason: &str) -> Closed {
         self.refusal.get_or_insert_with(|| Closed { reason: reason.into() }).clone()
     }
 }
 
-/// What a log is opened with.
+/// The recovered state from which a [`CommitLog`] is created.
 pub(crate) struct Opened {
     pub(crate) segments: SegmentSet,
     /// The segment that the next record goes to.
     pub(crate) segment: Segment,
     /// The end of the log.
     pub(crate) end: u64,
-    /// The end of what is durable.
+    /// The end offset of the durable records.
     pub(crate) flushed: u64,
-    /// Up to where all of it was visible before, for certain.
+    /// The offset up to which records are known to have been visible before the restart.
     pub(crate) shown: u64,
-    /// What lies between the two, if anything does.
+    /// The range between `flushed` and `end`, if it still has to be made durable.
     pub(crate) unsettled: Option<Unsettled>,
-    /// What is damaged.
+    /// The known corrupt ranges.
     pub(crate) quarantine: Quarantine,
-    /// Where store times fall.
+    /// The offsets at which store times decrease.
     pub(crate) clock_steps: ClockSteps,
 }
 
 impl CommitLog {
-    /// The log as recovery found it.
+    /// Creates the log from the recovered state.
     pub(crate) fn new(disk: Disk, clock: Clock, config: Arc<StoreConfig>, opened: Opened) -> Self {
         let Opened { segments, segment, end, flushed, shown, unsettled, .. } = opened;
         let Opened { quarantine, clock_steps, .. } = opened;
@@ -124,7 +126,8 @@ impl CommitLog {
         let appended = Watermark::new(end);
         let committed = if pool.is_some() { Watermark::new(end) } else { appended.clone() };
         let first = segments.first().map_or(0, |segment| segment.base);
-        // What recovery found was visible before, or nobody knows that it was not.
+        // Recovered records may have been visible before the restart, so by default they stay
+        // visible.
         let found = if config.flush == FlushMode::Sync { flushed } else { end };
         let found = if config.shows_found { found } else { found.min(shown) };
         let agreed = (config.copies != Copies::Ignored).then(|| Watermark::new(found));
@@ -165,42 +168,43 @@ impl CommitLog {
         }
     }
 
-    /// The log's segments.
+    /// Returns the log's segments.
     pub(crate) fn segments(&self) -> &SegmentSet {
         &self.segments
     }
 
-    /// What is damaged, and skipped.
+    /// Returns the corrupt ranges that readers skip.
     pub(crate) fn quarantine(&self) -> &Quarantine {
         &self.quarantine
     }
 
-    /// Where store times fall.
+    /// Returns the offsets at which store times decrease.
     pub(crate) fn clock_steps(&self) -> &ClockSteps {
         &self.clock_steps
     }
 
-    /// The end of what was appended.
+    /// Returns the watermark of appended records.
     pub(crate) fn appended(&self) -> &Watermark {
         &self.appended
     }
 
-    /// The end of what stands in the segments.
+    /// Returns the watermark of records written to the segments.
     pub(crate) fn committed(&self) -> &Watermark {
         &self.committed
     }
 
-    /// The end of what survives power loss.
+    /// Returns the watermark of records that survive a power loss.
     pub(crate) fn flushed(&self) -> &Watermark {
         &self.flushed
     }
 
-    /// Who waits for `flushed` raises this to where he does, and the next flush begins at once.
+    /// Returns the watermark of flush requests. Raise it to an offset to have that offset flushed
+    /// immediately instead of at the next periodic flush.
     pub(crate) fn flush_wanted(&self) -> &Watermark {
         &self.flush_wanted
     }
 
-    /// What an acknowledgement waits for.
+    /// Returns the watermark that an acknowledgement waits for.
     pub(crate) fn promised(&self) -> &Watermark {
         match (&self.agreed, self.config.flush) {
             (Some(agreed), _) => agreed,
@@ -209,20 +213,20 @@ impl CommitLog {
         }
     }
 
-    /// Enough copies hold everything before `to`. Nothing is agreed before this one holds it as the
-    /// flush mode says, nor beyond what can be read here.
+    /// Advances the commit point because enough replicas have everything before `to`. The commit
+    /// point never passes what this replica has stored, as its flush mode requires, and can read.
     pub(crate) fn agree(&self, to: u64) {
         if let Some(agreed) = &self.agreed {
             agreed.raise_to(to.min(self.visible_here().reached()));
         }
     }
 
-    /// The settings.
+    /// Returns the store's configuration.
     pub(crate) fn config(&self) -> &StoreConfig {
         &self.config
     }
 
-    /// What was appended last, and so is in memory.
+    /// Returns the most recently appended range, which is assumed to be in memory.
     pub(crate) fn recent(&self) -> Range<u64> {
         let end = self.committed.reached();
         self.cold.recent_from(end)..end
@@ -233,12 +237,12 @@ impl CommitLog {
         self.cold.resident_around(segment, offset)
     }
 
-    /// Reads `range`, and some of what follows, into memory, when it is its turn.
+    /// Loads `range` and some of the following data into memory, subject to the cold read limits.
     pub(crate) async fn load(&self, segment: &Segment, range: Range<u64>) {
         self.cold.load(&self.segments, segment, range, self.committed.reached()).await;
     }
 
-    /// Loads the next steps of readers that go through the log in order, until it is stopped. Idle, it sets no timer.
+    /// Prefetches data for sequential readers until `stop` is raised. Sets no timer while idle.
     pub(crate) async fn keep_reading_ahead(self: Arc<Self>, stop: Stop) {
         let reading = async {
             loop {
@@ -252,12 +256,13 @@ impl CommitLog {
         race(stop.stopped(), reading).await;
     }
 
-    /// What nothing visible passes: never beyond what is promised, nor beyond what can be read.
+    /// Returns the watermark that limits what consumers see. It never passes the records that may
+    /// be acknowledged or those that can be read.
     pub(crate) fn visible(&self) -> &Watermark {
         self.agreed.as_ref().unwrap_or(self.visible_here())
     }
 
-    /// What would be visible if there were no other copies.
+    /// Returns the watermark that would limit visibility if there were no replicas.
     pub(crate) fn visible_here(&self) -> &Watermark {
         match self.config.flush {
             FlushMode::Sync => &self.flushed,
@@ -265,15 +270,17 @@ impl CommitLog {
         }
     }
 
-    /// The first offset that is still stored. It never falls, also not by a crash: a segment is
-    /// counted until its removal is durable.
+    /// Returns the first offset that is still stored. It never decreases, even across a crash,
+    /// because a segment is counted until its removal is durable.
     pub(crate) fn min_offset(&self) -> u64 {
         self.min.load(Ordering::Acquire)
     }
 
-    /// Removes the oldest segment, durably, and says how many went. The lowest offset rises only
-    /// then: scenario 1. it had risen before, and the file could not be removed; 2. queues and
-    /// index followed it; 3. the next start finds the file, and records that nothing leads to.
+    /// Durably removes the oldest segment and returns the number of segments removed.
+    ///
+    /// The minimum offset advances only after the removal. Otherwise the queues and the index could
+    /// be cleaned for a segment whose removal then fails, and the next startup would find records
+    /// that no entry points to.
     pub(crate) async fn remove_first(&self) -> Result<u64, RemoveError> {
         let Some(first) = self.segments.first() else { return Ok(0) };
         assert!(first.end() <= self.active_base(), "the segment that is written stays");
@@ -282,27 +289,28 @@ impl CommitLog {
         Ok(removed)
     }
 
-    /// The start of the segment that is written.
+    /// Returns the start offset of the segment that is being written.
     pub(crate) fn active_base(&self) -> u64 {
         self.locked().segment.base
     }
 
-    /// Whether the disk has room for more.
+    /// Returns the flags that track which disks are too full for appends.
     pub(crate) fn guard(&self) -> &Guard {
         &self.guard
     }
 
-    /// Why nothing can be appended any more, if so.
+    /// Returns the reason why appends are permanently rejected, if they are.
     pub(crate) fn refusal(&self) -> Option<Closed> {
         self.locked().refusal.clone()
     }
 
-    /// Refuses every further append with `reason`. The first reason stays.
+    /// Rejects all further appends with `reason`, unless an earlier reason is already set.
     pub(crate) fn refuse(&self, reason: &str) -> Closed {
         self.locked().refuse(reason)
     }
-    /// Ends the store for ever: a failed sync (or write) leaves a range unknown, and no later
-    /// success says anything about it. Nothing is appended, flushed or promised any more.
+    /// Fails the store permanently. A failed fsync or write leaves a range with unknown contents,
+    /// and a later successful fsync proves nothing about that range. Nothing is appended, flushed
+    /// or acknowledged afterwards.
     pub(crate) fn poison(&self, reason: &str) -> Closed {
         tracing::error!(reason, "the store has failed and takes nothing more");
         let closed = self.refuse(reason);
@@ -310,7 +318,7 @@ impl CommitLog {
         closed
     }
 
-    /// Ends the waits of those who still wait, when the store shuts down.
+    /// Closes all watermarks, which wakes their waiters with `reason`.
     pub(crate) fn close(&self, reason: &str) {
         self.flushed.close(reason);
         self.agreed.iter().for_each(|agreed| agreed.close(reason));

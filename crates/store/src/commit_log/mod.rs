@@ -1,4 +1,4 @@
-//! The CommitLog: every message of every topic, one behind the other, in segments.
+//! The CommitLog: an append-only sequence of segments that stores the messages of all topics.
 
 mod allocate;
 mod append;

@@ -1,4 +1,4 @@
-//! The newest records of the log, found from its end.
+//! Finds the most recent records by searching backwards from the end of the log.
 
 use std::io;
 
@@ -8,11 +8,12 @@ use super::copy::Part;
 use super::log::CommitLog;
 use super::sound::next_sound;
 
-/// The first step back from the end, and how much is read at once, in bytes.
+/// The size of the first backward step and of each read, in bytes.
 const STEP_LEN: u64 = 256 << 10;
 
 impl CommitLog {
-    /// Shows, in order, the records stored since `since_ms`, visible or not, within the last `len_max` bytes.
+    /// Calls `seen`, in log order, for each record stored since `since_ms` within the last
+    /// `len_max` bytes. Includes records that are not visible yet.
     pub(crate) async fn each_since(
         &self,
         since_ms: u64,
@@ -29,7 +30,8 @@ impl CommitLog {
         Ok(())
     }
 
-    /// The offset of a record that is older than `since_ms`, or of the first within the last `len_max` bytes.
+    /// Returns the offset of a record older than `since_ms`, or of the first record within the last
+    /// `len_max` bytes.
     async fn offset_before(&self, since_ms: u64, len_max: u64) -> io::Result<u64> {
         let end = self.committed.reached();
         let lowest = end.saturating_sub(len_max).max(self.min_offset());

@@ -1,11 +1,12 @@
-//! The off-heap pool: appends go to private buffers, and a commit copies them into the segments.
+//! The transient store pool: appends go to private buffers, and a commit copies them into the
+//! segments.
 //!
-//! Writes and reads meet in the page cache no more: an append touches memory that is there, the
-//! commit waits for the kernel, without the append lock. The price: what is not committed dies with
-//! the process, although it was acknowledged.
+//! This keeps appends from contending with reads in the page cache. An append only touches resident
+//! memory, and the commit waits for the kernel outside the append lock. The cost is that
+//! acknowledged but uncommitted messages are lost if the process dies.
 //!
-//! *Invariant:* `flushed ≤ committed ≤ appended`. What lies between the last two stands in the
-//! buffers and nowhere else; nobody reads it, and nothing is visible before it is committed.
+//! *Invariant:* `flushed ≤ committed ≤ appended`. Records between `committed` and `appended` exist
+//! only in the buffers. They are not read and are not visible until they are committed.
 
 use std::collections::VecDeque;
 
@@ -15,41 +16,41 @@ use crate::config::StoreConfig;
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
 
-/// The length of a buffer in bytes, unless a record may be longer or a segment is shorter. In
-/// RocketMQ it is that of a segment; but a buffer is empty again after each commit, so it need hold
-/// no more than what arrives during one.
+/// The length of a buffer in bytes, raised to the maximum record length and capped at the segment
+/// size. RocketMQ uses segment-sized buffers. Here each commit empties the buffers, so they only
+/// need to fit what arrives during one commit.
 const BUFFER_LEN: u64 = 16 << 20;
 
-/// The buffers. Their memory is `buffers × buffer length`, taken when the store opens, with its
-/// pages, and pinned; no append takes more.
+/// The pool's buffers. All `buffers × buffer length` bytes are allocated, touched and pinned when
+/// the store opens, so appends never allocate.
 pub(super) struct Pool {
-    /// What was appended and is not being committed, in the order of the log; the last one fills.
+    /// The buffers waiting to be committed, in log order. Appends go to the last one.
     filled: VecDeque<Filled>,
     free: Vec<Vec<u8>>,
-    /// How many there are in all.
+    /// The total number of buffers.
     count: u64,
     buffer_len: u64,
 }
 
-/// A part of the log that stands in a buffer.
+/// A buffer that contains a contiguous part of the log.
 pub(super) struct Filled {
     pub(super) segment: Segment,
-    /// The offset in the log of its first byte.
+    /// The log offset of the buffer's first byte.
     pub(super) start: u64,
     pub(super) bytes: Vec<u8>,
 }
 
 impl Pool {
-    /// The pool of a store that is configured to have one. Only ASYNC_FLUSH can, as in RocketMQ:
-    /// under SYNC_FLUSH the setting says nothing, and the stronger promise holds.
-    /// What the system does not let be pinned is used all the same.
+    /// Creates the pool if it is configured. As in RocketMQ, it is only used under ASYNC_FLUSH.
+    /// SYNC_FLUSH ignores the setting and keeps its stronger guarantee. Buffers that cannot be
+    /// pinned are used anyway.
     pub(super) fn of(config: &StoreConfig, disk: &Disk) -> Option<Self> {
         let pool = config.pool_in_use()?;
         let buffer_len = BUFFER_LEN.max(config.record_len_bound()).min(config.segment_size);
         let pages = |_| vec![1; (buffer_len + BLANK_HEAD_LEN) as usize];
         let mut free: Vec<Vec<u8>> = (0..pool.buffers).map(pages).collect();
-        // As RocketMQ's: an append into a page that was swapped out holds the lock until it is
-        // back.
+        // Pin the buffers, as RocketMQ does. An append to a swapped-out page would hold the append
+        // lock until the page is read back.
         if let Err(error) = free.iter().try_for_each(|buffer| disk.pin_memory(buffer)) {
             let bytes = pool.buffers * buffer_len;
             tracing::warn!(
@@ -63,22 +64,23 @@ impl Pool {
         Some(Self { filled: VecDeque::new(), free, count: pool.buffers, buffer_len })
     }
 
-    /// Whether a record of `len` bytes at `at` of the segment finds a buffer.
+    /// Returns true if a buffer is available for a record of `len` bytes at offset `at`.
     pub(super) fn has_room(&self, segment: &Segment, at: u64, len: u64) -> bool {
         !self.free.is_empty() || self.fits_last(segment, at, len)
     }
 
-    /// Whether a blank at `at` of the segment and a record behind it, in the next, find buffers.
+    /// Returns true if buffers are available for a blank marker at `at` and a record in the next
+    /// segment.
     pub(super) fn has_room_to_roll(&self, segment: &Segment, at: u64) -> bool {
         let blank = usize::from(!self.fits_last(segment, at, 0));
         self.free.len() > blank
     }
 
-    /// Whether records of `len` bytes in all find buffers, the first of them at `at` of the
-    /// segment; `rolls`: they may go on in the next one, behind a blank.
+    /// Returns whether buffers are available for records totalling `len` bytes, starting at `at`.
+    /// `rolls` means that the records may continue in the next segment after a blank marker.
     ///
     /// # Errors
-    /// They never will, however empty the pool: they are longer than this.
+    /// Returns the buffer length if the records would not fit even into an empty pool.
     pub(super) fn has_room_for_batch(
         &self,
         segment: &Segment,
@@ -94,14 +96,15 @@ impl Pool {
         Ok(self.free.len() as u64 >= here + next)
     }
 
-    /// So many empty buffers surely take records of `len` bytes in all. One that does not fit into
-    /// the rest of a buffer leaves it, so two that follow each other hold more than one is long.
+    /// Returns a number of empty buffers that is enough for records totalling `len` bytes. A record
+    /// that does not fit into the rest of a buffer starts a new one, so any two consecutive buffers
+    /// contain more than one buffer length of data.
     fn buffers_for(&self, len: u64) -> u64 {
         if len <= self.buffer_len { 1 } else { 2 * len.div_ceil(self.buffer_len) }
     }
 
-    /// Whether `len` bytes at `at` go on where the last buffer ends. A blank's head always does:
-    /// no record takes the room for it.
+    /// Returns true if `len` bytes at `at` directly follow the last buffer's contents and fit into
+    /// it. A blank marker always fits, because each buffer reserves space for one.
     fn fits_last(&self, segment: &Segment, at: u64, len: u64) -> bool {
         self.filled.back().is_some_and(|last| {
             let used = last.bytes.len() as u64;
@@ -111,10 +114,10 @@ impl Pool {
         })
     }
 
-    /// Copies the parts, which stand at `at` of the segment from now on.
+    /// Copies `parts` into a buffer as the contents of `segment` at offset `at`.
     ///
     /// # Panics
-    /// When there was no room, which the caller has asked for.
+    /// Panics if no buffer is available. The caller must check that first.
     pub(super) fn put(&mut self, segment: &Segment, at: u64, parts: &[&[u8]]) {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let len = if len as u64 <= BLANK_HEAD_LEN { 0 } else { len as u64 };
@@ -127,12 +130,12 @@ impl Pool {
         }
     }
 
-    /// Takes what is to be committed, in the order of the log.
+    /// Removes and returns the buffers to be committed, in log order.
     pub(super) fn take_filled(&mut self) -> VecDeque<Filled> {
         std::mem::take(&mut self.filled)
     }
 
-    /// Takes a buffer back whose bytes are committed.
+    /// Returns a committed buffer to the free list.
     pub(super) fn give_back(&mut self, mut bytes: Vec<u8>) {
         bytes.clear();
         self.free.push(bytes);

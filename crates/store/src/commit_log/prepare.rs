@@ -1,4 +1,4 @@
-//! Preparing the next segment while the last one fills, so that an append never waits for blocks.
+//! Creates the next segment while the current one fills, so that appends do not wait for it.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -8,17 +8,18 @@ use runtime::sync::{Either, Stop, race};
 use super::log::CommitLog;
 use crate::segment_set::CreateError;
 
-/// The pause after a failed attempt.
+/// The backoff after a failed attempt to create a segment.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// Keeps one segment ahead of the one that is written. A segment is prepared as soon as the last
-/// one holds its first record; a record fits into an empty segment, so an append that has to wait
-/// always has a preparation under way.
+/// Keeps one spare segment after the one being written. A new segment is created as soon as the
+/// last one contains its first record. Every record fits into an empty segment, so whenever an
+/// append has to wait, a segment is already being created.
 pub(crate) async fn keep_prepared(log: Arc<CommitLog>, stop: Stop) {
     loop {
         let Some(last) = log.segments.last() else { return };
         let entered = log.appended.wait(last.base + 1);
-        // It is empty, and was made when segments were shorter than what is to be appended.
+        // Also create a segment if the last one is empty but too short for a waiting append,
+        // because it was created with a smaller configured size.
         let is_old = last.file.len() < log.config.segment_size;
         let too_short = log.wanted.wait(if is_old { last.file.len() + 1 } else { u64::MAX });
         match race(stop.stopped(), race(entered, too_short)).await {
@@ -43,13 +44,14 @@ pub(crate) async fn keep_prepared(log: Arc<CommitLog>, stop: Stop) {
 }
 
 impl CommitLog {
-    /// Returns when an append that found no next segment is worth another try: there is one now,
-    /// or the attempt to make one has failed.
+    /// Waits until an append that failed with `SegmentNotReady` is worth retrying: either the space
+    /// is available, or the attempt to provide it has failed.
     ///
     /// # Errors
-    /// [`runtime::sync::Closed`] when the store has failed or ended.
+    /// Returns [`runtime::sync::Closed`] if the store has failed or shut down.
     pub(crate) async fn segment_ready(&self) -> Result<(), runtime::sync::Closed> {
-        // Counted before looking, so that an attempt that ends in between is not missed.
+        // Read the counter before checking, so that an attempt that finishes in between is not
+        // missed.
         let ended = self.preparations.reached();
         if self.has_what_is_wanted() {
             return Ok(());
@@ -58,7 +60,7 @@ impl CommitLog {
     }
 
     pub(super) fn preparation_ended(&self, failure: Option<String>) {
-        // Held to the end: two tasks count here.
+        // Hold the lock across the increment, because two tasks call this.
         let mut slot = self.preparation_failure.lock().unwrap_or_else(PoisonError::into_inner);
         *slot = failure;
         self.preparations.raise_to(self.preparations.reached() + 1);

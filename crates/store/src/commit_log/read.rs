@@ -1,4 +1,4 @@
-//! Reading records where they stand, trusting nothing.
+//! Reads and validates records at given offsets of the log.
 
 use std::io;
 
@@ -9,42 +9,42 @@ use message::{PhysicalOffset, property};
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
 
-/// What stands at an offset of the log.
+/// The valid contents at an offset of the log.
 pub(crate) enum Found {
-    /// A record, whole and in its place.
+    /// A complete record whose offset field matches its location.
     Record(Bytes),
-    /// The segment ends here; the log goes on in the next one.
+    /// The end of the segment. The log continues in the next segment.
     SegmentEnd,
 }
 
-/// Why no record stands at an offset.
+/// The reason why there is no valid record at an offset.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Bad {
-    /// Its bytes are none.
+    /// The bytes do not parse as a record.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// It says that it stands elsewhere: the rest of an older log.
+    /// The record's offset field does not match its location, so it is left over from an older log.
     #[error("the record says that it stands at {0}; it is a stale one")]
     Position(PhysicalOffset),
-    /// Its body is not the one it was written with.
+    /// The body does not match its checksum.
     #[error("the checksum of the body does not hold; the record is torn or damaged")]
     Crc,
-    /// A part of its properties was never written.
+    /// Part of the properties was never written.
     #[error("the properties hold zero bytes; the record is torn")]
     TornProperties,
-    /// The blank does not end where the segment ends.
+    /// The blank marker does not extend to the end of the segment.
     #[error("a blank of {len} bytes does not end the segment")]
     Blank {
-        /// The bytes it says it fills.
+        /// The length stored in the blank marker.
         len: u32,
     },
-    /// The disk refused.
+    /// The read failed.
     #[error(transparent)]
     Disk(#[from] io::Error),
 }
 
-/// What stands at `offset` of the log, in `segment`: checked as recovery needs it, with its
-/// lengths, its place and its body's checksum.
+/// Reads the record or end-of-segment marker at log offset `offset` in `segment`. Validates the
+/// record's lengths, offset field and body checksum, as recovery requires.
 pub(crate) fn next_at(segment: &Segment, offset: u64) -> Result<Found, Bad> {
     if segment.end() - offset < BLANK_HEAD_LEN {
         return Ok(Found::SegmentEnd);
@@ -59,14 +59,14 @@ pub(crate) fn next_at(segment: &Segment, offset: u64) -> Result<Found, Bad> {
     sound_at(segment, offset).map(Found::Record)
 }
 
-/// The record at `offset`, whole and checked.
+/// Reads and fully validates the record at `offset`.
 pub(crate) fn sound_at(segment: &Segment, offset: u64) -> Result<Bytes, Bad> {
     let record = record_at(segment, offset)?;
     check(&View::parse(&record)?, offset)?;
     Ok(record)
 }
 
-/// Whether a record of the right lengths, found at `offset`, belongs there and is whole.
+/// Validates the offset field, body checksum and properties of a record parsed at `offset`.
 pub(crate) fn check(view: &View<'_>, offset: u64) -> Result<(), Bad> {
     if view.physical_offset.0 != offset {
         return Err(Bad::Position(view.physical_offset));
@@ -74,15 +74,16 @@ pub(crate) fn check(view: &View<'_>, offset: u64) -> Result<(), Bad> {
     if !view.crc_holds() {
         return Err(Bad::Crc);
     }
-    // The checksum covers the body alone. A sector that was never written is zero, because the
-    // tail is zeroed and synced before it is used; and no properties with a zero byte are taken.
+    // The checksum only covers the body, so torn properties are detected by their zero bytes. An
+    // unwritten sector is zero because the tail is zeroed and fsynced before use, and appends
+    // reject properties that contain a zero byte.
     if property::has_zero(view.properties) {
         return Err(Bad::TornProperties);
     }
     Ok(())
 }
 
-/// The record at `offset`, if one that belongs there stands there; its body is not checked.
+/// Reads the record at `offset` and validates its lengths and offset field, but not its body.
 pub(crate) fn record_at(segment: &Segment, offset: u64) -> Result<Bytes, Bad> {
     let left = segment.end() - offset;
     let head = segment.slice(offset..offset + left.min(BLANK_HEAD_LEN))?;

@@ -1,7 +1,8 @@
-//! Damaged records are written anew from another copy of the log.
+//! Overwrites corrupt records with the bytes from another replica.
 //!
-//! *Invariant:* only a range that holds no sound record is written, and only with sound records that say they
-//! belong there. Nobody waits for a sync: what a power loss takes of a repair is repaired again.
+//! *Invariant:* only a range without valid records is overwritten, and only with valid records
+//! whose offset fields match. A repair is not fsynced. If a power loss undoes it, the range is
+//! repaired again.
 
 use std::io;
 use std::ops::Range;
@@ -15,7 +16,7 @@ use super::log::CommitLog;
 use super::read::{Bad, next_at};
 use crate::segment_set::Segment;
 
-/// The longest range that is repaired: it is held in memory.
+/// The maximum length of a repaired range, because the range is held in memory.
 const REPAIR_LEN_MAX: u64 = 64 << 20;
 
 impl CommitLog {
@@ -26,13 +27,14 @@ impl CommitLog {
         damages
     }
 
-    /// How many ranges were repaired. A reader that fails while this changes reads again.
+    /// Returns the number of repaired ranges. A reader retries a failed read if this changed
+    /// meanwhile.
     pub(crate) fn repairs(&self) -> u64 {
         self.repairs.count.load(Ordering::Acquire)
     }
 
-    /// The records of a quarantined range, and whether they were written anew just now; `None` when no copy
-    /// has them.
+    /// Tries to repair a quarantined range. Returns its records and whether this call rewrote them,
+    /// or `None` if no replica can supply them.
     pub(crate) async fn repair_quarantined(
         &self,
         range: Range<u64>,
@@ -52,12 +54,12 @@ impl CommitLog {
         Ok(Some((segment.slice(range)?, is_damaged)))
     }
 
-    /// Whether `range`, which is damaged, was written anew.
+    /// Requests the corrupt `range` from a replica and overwrites it. Returns true on success.
     pub(super) async fn repair(&self, segment: &Segment, range: Range<u64>) -> bool {
         let (from, to) = (range.start, range.end);
         let Some(reports) = self.repairs.reports.get() else { return false };
         let (answer, answered) = oneshot::channel();
-        // If nobody listens any more, it is dropped, and that is the answer.
+        // If the receiver is gone, the report is dropped, which ends the wait below with an error.
         let _ = reports.send(Damage { range, segment_end: segment.end(), answer }).await;
         let Ok(bytes) = answered.await else { return false };
         if let Err(error) = segment.write(from, &[&bytes]) {

@@ -1,4 +1,4 @@
-//! Making durable what recovery found behind the checkpoint.
+//! Makes the records that recovery found after the checkpoint durable.
 
 use std::io;
 
@@ -6,44 +6,47 @@ use runtime::sync::give_way;
 
 use crate::segment_set::{Segment, SegmentSet};
 
-/// How many bytes are written anew at once.
+/// The number of bytes rewritten at a time.
 const REWRITE_LEN: u64 = 1 << 20;
 
-/// How far from the end pages may differ from what the cache shows, after an unclean end: more than
-/// what is ever appended while one sync lasts.
+/// The distance from the end of the log within which the device may differ from the page cache
+/// after an unclean shutdown. This exceeds what can be appended during one fsync.
 pub(crate) const DOUBT_LEN: u64 = 64 << 20;
 
-/// A range of the log that ends where its records end and may not be durable.
+/// The recovered range at the end of the log that may not be durable yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Unsettled {
-    /// The end of what is durable.
+    /// The end offset of the durable records.
     pub(crate) from: u64,
     /// The end of the log when it was opened.
     pub(crate) to: u64,
-    /// Whether the kernel may call pages clean that the device does not hold.
+    /// Whether the kernel may have marked pages clean that never reached the device.
     pub(crate) in_doubt: bool,
 }
 
 impl Unsettled {
     /// Makes the range durable.
     ///
-    /// Scenario that the writing anew is for: 1. a sync fails and the kernel calls its pages clean;
-    /// 2. the process ends and this one reads them from the cache; 3. a sync has nothing to do and
-    /// succeeds; 4. power fails, and a hole cuts off everything that was acknowledged since.
-    /// Written anew, the pages are dirty again and the sync means something.
+    /// After an unclean shutdown the range is rewritten before the fsync, to prevent this sequence:
+    ///
+    /// 1. An fsync fails, and the kernel marks its pages clean.
+    /// 2. The process exits, and the next process reads those pages from the page cache.
+    /// 3. A new fsync finds no dirty pages and succeeds.
+    /// 4. The power fails, and the hole truncates the log before everything acknowledged since.
     ///
     /// # Errors
-    /// Final: the range is unknown for ever.
+    /// Returns an error if a read, write or fsync fails. The error is fatal, because the contents
+    /// of the range are then unknown.
     pub(crate) async fn settle(&self, segments: &SegmentSet) -> io::Result<()> {
         let segments = segments.within(self.from..u64::MAX);
         if self.in_doubt {
-            // A failed sync stops all appends, so what it left in doubt is close to the end: at the
-            // least the two last segments, and more of them when they are small.
+            // A failed fsync stops all appends, so the affected pages are near the end of the log.
+            // Rewrite at least the last two segments, and more if segments are small.
             let close = segments.len().saturating_sub(2);
             let doubtful = self.to.saturating_sub(DOUBT_LEN);
             let close = segments[..close].partition_point(|segment| segment.end() <= doubtful);
             for segment in &segments[close..] {
-                // Where it has no blocks nothing was ever written.
+                // Nothing was ever written beyond the allocated blocks.
                 let (from, to) = (self.from.max(segment.base), self.to.min(segment.allocated_to()));
                 rewrite(segment, from, to).await?;
             }
@@ -55,12 +58,12 @@ impl Unsettled {
     }
 }
 
-/// Writes the bytes `from .. to` of a segment anew, as they are.
+/// Rewrites the bytes `from .. to` of a segment unchanged, to make their pages dirty.
 async fn rewrite(segment: &Segment, from: u64, to: u64) -> io::Result<()> {
     let mut at = from;
     while at < to {
         let next = to.min(at + REWRITE_LEN);
-        // A copy: a slice may be a view of the very bytes that are written.
+        // Copy the bytes, because the slice may be a view of the range that is being written.
         let bytes = segment.slice(at..next)?.to_vec();
         segment.write(at, &[&bytes])?;
         at = next;

@@ -1,4 +1,4 @@
-//! Finding where the log goes on behind damage.
+//! Finds the next valid record after a corrupt range.
 
 use std::io;
 
@@ -8,13 +8,13 @@ use super::read::{Bad, next_at};
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::{Segment, SegmentSet};
 
-/// How many bytes are looked through at once.
+/// The number of bytes scanned at a time.
 const LOOK_LEN: u64 = 1 << 20;
-/// Where a record's magic stands in it.
+/// The position of the magic number within a record.
 const MAGIC_AT: u64 = 4;
 
-/// The first place from `from` on where a sound record or blank stands that says it belongs there;
-/// `limit`, where the log is known to go on, when none does before.
+/// Returns the first offset at or after `from` that has a valid record or blank marker. Returns
+/// `limit`, an offset at which the log is known to continue, if there is none before it.
 pub(crate) fn next_sound(segments: &SegmentSet, from: u64, limit: u64) -> io::Result<u64> {
     for segment in segments.within(from..limit) {
         let (start, end) = (from.max(segment.base), limit.min(segment.end()));
@@ -36,7 +36,7 @@ fn sound_in(segment: &Segment, start: u64, end: u64) -> io::Result<Option<u64>> 
                 return Ok(Some(offset));
             }
         }
-        // The head of a record may lie across.
+        // Overlap the windows, because a record header may span two of them.
         at = if to == end { end } else { to - BLANK_HEAD_LEN };
     }
     Ok(None)

@@ -1,28 +1,30 @@
-//! What one hold of the append lock has appended, on its way into the segment.
+//! The staging buffer for the records appended under one acquisition of the append lock.
 //!
-//! Records are gathered in memory and written in one piece: the kernel's part of a write costs as much as
-//! that of some ten messages. *Invariant:* nothing is left here when the lock is given back.
+//! Records are buffered and written in one call, because the kernel's overhead per write equals the
+//! cost of about ten messages. *Invariant:* the buffer is empty when the lock is released.
 
 use std::io;
 
 use crate::segment_set::Segment;
 
-/// The most bytes that are gathered. What is as long by itself is written from where it was received.
+/// The maximum number of buffered bytes. A longer record is written directly from the receive
+/// buffer.
 const GATHERED_MAX: usize = 256 << 10;
 
-/// Records that stand in no segment yet.
+/// Records that have not been written to their segment yet.
 #[derive(Default)]
 pub(super) struct Staged {
-    /// The offset in the log of the first byte.
+    /// The log offset of the first buffered byte.
     from: u64,
     bytes: Vec<u8>,
 }
 
 impl Staged {
-    /// Takes the parts, which stand at `at` of the segment from now on, behind those before.
+    /// Buffers `parts` as the contents of `segment` at `at`, which must directly follow the
+    /// buffered records.
     ///
     /// # Errors
-    /// What the disk says: what was gathered stands there in part or not at all.
+    /// Returns an error if a write fails. The buffered records may then be partly written.
     pub(super) fn put(&mut self, segment: &Segment, at: u64, parts: &[&[u8]]) -> io::Result<()> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         if self.bytes.len() + len > GATHERED_MAX {
@@ -38,10 +40,10 @@ impl Staged {
         Ok(())
     }
 
-    /// Writes what was gathered, all of which belongs to the segment.
+    /// Writes the buffered records, which must all belong to `segment`.
     ///
     /// # Errors
-    /// As for [`Staged::put`].
+    /// Same as [`Staged::put`].
     pub(super) fn write(&mut self, segment: &Segment) -> io::Result<()> {
         if self.bytes.is_empty() {
             return Ok(());

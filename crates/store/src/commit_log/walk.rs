@@ -1,4 +1,4 @@
-//! Along the log from record to record.
+//! Iterates over the records of the log.
 
 use std::io;
 
@@ -11,22 +11,22 @@ use super::sound::next_sound;
 use crate::quarantine::Quarantine;
 use crate::segment_set::SegmentSet;
 
-/// How many bytes are loaded, and looked through before others get their turn.
+/// The number of bytes loaded at a time and scanned between yields.
 const LOOK_LEN: u64 = 1 << 20;
 
-/// Shows the records of a range of the log, each checked. What is on record as damaged is stepped over.
+/// An iterator over the validated records in a range of the log. Skips quarantined ranges.
 pub(crate) struct Walk<'a> {
     segments: &'a SegmentSet,
     quarantine: &'a Quarantine,
-    /// Where the next record is looked for.
+    /// The offset of the next record.
     pub(crate) at: u64,
-    /// No record is looked for from here on.
+    /// The offset at which iteration stops.
     end: u64,
     loaded_to: u64,
 }
 
 impl<'a> Walk<'a> {
-    /// Begins where a record does.
+    /// Creates an iterator over `range`, which must start on a record boundary.
     pub(crate) fn new(
         segments: &'a SegmentSet,
         quarantine: &'a Quarantine,
@@ -35,8 +35,8 @@ impl<'a> Walk<'a> {
         Self { segments, quarantine, at: range.start, end: range.end, loaded_to: range.start }
     }
 
-    /// The next record; `None` behind the last segment or the range. An error says what stands at
-    /// `at` instead, and nothing has moved.
+    /// Returns the next record, or `None` after the last segment or the end of the range. An error
+    /// describes the invalid data at `at` and does not advance the iterator.
     pub(crate) fn next(&mut self) -> Result<Option<Bytes>, Bad> {
         loop {
             if let Some(to) = self.quarantine.end_of(self.at) {
@@ -57,8 +57,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The same without holding anybody up: what comes is loaded, and others get their turn, once a
-    /// stretch.
+    /// Like [`Walk::next`], but does not block the thread. Loads the upcoming data and yields once
+    /// every [`LOOK_LEN`] bytes.
     pub(crate) async fn next_loaded(&mut self, log: &CommitLog) -> Result<Option<Bytes>, Bad> {
         if self.at >= self.loaded_to
             && let Some(segment) = self.segments.find(self.at)
@@ -72,8 +72,8 @@ impl<'a> Walk<'a> {
         self.next()
     }
 
-    /// Puts on record that the log is damaged at `at`, and goes on where a sound record stands, at
-    /// `limit` at the latest.
+    /// Quarantines the corrupt range at `at` and advances to the next valid record, or to `limit`
+    /// if there is none before it.
     pub(crate) fn pass(&mut self, bad: &Bad, limit: u64) -> io::Result<()> {
         let to = next_sound(self.segments, self.at + 1, limit)?;
         self.quarantine.add(self.at, to, &bad.to_string());

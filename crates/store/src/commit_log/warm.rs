@@ -1,4 +1,5 @@
-//! The warm-up, `warmMapedFileEnable`: the next segment has all its pages, pinned, before the first append.
+//! Segment warm-up (`warmMapedFileEnable`): populates and pins all pages of the next segment before
+//! its first append.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,13 +10,14 @@ use runtime::sync::{Either, Stop, race};
 use super::log::CommitLog;
 use crate::segment_set::Segment;
 
-/// How many bytes are asked for at once.
+/// The number of bytes populated at a time.
 const POPULATE_STEP: u64 = 4 << 20;
-/// How long after the roll a segment stays pinned: RocketMQ's six seconds.
+/// How long a segment stays pinned after the log has rolled past it. RocketMQ also uses six
+/// seconds.
 const UNPIN_AFTER: Duration = Duration::from_secs(6);
 
-/// Warm-up: each segment that is prepared gets all its pages and is pinned, until some time after
-/// the tail has left it. Ends when it is stopped or the store fails; idle, it sets no timer.
+/// Populates and pins each new segment, and unpins it some time after the tail has left it. Runs
+/// until `stop` is raised or the store fails. Sets no timer while idle.
 pub(crate) async fn keep_warm(log: Arc<CommitLog>, stop: Stop) {
     let mut pinned: Vec<Segment> = Vec::new();
     let mut from = log.committed.reached();
@@ -28,7 +30,7 @@ pub(crate) async fn keep_warm(log: Arc<CommitLog>, stop: Stop) {
         }
         let next = log.preparations.wait(preparations + 1);
         let Either::Right(Ok(())) = race(stop.stopped(), next).await else { return };
-        // A segment is prepared when the tail has entered the one before: the roll has just been.
+        // A segment is created when the tail enters the previous one, so the log has just rolled.
         let pause = log.clock.sleep(UNPIN_AFTER);
         let Either::Right(()) = race(stop.stopped(), pause).await else { return };
         let tail = log.committed.reached();
@@ -36,7 +38,7 @@ pub(crate) async fn keep_warm(log: Arc<CommitLog>, stop: Stop) {
     }
 }
 
-/// Makes the pages of `range`; `None` when stopped before.
+/// Populates the pages of `range`. Returns `None` if `stop` is raised first.
 async fn populate(segment: &Segment, range: Range<u64>, stop: &Stop) -> Option<()> {
     match race(stop.stopped(), segment.populate(range)).await {
         Either::Left(()) => None,
@@ -44,7 +46,8 @@ async fn populate(segment: &Segment, range: Range<u64>, stop: &Stop) -> Option<(
     }
 }
 
-/// Makes all pages of the segment from `from` on and pins it; `None` when stopped before.
+/// Populates the segment's pages starting at `from` and pins the segment. Returns `None` if `stop`
+/// is raised first.
 async fn warm(segment: &Segment, from: u64, stop: &Stop) -> Option<()> {
     let mut at = from;
     while at < segment.end() {
@@ -59,7 +62,8 @@ async fn warm(segment: &Segment, from: u64, stop: &Stop) -> Option<()> {
     Some(())
 }
 
-/// Unpins a segment; true, because one that cannot be is let go, too.
+/// Unpins a segment. Always returns true, because the segment is no longer tracked even if
+/// unpinning fails.
 fn unpin(segment: &Segment) -> bool {
     if let Err(error) = segment.file.pin(false) {
         tracing::debug!(segment.base, %error, "a segment could not be unpinned");

@@ -1,4 +1,5 @@
-//! What cleaning leaves of a queue: its files follow the log, its first place follows them.
+//! Retention for one queue: advances its minimum offset and removes files whose records have been
+//! deleted from the log.
 
 use std::io;
 
@@ -7,19 +8,21 @@ use super::queue::Queue;
 use crate::layout::ENTRY_LEN;
 use crate::segment_set::RemoveError;
 
-/// The longest run of fillers amid a queue that is told from those before a late start.
+/// The longest run of filler entries that is treated as a gap inside a queue. A longer run is
+/// assumed to be the padding before the queue's first message.
 const HOLE_LEN_MAX: u64 = 4_096;
 
-/// So many entries before the first one that stays are looked at, each of which should go.
+/// The number of entries before a binary search result that are checked for being out of order.
 const LOOK_BACK_LEN: u64 = 64;
 
 impl Queue {
-    /// Lets go of what points to records below `min_physical`, which are gone or about to go: the
-    /// first place rises first, then the files go whose last entry lies below, oldest first and
-    /// each durably, never the last one. Gives how many files went. The log is durable up to `durable_to`.
+    /// Drops the entries that point below `min_physical`, whose records are deleted or about to be.
+    /// First advances the queue's minimum offset. Then durably removes the files below it, oldest
+    /// first, but never the last file. `durable_to` is the offset up to which the log is durable.
+    /// Returns the number of files removed.
     ///
     /// # Errors
-    /// [`RemoveError`]; after one that is not final, again is harmless.
+    /// Returns a [`RemoveError`]. The call can be retried unless the error is a failed fsync.
     pub(crate) async fn clean(
         &self,
         min_physical: u64,
@@ -49,11 +52,13 @@ impl Queue {
         Ok(removed)
     }
 
-    /// Whether the file that ends at `end` alone would say, after a power loss, how far the queue had come.
+    /// Returns true if the file that ends at `end` would be the only evidence of the queue's end
+    /// offset after a power loss. Such a file must be kept, to prevent this sequence:
     ///
-    /// Scenario: 1. retention takes every message of a queue whose last file is full; 2. the next message
-    /// begins a new file, and the old one goes; 3. the power fails before that message is flushed; 4. the
-    /// start finds no message and no entry, and the queue begins at 0 again.
+    /// 1. Retention deletes every message of a queue whose last file is full.
+    /// 2. The next message starts a new file, and the old file is removed.
+    /// 3. The power fails before that message is flushed.
+    /// 4. Recovery finds neither a message nor an entry, and the queue restarts at offset 0.
     async fn is_all_it_has(&self, end: u64, durable_to: u64) -> io::Result<bool> {
         if self.min_offset() > end {
             return Ok(false);
@@ -61,18 +66,18 @@ impl Queue {
         Ok(self.entry(end).await?.is_none_or(|next| next.end() > durable_to))
     }
 
-    /// The first place before `end` whose record lies at `min_physical` or behind; `end` when none
-    /// does. Records of a queue are in the order of the log, so it can be halved for; fillers say
-    /// what the entry behind them says, so that a hole hides nothing before it.
+    /// Returns the first queue offset before `end` whose record is at or after `min_physical`, or
+    /// `end` if there is none. A queue's entries are in log order, so this is a binary search. A
+    /// filler is treated like the next real entry, so that a gap does not hide earlier messages.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if a queue file cannot be read.
     pub(crate) async fn first_at(&self, min_physical: u64, end: u64) -> io::Result<u64> {
         let first = self.spans().first().map_or(end, |span| span.first());
         let from = first.max(self.min_offset()).min(end);
         let mut found = end;
-        // Bits of an entry that was met may have turned. It stands out of order then, and what was
-        // found lies behind entries that lead into the log; the first of those is halved for.
+        // A corrupt entry is out of order and can make the search overshoot. If entries shortly
+        // before the result still point into the log, repeat the search below them.
         loop {
             found = self.halve(min_physical, from, found).await?;
             match self.in_log_before(min_physical, from, found).await? {
@@ -82,8 +87,8 @@ impl Queue {
         }
     }
 
-    /// The lowest of the entries shortly before `found` whose record lies at `min_physical` or
-    /// behind; none does in a queue that is in order.
+    /// Returns the lowest queue offset shortly before `found` whose record is at or after
+    /// `min_physical`. There is none if the queue's entries are in order.
     async fn in_log_before(
         &self,
         min_physical: u64,
@@ -108,18 +113,20 @@ impl Queue {
         Ok(None)
     }
 
-    /// [`Queue::first_at`] between two places, in a queue that is in order; `end` when none does.
+    /// Performs the binary search of [`Queue::first_at`] over `first..end`, assuming that the
+    /// entries are in order. Returns `end` if no entry qualifies.
     async fn halve(&self, min_physical: u64, first: u64, end: u64) -> io::Result<u64> {
         let (mut low, mut high) = (first, end);
         let mut found = end;
         while low < high {
-            // Mostly nothing was cleaned, so the first is tried first.
+            // Probe the first entry first, because usually none of the queue's records were
+            // deleted.
             let middle = if low == first { low } else { low.midpoint(high) };
             match self.message_from(middle, high).await? {
                 Some((place, entry)) if entry.physical >= min_physical => {
                     (high, found) = (middle, place);
                 }
-                // Fillers up to what was found before.
+                // There are only fillers from here to `high`.
                 None if high - middle <= HOLE_LEN_MAX => high = middle,
                 _ => low = middle + 1,
             }
@@ -127,8 +134,8 @@ impl Queue {
         Ok(found)
     }
 
-    /// The first entry from `at` on, before `to`, that is no filler. Looks at so many places only
-    /// as a hole may have: more fillers are those before a late start.
+    /// Returns the first entry in `at..to` that is not a filler, with its queue offset. Reads at
+    /// most [`HOLE_LEN_MAX`] entries, because a longer run of fillers precedes the first message.
     async fn message_from(&self, at: u64, to: u64) -> io::Result<Option<(u64, Entry)>> {
         let to = to.min(at + HOLE_LEN_MAX);
         let (mut at, mut count) = (at, 1);

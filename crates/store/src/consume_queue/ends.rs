@@ -1,10 +1,10 @@
-//! The ends of all queues in one file, written by a clean end: 100,000 queues are opened without a
-//! look into any of their files.
+//! The `queues` file, in which a graceful shutdown saves the offsets of all queues. It lets the
+//! next startup open 100,000 queues without reading any of their files.
 //!
 //! ```text
 //! magic 8 │ durable to 8 │ queue entries 8 │ log's first offset 8 │ queues 8
-//! each:  topic's length 2 │ topic │ queue 4 │ first place 8 │ end 8
-//! CRC-32 of all before 4                                               (big-endian)
+//! each:  topic length 2 │ topic │ queue id 4 │ min offset 8 │ end offset 8
+//! CRC-32 of all preceding bytes 4                                      (big-endian)
 //! ```
 
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use super::table::Queues;
 use crate::layout::ENTRY_LEN;
 
 const MAGIC: [u8; 8] = *b"hotqueue";
-/// Magic, three numbers, the count.
+/// The length of the header: the magic, three numbers and the queue count.
 const HEAD_LEN: usize = 40;
-/// Length of the topic, number, two places.
+/// The fixed length per queue: topic length, queue id and two offsets.
 const QUEUE_LEN: usize = 22;
 const CRC_LEN: usize = 4;
 
-/// The moment that the file speaks of. It says nothing about any other.
+/// Identifies the store state that the file describes. The file is ignored in any other state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
-    /// The checkpoint's.
+    /// The checkpoint's durable offset.
     pub(crate) durable_to: u64,
-    /// The checkpoint's: the sum of all ends.
+    /// The checkpoint's sum of all queues' end offsets.
     pub(crate) queue_entries: u64,
     /// The first offset of the log.
     pub(crate) log_first: u64,
 }
 
-/// The file's bytes.
+/// Encodes the contents of the file.
 pub(crate) fn encode(queues: &Queues, moment: &Moment) -> Vec<u8> {
     let stored = stored(queues);
     let count = stored.len() as u64;
@@ -41,7 +41,7 @@ pub(crate) fn encode(queues: &Queues, moment: &Moment) -> Vec<u8> {
         bytes.extend_from_slice(&number.to_be_bytes());
     }
     for queue in stored {
-        // A topic that is a directory has at most 255 bytes.
+        // The cast is safe because a topic that has a directory is at most 255 bytes long.
         bytes.extend_from_slice(&(queue.topic().len() as u16).to_be_bytes());
         bytes.extend_from_slice(queue.topic().as_bytes());
         bytes.extend_from_slice(&queue.queue_id().to_be_bytes());
@@ -53,13 +53,13 @@ pub(crate) fn encode(queues: &Queues, moment: &Moment) -> Vec<u8> {
     bytes
 }
 
-/// Takes over what the file says, if it speaks of this moment and of exactly these queues and
-/// their files. Says whether it did; if not, nothing is changed.
+/// Restores the queues' offsets from the file if it matches `stamp` and exactly these queues and
+/// their files. Returns false, and changes nothing, if it does not match.
 pub(crate) fn take_over(bytes: &[u8], queues: &Queues, moment: &Moment) -> bool {
     let stored = stored(queues);
     let Some(ends) = decode(bytes, &stored, moment) else { return false };
     let fit = stored.iter().zip(&ends).all(|(queue, (min, end))| fits(&queue.spans(), *min, *end));
-    // Those that were deleted have no file, and count on.
+    // Deleted queues have no files, but their end offsets still count towards the sum.
     let bare =
         queues.all().iter().filter(|queue| queue.is_bare()).map(|queue| queue.end()).sum::<u64>();
     if !fit || ends.iter().map(|(_, end)| end).sum::<u64>() + bare != moment.queue_entries {
@@ -71,7 +71,7 @@ pub(crate) fn take_over(bytes: &[u8], queues: &Queues, moment: &Moment) -> bool 
     true
 }
 
-/// The first place and the end of each of these queues.
+/// Decodes the minimum and end offset of each queue in `stored`. Returns `None` on any mismatch.
 fn decode(bytes: &[u8], stored: &[Arc<Queue>], moment: &Moment) -> Option<Vec<(u64, u64)>> {
     let (content, crc) = bytes.split_at_checked(bytes.len().checked_sub(CRC_LEN)?)?;
     if crc != crc32fast::hash(content).to_be_bytes() {
@@ -100,14 +100,15 @@ fn decode(bytes: &[u8], stored: &[Arc<Queue>], moment: &Moment) -> Option<Vec<(u
     rest.0.is_empty().then_some(ends)
 }
 
-/// Those with files, by topic and number: the others have nothing to say, and no directory.
+/// Returns the queues that have files, ordered by topic and queue id. The other queues have no
+/// directory and nothing to save.
 fn stored(queues: &Queues) -> Vec<Arc<Queue>> {
     let mut all = queues.all();
     all.retain(|queue| !queue.spans().is_empty());
     all
 }
 
-/// Whether the files follow each other and the queue ends in the last of them.
+/// Returns true if the files are contiguous and the queue ends in the last file.
 fn fits(spans: &[Span], min: u64, end: u64) -> bool {
     let whole = spans
         .iter()

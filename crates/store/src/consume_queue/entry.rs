@@ -1,4 +1,4 @@
-//! One entry of a ConsumeQueue, 20 bytes: where a record stands, its length, its tags code.
+//! A 20-byte ConsumeQueue entry: the record's log offset, its length and its tags code.
 //!
 //! ```text
 //! physical offset 8 │ record length 4 │ tags code 8          (big-endian)
@@ -6,25 +6,26 @@
 
 use crate::layout::ENTRY_LEN;
 
-/// The length that a filler says it has.
+/// The record length that marks an entry as a filler.
 const FILLER_LEN: u32 = 0x7fff_ffff;
 
-/// Where one message of the queue stands in the CommitLog.
+/// The location of one message in the CommitLog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// The offset of its record.
+    /// The log offset of the record.
     pub(crate) physical: u64,
-    /// The length of its record in bytes.
+    /// The length of the record in bytes.
     pub(crate) len: u32,
-    /// The hash of its tags; of a delayed message the time when it is due.
+    /// The hash of the message's tags, or the due time of a delayed message.
     pub(crate) tags_code: i64,
 }
 
 impl Entry {
-    /// Stands where the queue has no message: before its first one, when older ones are gone.
+    /// A placeholder for a queue offset without a message, such as the offsets before the first
+    /// message that is still stored.
     pub(crate) const FILLER: Entry = Entry { physical: 0, len: FILLER_LEN, tags_code: 0 };
 
-    /// Its bytes.
+    /// Encodes the entry.
     pub(crate) fn encode(&self) -> [u8; ENTRY_LEN as usize] {
         let mut bytes = [0; ENTRY_LEN as usize];
         bytes[0..8].copy_from_slice(&self.physical.to_be_bytes());
@@ -33,8 +34,8 @@ impl Entry {
         bytes
     }
 
-    /// The entry of these bytes; `None` where nothing was written: no record has length 0, or one
-    /// beyond Java's int.
+    /// Decodes an entry. Returns `None` if the length is 0 (never written) or exceeds a Java `int`,
+    /// because no record has such a length.
     pub(crate) fn decode(bytes: &[u8; ENTRY_LEN as usize]) -> Option<Self> {
         let (offset, rest) = bytes.split_first_chunk::<8>()?;
         let (len, tags) = rest.split_first_chunk::<4>()?;
@@ -48,12 +49,12 @@ impl Entry {
         (len != 0 && len <= FILLER_LEN).then_some(entry)
     }
 
-    /// Whether it stands for no message.
+    /// Returns true if this entry is a placeholder without a message.
     pub(crate) fn is_filler(&self) -> bool {
         *self == Self::FILLER
     }
 
-    /// The offset behind its record. Saturates, as bits of an entry may have turned.
+    /// Returns the end offset of the record. Saturates, because the entry may be corrupt.
     pub(crate) fn end(&self) -> u64 {
         self.physical.saturating_add(u64::from(self.len))
     }

@@ -1,4 +1,4 @@
-//! A queue as the broker holds it.
+//! The public handle to a queue.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use runtime::sync::{Closed, Watermark};
 
 use super::queue::Queue;
 
-/// One queue of one topic. Cheap to clone: look it up once and keep it.
+/// A handle to one queue of one topic. It is cheap to clone, so look it up once and keep it.
 #[derive(Clone)]
 pub struct QueueHandle(Arc<Queue>);
 
@@ -22,59 +22,62 @@ impl QueueHandle {
         &self.0
     }
 
-    /// The topic.
+    /// Returns the topic name.
     pub fn topic(&self) -> &str {
         self.0.topic()
     }
 
-    /// The number of the queue in its topic.
+    /// Returns the id of the queue within its topic.
     pub fn queue_id(&self) -> u32 {
         self.0.queue_id()
     }
 
-    /// Says that a message will be appended soon. Of many queues each is out of the processor's
-    /// cache; who has several messages says so for all of them before it takes the append lock, and
-    /// the looks into memory overlap, instead of following each other under the lock.
+    /// Prefetches the queue's append state into the CPU cache. With many queues, each append is
+    /// otherwise a cache miss. Call this for every message of a batch before taking the append
+    /// lock, so that the misses overlap instead of happening sequentially under the lock.
     pub fn touch(&self) {
         self.0.touch();
     }
 
-    /// The bytes of the records that were appended since the store was opened.
+    /// Returns the number of record bytes appended to this queue since the store was opened.
     pub fn appended_bytes(&self) -> u64 {
         self.0.appended_bytes.load(Ordering::Relaxed)
     }
 
-    /// The first message that is still stored.
+    /// Returns the offset of the first message that is still stored.
     pub fn min_offset(&self) -> QueueOffset {
         QueueOffset(self.0.min_offset())
     }
 
-    /// The place behind the last message that is visible.
+    /// Returns the offset after the last visible message.
     pub fn max_offset(&self) -> QueueOffset {
         QueueOffset(self.0.dispatched().reached())
     }
 
-    /// The place behind the last message that is known: after a restart, dispatch has to make
-    /// visible what recovery found, and until then this lies behind [`QueueHandle::max_offset`].
+    /// Returns the offset after the last known message. After a restart this exceeds
+    /// [`QueueHandle::max_offset`] until dispatch has made the recovered messages visible.
     pub fn known_end(&self) -> QueueOffset {
         QueueOffset(self.0.found_end().max(self.0.dispatched().reached()))
     }
 
-    /// Whether everything that recovery found is visible.
+    /// Returns true if all recovered messages of this queue are visible.
     pub fn is_caught_up(&self) -> bool {
-        // The known end first: what is visible may rise in between, and then it is.
+        // Read the recovered end first. If the visible end advances in between, the result is still
+        // correct.
         self.0.found_end() <= self.0.dispatched().reached()
     }
 
-    /// Returns once everything that recovery found is visible; at once in ordinary life.
+    /// Waits until all recovered messages of this queue are visible. Returns immediately except
+    /// shortly after a restart.
     ///
     /// # Errors
-    /// [`Closed`] when the queue will show no more.
+    /// Returns [`Closed`] if the queue's watermark is closed first.
     pub async fn caught_up(&self) -> Result<(), Closed> {
         self.0.dispatched().wait(self.0.found_end()).await
     }
 
-    /// Rises with [`QueueHandle::max_offset`]: a consumer at the tail waits for its offset + 1.
+    /// Returns the watermark of [`QueueHandle::max_offset`]. A consumer at the tail waits for its
+    /// offset + 1.
     pub fn dispatched(&self) -> &Watermark {
         self.0.dispatched()
     }

@@ -1,31 +1,32 @@
-//! The queues that dispatch used last, found without asking a map.
+//! A cache of recently used queues, which saves dispatch a map lookup per record.
 
 use std::sync::Arc;
 
 use super::queue::Queue;
 use super::table::Queues;
 
-/// Queues with a higher number share the last place.
+/// Queues with this id or a higher one share the last cache slot.
 const KNOWN_MAX: usize = 1024;
 
-/// This many topics are kept: a transaction alone has records of three.
+/// The number of cached topics. A transaction alone writes records to three topics.
 const TOPICS_MAX: usize = 4;
 
-/// The queues of the last few topics, by number: messages of one topic tend to follow each other.
+/// The queues of the last few topics, indexed by queue id. Consecutive messages often have the same
+/// topic.
 pub(crate) struct Known {
     queues: Arc<Queues>,
     topics: [(String, Vec<Option<Arc<Queue>>>); TOPICS_MAX],
-    /// The one that was replaced last.
+    /// The index of the most recently replaced topic.
     newest: usize,
 }
 
 impl Known {
-    /// Knows none yet.
+    /// Creates an empty cache.
     pub(crate) fn new(queues: Arc<Queues>) -> Self {
         Self { queues, topics: Default::default(), newest: 0 }
     }
 
-    /// The queue, made if there was none.
+    /// Returns the queue, creating it if necessary.
     pub(crate) fn get(&mut self, topic: &str, queue_id: u32) -> &Arc<Queue> {
         let at = self.topics.iter().position(|(name, _)| name == topic).unwrap_or_else(|| {
             self.newest = (self.newest + 1) % TOPICS_MAX;

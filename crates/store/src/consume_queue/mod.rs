@@ -1,16 +1,16 @@
-//! ConsumeQueues: per topic and queue, where in the CommitLog its messages stand.
+//! ConsumeQueues: for each topic and queue, the locations of its messages in the CommitLog.
 //!
-//! There may be 100,000 of them, so what grows with their number is listed here, with its bound:
+//! A store may have 100,000 queues. This table lists everything that grows with their number:
 //!
-//! | What | Where | Bound |
+//! | Resource | Module | Bound |
 //! |---|---|---|
-//! | a queue's counters, some 400 bytes with its place in the table | `table` | one a queue |
-//! | a topic's name, shared by its queues | `table` | one a topic |
-//! | a file's first byte and length, 16 bytes | `queue` | one a file |
-//! | open files | `shelf` | `queue_files_open_max` over all queues |
-//! | queues to sync | `table` | one a queue |
-//! | queues with a file that nobody needs | `outlived` | one a queue |
-//! | entries gathered and not yet written | `writer` | `ENTRIES_GATHERED_MAX` over all queues |
+//! | a queue's counters, about 400 bytes with its table slot | `table` | one per queue |
+//! | a topic's name, shared by its queues | `table` | one per topic |
+//! | a file's start and length, 16 bytes | `queue` | one per file |
+//! | open files | `open_files` | `queue_files_open_max` across all queues |
+//! | the list of queues to fsync | `table` | one per queue |
+//! | the list of queues with a stale file | `stale` | one per queue |
+//! | buffered entries that are not written yet | `writer` | `ENTRIES_BUFFERED_MAX` across all queues |
 
 mod clean;
 mod ends;

@@ -1,40 +1,42 @@
-//! Queues whose last file was stale and is not the last any more.
+//! Tracks queues that have a stale file which has just become removable.
 //!
-//! Scenario that this is for: 1. the log loses a segment, and with it every message of a queue; 2.
-//! its last file stays, because it says where the queue goes on; 3. the next message begins a new
-//! file. The log may lose nothing more for days, and nobody would come back for the old file.
+//! When retention deletes all messages of a queue, the queue's last file is kept, because it
+//! records the next queue offset. Once a later message starts a new file, the old one can be
+//! removed. Without this list, that would only happen when the log next loses a segment, which may
+//! take days.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use runtime::sync::Watermark;
 
-/// The queues to look at again; each at most once, so they are bounded by the queues.
+/// The queues that the cleaner must revisit. Each queue appears at most once.
 #[derive(Default)]
 pub(super) struct Outlived {
     queues: Mutex<BTreeSet<(Arc<str>, u32)>>,
-    /// How often one was noted: what the cleaner waits for.
+    /// The number of calls to [`StaleQueues::note`]. The cleaner waits on this watermark.
     noted: Watermark,
 }
 
 impl Outlived {
-    /// Notes a queue.
+    /// Adds a queue and wakes the cleaner.
     pub(super) fn note(&self, topic: &Arc<str>, queue_id: u32) {
         self.locked().insert((topic.clone(), queue_id));
         self.noted.raise_to(self.noted.reached() + 1);
     }
 
-    /// Notes a queue again whose file could not be removed yet; whoever looks comes back by himself.
+    /// Adds a queue whose file could not be removed yet, without waking the cleaner. The next pass
+    /// retries it.
     pub(super) fn keep(&self, topic: &Arc<str>, queue_id: u32) {
         self.locked().insert((topic.clone(), queue_id));
     }
 
-    /// Takes all of them.
+    /// Removes and returns all listed queues.
     pub(super) fn take(&self) -> BTreeSet<(Arc<str>, u32)> {
         std::mem::take(&mut self.locked())
     }
 
-    /// How often one was noted.
+    /// Returns the watermark that advances on each call to [`StaleQueues::note`].
     pub(super) fn noted(&self) -> &Watermark {
         &self.noted
     }

@@ -1,10 +1,11 @@
-//! One ConsumeQueue: its place counter, its files, its visible end.
+//! One ConsumeQueue: its offsets and its files.
 //!
-//! Three ends, and which task moves them: `next` (the place of the next message) moves under the
-//! append lock; `dispatched` (the entries visible) and `end` (the entries written) move with
-//! dispatch. `end ≤ dispatched ≤ next`: what is visible and not written yet is read from memory.
+//! A queue has three end offsets. `next`, the offset of the next message, advances under the append
+//! lock. Dispatch advances `dispatched`, the end of the visible entries, and `end`, the end of the
+//! written entries. `end ≤ dispatched ≤ next`, and entries that are visible but not yet written are
+//! read from memory.
 //!
-//! It has no file open of its own: those are on the [`Shelf`].
+//! A queue does not keep its files open. They are cached in [`OpenFiles`].
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,82 +22,82 @@ use super::writer::{GAP_MAX, InMemory, Put, ToSync, Writer};
 use crate::layout::{ENTRY_LEN, Layout, is_directory_name, join, segment_name};
 use crate::segment_set::RemoveError;
 
-/// How many fillers are written at once.
+/// The number of filler entries written at a time.
 const FILLERS_AT_ONCE: u64 = 512;
 
-/// What all queues of a store have in common.
+/// The state shared by all queues of a store.
 pub(super) struct Common {
     pub(super) shelf: Shelf,
     pub(super) layout: Layout,
-    /// How many entries a new file gets.
+    /// The number of entries in a new file.
     pub(super) file_entries: u64,
-    /// How many entries are gathered and not written, over all queues.
+    /// The number of entries that are buffered but not written, across all queues.
     pub(super) gathered: AtomicU64,
-    /// Queues that went on in a new file while no message of the one before was left.
+    /// Queues that started a new file after all messages in the previous file were deleted.
     pub(super) outlived: Outlived,
 }
 
-/// One file of a queue; the bytes of all files count on from file to file.
+/// The byte range of one queue file. Byte offsets continue from one file to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
-    /// The number of its first byte.
+    /// The byte offset at which the file starts.
     pub(crate) base: u64,
-    /// Its length in bytes.
+    /// The file's length in bytes.
     pub(crate) len: u64,
 }
 
 impl Span {
-    /// The byte behind its last one.
+    /// Returns the byte offset at which the file ends.
     pub(crate) fn end(&self) -> u64 {
         self.base + self.len
     }
 
-    /// The place of its first entry.
+    /// Returns the queue offset of the file's first entry.
     pub(crate) fn first(&self) -> u64 {
         self.base / ENTRY_LEN
     }
 
-    /// The place behind its last entry.
+    /// Returns the queue offset after the file's last entry.
     pub(crate) fn behind(&self) -> u64 {
         self.end() / ENTRY_LEN
     }
 }
 
-/// One queue of one topic. What an append needs comes first and together: of 100,000 queues it
-/// finds each out of the processor's cache.
+/// One queue of one topic. The fields used by append are grouped at the front, because with 100,000
+/// queues every append is a CPU cache miss.
 #[repr(C)]
 pub(crate) struct Queue {
-    /// The place of the next message; written only under the append lock.
+    /// The queue offset of the next message. Only written under the append lock.
     next: AtomicU64,
-    /// The bytes of the records that this process has appended.
+    /// The number of record bytes that this process has appended to the queue.
     pub(crate) appended_bytes: AtomicU64,
     topic: Arc<str>,
     queue_id: u32,
-    /// Its number on the shelf.
+    /// The number that identifies this queue in [`OpenFiles`].
     number: u32,
-    /// Whether the topic can be a directory.
+    /// Whether the topic is a valid directory name.
     storable: bool,
-    /// Whether dispatch still has to show what it gathered; dispatch's own note.
+    /// Whether the queue has buffered entries that are not visible yet. Only dispatch uses this.
     hidden: AtomicBool,
-    /// Whether dispatch still has to write what it gathered; dispatch's own note, too.
+    /// Whether the queue has buffered entries that are not written yet. Only dispatch uses this.
     unwritten: AtomicBool,
-    /// Whether it stands in the list of those to sync.
+    /// Whether the queue is in the list of queues to fsync.
     listed: AtomicBool,
     common: Arc<Common>,
-    /// The first place that still holds a message.
+    /// The offset of the first message that is still stored.
     min: AtomicU64,
-    /// The place behind the last message that recovery found and dispatch may still have to show;
-    /// 0 once dispatch has caught up with recovery.
+    /// The offset after the last message that recovery found, which may not be dispatched yet. 0
+    /// once dispatch has caught up with recovery.
     found: AtomicU64,
-    /// The visible end, in entries.
+    /// The offset after the last visible entry.
     dispatched: Watermark,
-    /// Oldest first; each begins where the one before ends.
+    /// The queue's files, oldest first. They are contiguous.
     spans: RwLock<Vec<Span>>,
     writer: Mutex<Writer>,
 }
 
 impl Queue {
-    /// A queue with these files, oldest first, of which none is read yet.
+    /// Creates an empty queue without files.
     pub(super) fn new(common: Arc<Common>, topic: Arc<str>, queue_id: u32) -> Self {
         Self {
             number: common.shelf.number(),
@@ -125,37 +126,38 @@ impl Queue {
         self.queue_id
     }
 
-    /// Whether the topic can be the name of a directory.
+    /// Returns true if the topic is a valid directory name.
     pub(crate) fn is_storable(&self) -> bool {
         self.storable
     }
 
-    /// Reads what an append needs, for nothing but that the processor has it then.
+    /// Loads the fields that an append needs into the CPU cache.
     pub(crate) fn touch(&self) {
         std::hint::black_box((self.next.load(Ordering::Relaxed), self.topic.as_bytes().first()));
     }
 
-    /// The place of the next message. Read under the append lock.
+    /// Returns the queue offset of the next message. Call this under the append lock.
     pub(crate) fn next_offset(&self) -> u64 {
         self.next.load(Ordering::Relaxed)
     }
 
-    /// Sets the place of the next message. Called under the append lock, or before there is one.
+    /// Sets the queue offset of the next message. Call this under the append lock or during
+    /// recovery.
     pub(crate) fn assign_from(&self, next: u64) {
         self.next.store(next, Ordering::Relaxed);
     }
 
-    /// Whether `at` is so far behind the place of the next message that it must be damage. The first
-    /// message of a queue may be at any place.
+    /// Returns true if `at` is so far beyond the next queue offset that it must be corrupt. The
+    /// first message of a queue may have any offset.
     pub(crate) fn is_far(&self, at: u64) -> bool {
         let next = self.next_offset();
         let is_first = next == 0 && self.read_spans().is_empty();
         !is_first && at > next + GAP_MAX
     }
 
-    /// Recovery has found a message at `at`: the next one comes behind it, and whoever reads
-    /// is told that there is more than is visible. A place far behind all others is damage, which
-    /// dispatch reports.
+    /// Records that recovery found a message at queue offset `at`. The next message gets a later
+    /// offset, and readers can see that more messages exist than are visible. An implausibly high
+    /// offset is ignored here, and dispatch reports it as corruption.
     pub(crate) fn found(&self, at: u64) {
         if at >= self.next_offset() && !self.is_far(at) {
             self.assign_from(at + 1);
@@ -163,52 +165,53 @@ impl Queue {
         }
     }
 
-    /// The place behind the last message that recovery found; 0 once all of them were dispatched.
+    /// Returns the offset after the last message that recovery found, or 0 once all of them are
+    /// dispatched.
     pub(crate) fn found_end(&self) -> u64 {
         self.found.load(Ordering::Acquire)
     }
 
-    /// Dispatch has passed the end of what recovery found: what is visible now is all there is.
+    /// Records that dispatch has processed everything that recovery found.
     pub(crate) fn caught_up(&self) {
         self.found.store(0, Ordering::Release);
     }
 
-    /// The first place that still holds a message.
+    /// Returns the offset of the first message that is still stored.
     pub(crate) fn min_offset(&self) -> u64 {
         self.min.load(Ordering::Acquire)
     }
 
-    /// Raises the first place that still holds a message.
+    /// Advances the queue's minimum offset to at least `min`.
     pub(crate) fn raise_min(&self, min: u64) {
         self.min.fetch_max(min, Ordering::AcqRel);
     }
 
-    /// The visible end.
+    /// Returns the watermark of visible entries.
     pub(crate) fn dispatched(&self) -> &Watermark {
         &self.dispatched
     }
 
-    /// The position behind the last entry written.
+    /// Returns the offset after the last written entry.
     pub(crate) fn end(&self) -> u64 {
         self.writer().end
     }
 
-    /// Whether a sync has confirmed the entry at `at`.
+    /// Returns true if the entry at `at` has been fsynced.
     pub(crate) fn is_durable(&self, at: u64) -> bool {
         at < self.writer().to_sync().from
     }
 
-    /// Where its files are.
+    /// Returns the directory of the queue's files.
     pub(crate) fn directory(&self) -> String {
         self.common.layout.queue(&self.topic, self.queue_id)
     }
 
-    /// Its files, oldest first.
+    /// Returns the queue's files, oldest first.
     pub(crate) fn spans(&self) -> Vec<Span> {
         self.read_spans().clone()
     }
 
-    /// The file that holds the entry at `at`.
+    /// Returns the file that contains the entry at `at`.
     pub(crate) fn span(&self, at: u64) -> Option<Span> {
         let spans = self.read_spans();
         let behind = spans.partition_point(|span| span.first() <= at);
@@ -216,22 +219,22 @@ impl Queue {
         (at < span.behind()).then_some(*span)
     }
 
-    /// The bytes of up to `count` entries from `at` on, to the end of their file or of what is
-    /// written at most; empty when there is no such file.
+    /// Reads up to `count` encoded entries starting at `at`, from at most one file plus the write
+    /// buffer. Returns no bytes if neither contains `at`.
     pub(crate) async fn entries(&self, at: u64, count: u64) -> io::Result<Bytes> {
         let first = self.entries_together(at, count).await?;
         let taken = first.len() as u64 / ENTRY_LEN;
         if taken == 0 || taken == count {
             return Ok(first);
         }
-        // The newest of a busy log are not written yet.
+        // On a busy log, the newest entries are still in the write buffer.
         match self.writer().in_memory(at + taken, count - taken) {
             InMemory::Here(more) => Ok([first, more].concat().into()),
             InMemory::Behind(_) => Ok(first),
         }
     }
 
-    /// The same, as far as they stand in one file or are not written.
+    /// Like [`Queue::entries`], but reads from either one file or the write buffer.
     async fn entries_together(&self, at: u64, count: u64) -> io::Result<Bytes> {
         let count = match self.writer().in_memory(at, count) {
             InMemory::Here(bytes) => return Ok(bytes),
@@ -239,7 +242,7 @@ impl Queue {
         };
         let Some(span) = self.span(at) else { return Ok(Bytes::new()) };
         let file = match self.file(span).await {
-            // Cleaning was faster.
+            // The cleaner removed the file concurrently.
             Err(error) if error.kind() == io::ErrorKind::NotFound && self.span(at).is_none() => {
                 return Ok(Bytes::new());
             }
@@ -248,51 +251,53 @@ impl Queue {
         file.slice(at * ENTRY_LEN - span.base, count.min(span.behind() - at) * ENTRY_LEN)
     }
 
-    /// The first place of the next file behind `at`, if there is one.
+    /// Returns the first queue offset of the next file after `at`, if there is one.
     pub(crate) fn next_file_after(&self, at: u64) -> Option<u64> {
         self.read_spans().iter().map(Span::first).find(|first| *first > at)
     }
 
-    /// The entry at `at`, if one was ever written there.
+    /// Returns the entry at `at`, or `None` if none was written there.
     pub(crate) async fn entry(&self, at: u64) -> io::Result<Option<Entry>> {
         let bytes = self.entries(at, 1).await?;
         Ok(bytes.first_chunk().and_then(Entry::decode))
     }
 
-    /// A place behind all entries of a file: what follows was never written, or is zero.
+    /// Returns a queue offset from which the rest of the file is unwritten or zero.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the file cannot be opened or queried.
     pub(crate) async fn data_behind(&self, span: Span) -> io::Result<u64> {
         let data_end = self.file(span).await?.data_end()?;
         Ok(span.behind().min(span.first() + data_end.div_ceil(ENTRY_LEN)))
     }
 
-    /// Adds a file that was found in the directory: behind those that are there already.
+    /// Registers a file as the queue's newest.
     pub(crate) fn add_span(&self, span: Span) {
         self.write_spans().push(span);
     }
 
-    /// Takes over what recovery found: everything below `end` is durable and nothing is behind it,
-    /// which `zeroed` says had to be made so.
+    /// Sets the queue's offsets after recovery. All entries below `end` are durable, and there are
+    /// none after it. `zeroed` means that recovery had to zero later entries, which still needs an
+    /// fsync.
     pub(crate) fn recovered(&self, min: u64, end: u64, zeroed: bool) {
         *self.writer() = Writer::ending(end, zeroed);
         self.raise_min(min);
         self.dispatched.raise_to(end);
     }
 
-    /// Deletes every message before `next`, and the files that hold nothing else. Called by dispatch,
-    /// or before there is one. Gives by how much the end has moved: never, if the queue has gone on
-    /// behind `next` already.
+    /// Deletes all messages before `next`, and removes the queue's files unless it has entries at
+    /// or after `next`. Only dispatch and recovery call this. Returns how far the queue's end
+    /// offset advanced, which is 0 if it was already past `next`.
     ///
     /// # Errors
-    /// What the disk says; again is harmless.
+    /// Returns an error if a file cannot be removed. The call can be retried.
     pub(crate) async fn delete_before(&self, next: u64) -> io::Result<u64> {
         self.raise_min(next);
         if self.writer().gathered_end() > next {
             return Ok(0);
         }
-        // Out of the list first: whoever does not find a file knows why.
+        // Unregister the files first, so that a reader that gets `NotFound` knows they were
+        // deleted.
         let spans = std::mem::take(&mut *self.write_spans());
         for (at, span) in spans.iter().enumerate() {
             match self.unlink(span).await {
@@ -314,13 +319,13 @@ impl Queue {
         Ok(moved)
     }
 
-    /// Whether it has no file.
+    /// Returns true if the queue has no files.
     pub(crate) fn is_bare(&self) -> bool {
         self.read_spans().is_empty()
     }
 
-    /// Gathers the entry of the message whose place is `at`. Not written yet: see
-    /// [`Queue::write`]; and not visible yet: see [`Queue::show`].
+    /// Buffers the entry for queue offset `at`. [`Queue::publish`] makes it visible, and
+    /// [`Queue::write`] writes it.
     pub(crate) fn put(&self, at: u64, entry: &Entry) -> Put {
         let mut writer = self.writer();
         let before = writer.gathered_count();
@@ -330,11 +335,11 @@ impl Queue {
         put
     }
 
-    /// Writes what was gathered, into new files where it must.
+    /// Writes the buffered entries, creating files as needed.
     ///
     /// # Errors
-    /// What the disk says, a full one above all. What is not written stays gathered: again is
-    /// harmless.
+    /// Returns an I/O error, typically because the disk is full. Unwritten entries stay buffered,
+    /// so the call can be retried.
     pub(crate) async fn write(&self) -> io::Result<()> {
         loop {
             let Some(at) = self.writer().unwritten() else { return Ok(()) };
@@ -347,17 +352,17 @@ impl Queue {
         }
     }
 
-    /// Writes the part of what was gathered that belongs into this file.
+    /// Writes the buffered entries that belong in `span`.
     fn write_into(&self, span: Span, file: &SegmentFile) -> io::Result<()> {
-        // A copy, so that no reader waits while the file is written. Nothing is gathered meanwhile:
-        // dispatch does both.
+        // Copy the entries, so that readers do not wait for the lock during the write. No entries
+        // are added meanwhile, because dispatch both buffers and writes them.
         let (from, is_late, gathered) = {
             let writer = self.writer();
             let Some(from) = writer.unwritten() else { return Ok(()) };
             (from, writer.starts_late(), writer.gathered_to(span.behind()).to_vec())
         };
         if is_late {
-            // Everything before is gone, or was never here.
+            // The earlier messages were deleted or never stored here, so pad the file with fillers.
             fill(file, span, from)?;
         }
         let bytes = &gathered[..];
@@ -371,11 +376,10 @@ impl Queue {
         Ok(())
     }
 
-    /// Writes the entry at `at` anew, where one was written that is damaged. Nobody waits until it
-    /// is durable.
+    /// Overwrites the corrupt entry at `at`. Does not wait for an fsync.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the file cannot be opened or written.
     pub(crate) async fn rewrite(&self, at: u64, entry: &Entry) -> io::Result<()> {
         let Some(span) = self.span(at) else { return Ok(()) };
         let file = self.file(span).await?;
@@ -384,7 +388,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Creates the file that will hold the entry at `at`.
+    /// Creates the file for the entry at `at`.
     async fn add_file(&self, at: u64) -> io::Result<Span> {
         let len = self.common.file_entries * ENTRY_LEN;
         let last = self.read_spans().last().copied();
@@ -407,18 +411,18 @@ impl Queue {
         Ok(span)
     }
 
-    /// Has the cleaner's next pass come back to it.
+    /// Schedules this queue for the cleaner's next pass.
     pub(super) fn clean_again(&self) {
         self.common.outlived.keep(&self.topic, self.queue_id);
     }
 
-    /// Notes that there is something to show; gives what was noted before.
+    /// Marks the queue as having entries that are not visible yet. Returns the previous value.
     pub(crate) fn hide(&self) -> bool {
         replace(&self.hidden, true)
     }
 
-    /// Makes every entry gathered so far visible and wakes who waits for it. Until it is written it
-    /// is read from memory; after a crash it is gathered from the log again.
+    /// Makes all buffered entries visible and wakes waiting consumers. Until the entries are
+    /// written they are read from memory. After a crash they are dispatched from the log again.
     pub(crate) fn show(&self) {
         self.hidden.store(false, Ordering::Relaxed);
         let (late_start, end) = {
@@ -431,37 +435,38 @@ impl Queue {
         self.dispatched.raise_to(end);
     }
 
-    /// Notes whether there is something to write; gives what was noted before.
+    /// Sets whether the queue has unwritten entries. Returns the previous value.
     pub(crate) fn set_unwritten(&self, unwritten: bool) -> bool {
         replace(&self.unwritten, unwritten)
     }
 
-    /// Whether there is something to write.
+    /// Returns true if the queue has unwritten entries.
     pub(crate) fn is_unwritten(&self) -> bool {
         self.unwritten.load(Ordering::Relaxed)
     }
 
-    /// Notes that it stands in the list of those to sync, or not; gives what was noted before.
+    /// Sets whether the queue is in the list of queues to fsync. Returns the previous value.
     pub(super) fn set_listed(&self, listed: bool) -> bool {
         self.listed.swap(listed, Ordering::AcqRel)
     }
 
-    /// Makes every entry written so far durable, and the names of their files.
+    /// Makes all written entries and the names of their files durable.
     ///
     /// # Errors
-    /// Final: the entries are unknown for ever.
+    /// Returns an error if an fsync fails. The error is fatal, because the durable state of the
+    /// entries is then unknown.
     pub(super) async fn sync(&self) -> io::Result<()> {
         let begun = self.to_sync();
         if begun.from == begun.end && !begun.changed {
             return Ok(());
         }
-        // To the end of the file: what was cut behind the entries is durably zero, too.
+        // Sync to the end of the file, so that entries zeroed by recovery are durably zero.
         let to = self.span(begun.end).map_or(begun.end * ENTRY_LEN, |span| span.end());
         for span in self.spans() {
             let (from, to) = ((begun.from * ENTRY_LEN).max(span.base), to.min(span.end()));
             if from < to {
                 let file = match self.file(span).await {
-                    // It was deleted meanwhile, with everything in it.
+                    // The queue was deleted concurrently, so there is nothing to sync.
                     Err(error) if self.is_deleted(&error) => continue,
                     file => file?,
                 };
@@ -479,22 +484,23 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether a file was not there because the queue was deleted.
+    /// Returns true if `error` reports a file that is missing because the queue was deleted.
     fn is_deleted(&self, error: &io::Error) -> bool {
         error.kind() == io::ErrorKind::NotFound && self.is_bare()
     }
 
-    /// What a sync that begins now confirms; see [`Queue::synced`].
+    /// Returns the state that an fsync starting now would make durable. See [`Queue::synced`].
     pub(super) fn to_sync(&self) -> ToSync {
         self.writer().to_sync()
     }
 
-    /// A sync has confirmed this.
+    /// Records that an fsync has made `confirmed` durable.
     pub(super) fn synced(&self, confirmed: &ToSync) {
         self.writer().synced(confirmed);
     }
 
-    /// Makes the bytes of a file from the entry at `at` on zero. Says whether it had to.
+    /// Zeroes the file from the entry at `at` to its end. Returns true if any byte had to be
+    /// written.
     pub(crate) async fn zero_from(&self, span: Span, at: u64) -> io::Result<bool> {
         let file = self.file(span).await?;
         let (mut from, data_end) = (at * ENTRY_LEN - span.base, file.data_end()?.min(span.len));
@@ -512,8 +518,8 @@ impl Queue {
         Ok(wrote)
     }
 
-    /// Removes the files from the byte `base` on, newest first and each durably before the next: a
-    /// crash in between leaves no hole.
+    /// Removes the files that start at or after byte offset `base`, newest first. Each removal is
+    /// durable before the next, so a crash leaves no gap.
     pub(crate) async fn remove_from(&self, base: u64) -> io::Result<()> {
         while let Some(last) = self.spans().last().filter(|last| last.base >= base) {
             self.unlink(last).await?;
@@ -523,8 +529,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Removes the oldest file, durably. It leaves the list before its name goes, so that whoever
-    /// does not find it knows why.
+    /// Durably removes the oldest file. The file is unregistered before it is unlinked, so that a
+    /// reader that gets `NotFound` knows it was deleted.
     pub(super) async fn remove_first(&self, first: Span) -> Result<(), RemoveError> {
         self.write_spans().retain(|span| *span != first);
         if let Err(error) = self.unlink(&first).await {
@@ -541,7 +547,7 @@ impl Queue {
         self.common.shelf.disk().remove_file(&path).await
     }
 
-    /// The file, opened if it is not.
+    /// Returns the file of `span`, opening it if necessary.
     async fn file(&self, span: Span) -> io::Result<SegmentFile> {
         let key = (self.number, span.base);
         if let Some(file) = self.common.shelf.find(key) {
@@ -564,8 +570,8 @@ impl Queue {
     }
 }
 
-/// Sets a flag that has one writer, and returns what it was. An unchanged one is not written: that would take
-/// its cache line from the processor that appends.
+/// Sets a single-writer flag and returns its previous value. Skips the store if the value is
+/// unchanged, because a store would take the cache line away from the CPU that appends.
 fn replace(flag: &AtomicBool, value: bool) -> bool {
     let before = flag.load(Ordering::Relaxed);
     if before != value {
@@ -574,7 +580,7 @@ fn replace(flag: &AtomicBool, value: bool) -> bool {
     before
 }
 
-/// Writes fillers into a file, from its start to the place `to`.
+/// Writes filler entries from the start of the file up to queue offset `to`.
 fn fill(file: &SegmentFile, span: Span, to: u64) -> io::Result<()> {
     let block = Entry::FILLER.encode().repeat(FILLERS_AT_ONCE as usize);
     let (mut at, end) = (0, to * ENTRY_LEN - span.base);
@@ -592,7 +598,8 @@ mod tests {
 
     #[test]
     fn an_idle_queue_is_small() {
-        // 100,000 of them, with a watermark of some 100 bytes and a file each, stay below 40 MB.
+        // This keeps 100,000 queues below 40 MB, including one file and a watermark of about 100
+        // bytes each.
         assert!(size_of::<Queue>() <= 208, "{}", size_of::<Queue>());
     }
 }

@@ -1,8 +1,8 @@
-//! The open files of all queues: so many at once, the one not used for longest is closed first.
+//! An LRU cache of the open files of all queues.
 //!
-//! Closing costs nothing, except that a kernel may forget the failed writeback of a file that
-//! nobody has open. So the shelf remembers that a file was closed with bytes that no sync has
-//! confirmed yet; the next sync is one of the whole file system then, which never forgets.
+//! The kernel may forget a writeback error for a file that no process has open. The cache therefore
+//! records when it closes a file with unsynced writes. The next sync then covers the whole file
+//! system, which reports such errors reliably.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,10 +11,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use runtime::{Disk, SegmentFile};
 
-/// A file: the number of its queue in this process, and its first byte.
+/// Identifies a file by its queue's process-local number and its starting byte offset.
 pub(super) type Key = (u32, u64);
 
-/// The open files of all queues.
+/// The cache of open queue files.
 pub(super) struct Shelf {
     disk: Disk,
     files_open_max: usize,
@@ -25,17 +25,17 @@ pub(super) struct Shelf {
 #[derive(Default)]
 struct Open {
     files: BTreeMap<Key, Slot>,
-    /// The same files by their last use.
+    /// The keys of `files`, ordered by last use.
     by_use: BTreeMap<u64, Key>,
     uses: u64,
-    /// Whether a file was closed with bytes that no sync has confirmed.
+    /// Whether a file with unsynced writes has been closed.
     closed_dirty: bool,
 }
 
 struct Slot {
     file: SegmentFile,
     used: u64,
-    /// Whether it has bytes that no sync has confirmed.
+    /// Whether the file has unsynced writes.
     dirty: bool,
 }
 
@@ -49,26 +49,27 @@ impl Shelf {
         &self.disk
     }
 
-    /// A number for a queue, for its keys.
+    /// Allocates the number that identifies a new queue in cache keys.
     pub(super) fn number(&self) -> u32 {
         self.queues.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The file, if it is open.
+    /// Returns the file if it is open.
     pub(super) fn find(&self, key: Key) -> Option<SegmentFile> {
         self.open().touch(key)
     }
 
-    /// The file, opened if it is not.
+    /// Opens the file at `path` and adds it to the cache.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the file cannot be opened.
     pub(super) async fn open_file(&self, key: Key, path: &str) -> io::Result<SegmentFile> {
         let file = self.disk.open_sparse(path).await?;
         Ok(self.put(key, file))
     }
 
-    /// Takes in an open file. When another task was faster, its file counts.
+    /// Adds an open file to the cache and returns it. If another task added the same file first,
+    /// returns that task's handle instead.
     pub(super) fn put(&self, key: Key, file: SegmentFile) -> SegmentFile {
         let mut open = self.open();
         if let Some(there) = open.touch(key) {
@@ -81,41 +82,42 @@ impl Shelf {
         file
     }
 
-    /// Notes that a file was written to; the caller still holds it, so that it is open.
+    /// Marks a file as dirty. The caller must still hold its handle, which keeps the file open.
     pub(super) fn wrote(&self, key: Key) {
         let mut open = self.open();
         match open.files.get_mut(&key) {
             Some(slot) => slot.dirty = true,
-            // It left the shelf while it was written to.
+            // The file was evicted from the cache during the write.
             None => open.closed_dirty = true,
         }
     }
 
-    /// Says that a sync of this file begins, which the caller holds.
+    /// Marks a file as clean because the caller, which holds its handle, is about to fsync it.
     pub(super) fn syncing(&self, key: Key) {
         if let Some(slot) = self.open().files.get_mut(&key) {
             slot.dirty = false;
         }
     }
 
-    /// Says that a sync of everything begins.
+    /// Marks all files as clean because a sync of the whole file system is about to start.
     pub(super) fn syncing_all(&self) {
         let mut open = self.open();
         open.files.values_mut().for_each(|slot| slot.dirty = false);
         open.closed_dirty = false;
     }
 
-    /// Says that any file may have bytes that no sync has confirmed.
+    /// Forces the next sync to cover the whole file system, because any file may have unsynced
+    /// writes.
     pub(super) fn doubt_all(&self) {
         self.open().closed_dirty = true;
     }
 
-    /// Whether only a sync of everything can confirm what was written.
+    /// Returns true if only a sync of the whole file system can make all writes durable.
     pub(super) fn has_closed_dirty(&self) -> bool {
         self.open().closed_dirty
     }
 
-    /// Closes a file that will be removed.
+    /// Closes a file that is about to be removed.
     pub(super) fn forget(&self, key: Key) {
         let mut open = self.open();
         if let Some(slot) = open.files.remove(&key) {
@@ -123,7 +125,7 @@ impl Shelf {
         }
     }
 
-    /// How many files are open.
+    /// Returns the number of open files.
     pub(super) fn len(&self) -> usize {
         self.open().files.len()
     }
@@ -136,7 +138,8 @@ impl Shelf {
 impl Open {
     fn touch(&mut self, key: Key) -> Option<SegmentFile> {
         let slot = self.files.get_mut(&key)?;
-        // The one used last stays so: a busy queue pays for one look-up.
+        // Skip the update for the most recently used file, so that a busy queue pays for only one
+        // lookup.
         if slot.used != self.uses {
             self.by_use.remove(&slot.used);
             self.uses += 1;

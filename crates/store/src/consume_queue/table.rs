@@ -1,4 +1,4 @@
-//! All queues of a store, by topic and number.
+//! The table of all queues in a store, keyed by topic and queue id.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
@@ -17,22 +17,24 @@ use crate::config::StoreConfig;
 use crate::layout::Layout;
 use crate::segment_set::RemoveError;
 
-/// In the order in which they came. A tree compares some fifteen names on the way to one of 20,000,
-/// each a look into memory. The hasher has no key of its own: it would be drawn.
+/// The topics in insertion order. This is a hash map because a tree lookup among 20,000 topics
+/// compares about fifteen names, each a memory access. The hasher is unkeyed, because a random key
+/// would be nondeterministic.
 type Topics = IndexMap<Arc<str>, BTreeMap<u32, Arc<Queue>>, BuildHasherDefault<DefaultHasher>>;
 
 /// The queues of a store.
 pub(crate) struct Queues {
     common: Arc<Common>,
     topics: RwLock<Topics>,
-    /// Those with entries, names or zeros that may not be durable; each at most once.
+    /// The queues whose entries, file names or zeroed ranges may not be durable. Each appears at
+    /// most once.
     dirty: Mutex<Vec<Arc<Queue>>>,
-    /// More dirty queues than this are synced by one sync of everything.
+    /// If more queues than this are dirty, the whole file system is synced instead.
     syncs_max: u64,
 }
 
 impl Queues {
-    /// A store without queues.
+    /// Creates an empty table.
     pub(crate) fn new(disk: Disk, layout: Layout, config: &StoreConfig) -> Self {
         let shelf = Shelf::new(disk, config.queue_files_open_max);
         let file_entries = config.queue_segment_entries;
@@ -50,13 +52,13 @@ impl Queues {
         }
     }
 
-    /// The queue, if there is one. Does not allocate.
+    /// Returns the queue if it exists. Does not allocate.
     pub(crate) fn find(&self, topic: &str, queue_id: u32) -> Option<Arc<Queue>> {
         self.read().get(topic)?.get(&queue_id).cloned()
     }
 
-    /// The queue, new and empty if there was none. Nothing reaches the disk before its first
-    /// message.
+    /// Returns the queue, creating an empty one if necessary. Nothing is written to disk before its
+    /// first message.
     pub(crate) fn get(&self, topic: &str, queue_id: u32) -> Arc<Queue> {
         if let Some(queue) = self.find(topic, queue_id) {
             return queue;
@@ -72,14 +74,14 @@ impl Queues {
         queues.entry(queue_id).or_insert_with(make).clone()
     }
 
-    /// Those of one topic, each beside a 0.
+    /// Returns the queues of `topic`, each paired with an offset of 0 for the caller to fill in.
     pub(crate) fn of_topic(&self, topic: &str) -> Vec<(Arc<Queue>, u64)> {
         let topics = self.read();
         let queues = topics.get(topic).into_iter().flat_map(BTreeMap::values);
         queues.map(|queue| (queue.clone(), 0)).collect()
     }
 
-    /// All of them, by topic and number.
+    /// Returns all queues, ordered by topic and queue id.
     pub(crate) fn all(&self) -> Vec<Arc<Queue>> {
         let topics = self.read();
         let mut topics: Vec<_> = topics.iter().collect();
@@ -87,29 +89,28 @@ impl Queues {
         topics.into_iter().flat_map(|(_, queues)| queues.values()).cloned().collect()
     }
 
-    /// How many entries are gathered and not written yet.
+    /// Returns the number of entries that are buffered but not written yet.
     pub(crate) fn gathered(&self) -> u64 {
         self.common.gathered.load(Ordering::Relaxed)
     }
 
-    /// How many queue files are open.
+    /// Returns the number of open queue files.
     pub(crate) fn files_open(&self) -> usize {
         self.common.shelf.len()
     }
 
-    /// Notes that a queue was written to, or its files changed.
+    /// Marks a queue as needing an fsync, because it was written or its files changed.
     pub(crate) fn note_dirty(&self, queue: &Arc<Queue>) {
         if !queue.set_listed(true) {
             self.dirty().push(queue.clone());
         }
     }
 
-    /// Lets go of what points to records below `min_physical`; see [`Queue::clean`]. Call it when
-    /// the log has lost a segment, not more often: it looks into a file of every queue. Gives how
-    /// many files went.
+    /// Calls [`Queue::clean`] on every queue and returns the number of files removed. This reads a
+    /// file of every queue, so call it only after the log has lost a segment.
     ///
     /// # Errors
-    /// [`RemoveError`]; the queues that come after are as before.
+    /// Returns the first [`RemoveError`]. The remaining queues are not cleaned.
     pub(crate) async fn clean(
         &self,
         min_physical: u64,
@@ -122,11 +123,10 @@ impl Queues {
         Ok(removed)
     }
 
-    /// Lets go of files that were stale while they were the last of their queue, and are not any
-    /// more. Looks into no other queue.
+    /// Cleans only the queues whose stale last file has since been followed by a new file.
     ///
     /// # Errors
-    /// [`RemoveError`]; again comes back to the queues that are left.
+    /// Returns the first [`RemoveError`]. The next call retries the remaining queues.
     pub(crate) async fn clean_outlived(
         &self,
         min_physical: u64,
@@ -145,29 +145,29 @@ impl Queues {
         Ok(())
     }
 
-    /// How often a queue came to have such a file.
+    /// Returns a watermark that advances whenever a queue's stale file becomes removable.
     pub(crate) fn outlived(&self) -> &Watermark {
         self.common.outlived.noted()
     }
 
-    /// Lets the next sync cover what earlier processes wrote, too.
+    /// Makes the next sync also cover the writes of earlier processes, to prevent this sequence:
     ///
-    /// Scenario: 1. a start makes an entry zero whose record is lost, and is killed; 2. the next start
-    /// reads zeros and writes nothing; 3. a checkpoint passes the lost record's offset; 4. the power fails,
-    /// and the entry is back among those that the checkpoint covers.
+    /// 1. Recovery zeroes an entry whose record was lost, and the process is killed.
+    /// 2. The next recovery reads the zeros from the page cache and writes nothing.
+    /// 3. A checkpoint passes the lost record's offset.
+    /// 4. The power fails, and the old entry reappears in the range that the checkpoint covers.
     pub(crate) fn doubt_all(&self) {
         self.common.shelf.doubt_all();
     }
 
-    /// Makes every entry durable that was written before the call. Visits the dirty queues alone;
-    /// when they are many, or one of their files was closed meanwhile, one sync of everything
-    /// takes the place of theirs.
+    /// Makes all entries written before this call durable. Normally fsyncs only the dirty queues.
+    /// If there are many, or a dirty file was closed, syncs the whole file system instead.
     ///
     /// # Errors
-    /// Final; names the queue if it is known.
+    /// Returns a fatal error if a sync fails. The error names the queue if it is known.
     pub(crate) async fn sync(&self) -> Result<(), SyncError> {
         let dirty = std::mem::take(&mut *self.dirty());
-        // From here on a write lists its queue again.
+        // From here on, a write marks its queue as dirty again.
         for queue in &dirty {
             queue.set_listed(false);
         }
@@ -178,7 +178,8 @@ impl Queues {
                 let name = || format!("{}/{}", queue.topic(), queue.queue_id());
                 synced.map_err(|error| SyncError { queue: name(), error })?;
             }
-            // Closed before we came to it, its failure may be forgotten.
+            // If a dirty file was closed before its fsync, the kernel may have forgotten a
+            // writeback error.
             if !shelf.has_closed_dirty() {
                 return Ok(());
             }
@@ -203,7 +204,7 @@ impl Queues {
     }
 }
 
-/// A sync that failed.
+/// A failed sync of a queue or of the whole file system.
 #[derive(Debug, thiserror::Error)]
 #[error("ConsumeQueue {queue}: sync failed: {error}")]
 pub(crate) struct SyncError {

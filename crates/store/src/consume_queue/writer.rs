@@ -1,75 +1,76 @@
-//! What dispatch has gathered for a queue and what of it is written: the queue's end.
+//! The write buffer of a queue, which tracks its buffered, written and durable entries.
 
 use bytes::Bytes;
 
 use super::entry::Entry;
 use crate::layout::ENTRY_LEN;
 
-/// The most places that may be missing between two records of one queue. More is damage.
+/// The maximum number of missing offsets between two records of a queue. A larger gap means
+/// corruption.
 pub(super) const GAP_MAX: u64 = 1 << 20;
 
-/// What became of an entry.
+/// The result of buffering an entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Put {
-    /// Gathered; so many places the end will move.
+    /// The entry was buffered, and the queue's end offset advances by this amount.
     Done(u64),
-    /// It was there before.
+    /// The queue already has an entry at this offset.
     Already,
-    /// It is so far behind the end that the record must be damaged.
+    /// The offset is so far beyond the queue's end that the record must be corrupt.
     Gap,
 }
 
-/// What dispatch and the flush of the queue share. Entries are gathered in memory first and
-/// written many at a time; between the two they are nobody's but dispatch's.
+/// The queue state shared by dispatch and the checkpointer. Dispatch buffers entries here and
+/// writes them in batches.
 #[derive(Default)]
 pub(super) struct Writer {
-    /// The position behind the last entry written.
+    /// The offset after the last written entry.
     pub(super) end: u64,
-    /// Entries that are not written yet, and the place of the first. It is `end`, except of a
-    /// queue that starts late: the places before it will be filled.
+    /// The unwritten entries, and the queue offset of the first one. That offset equals `end`
+    /// unless the queue starts at a later offset, in which case the offsets before it get fillers.
     gathered: Vec<u8>,
     gathered_from: u64,
-    /// Entries from here on may not be durable.
+    /// Entries at or after this offset may not be durable.
     synced: u64,
-    /// How often the name of a file appeared, or zeros behind the end; and how many of those
-    /// changes are durable.
+    /// The number of file creations and zeroed tails so far, and how many of them are durable.
     changes: u32,
     changes_synced: u32,
-    /// Whether there is no file although `end` is not 0: the places before the next message were
-    /// deleted, and will be filled.
+    /// Whether the queue has no file although `end` is not 0. Its earlier messages were deleted,
+    /// and their offsets get fillers in the next file.
     bare: bool,
 }
 
-/// Where entries that are asked for are.
+/// The location of the requested entries.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum InMemory {
-    /// Not written yet: their bytes.
+    /// The entries are still buffered. Contains their bytes.
     Here(Bytes),
-    /// In files, at least so many of them; what follows may be in memory.
+    /// Up to this many entries can be read from files. Any later ones may be buffered.
     Behind(u64),
 }
 
-/// What a sync that begins now makes durable.
+/// The state that an fsync starting now makes durable.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ToSync {
-    /// The entries before this place …
+    /// The offset after the last written entry.
     pub(super) end: u64,
-    /// … of which these are durable already.
+    /// The offset below which entries are already durable.
     pub(super) from: u64,
-    /// Whether more has changed than entries.
+    /// Whether a file was created or zeroed since the last fsync.
     pub(super) changed: bool,
     changes: u32,
 }
 
 impl Writer {
-    /// A queue whose entries end at `end`, all of them durable; `changed` says that more is not.
+    /// Creates the state of a queue whose entries are durable up to `end`. `changed` means that the
+    /// files have other changes that still need an fsync.
     pub(super) fn ending(end: u64, changed: bool) -> Self {
         let changes = u32::from(changed);
         Self { end, gathered_from: end, synced: end, changes, ..Self::default() }
     }
 
-    /// Forgets everything before `next`, the place of the next message, where there is no file any
-    /// more. Gives how many entries were gathered, and by how much the end has moved.
+    /// Resets a queue whose files were deleted, so that it continues at offset `next`. Returns the
+    /// number of discarded buffered entries and how far the end offset advanced.
     pub(super) fn strip(&mut self, next: u64) -> (u64, u64) {
         let (gathered, end) = (self.gathered_count(), self.gathered_end());
         (self.end, self.gathered_from, self.synced) = (next, next, next);
@@ -78,17 +79,17 @@ impl Writer {
         (gathered, next.saturating_sub(end))
     }
 
-    /// Whether the places before what is written next have to be filled.
+    /// Returns true if the offsets before the next write need filler entries.
     pub(super) fn starts_late(&self) -> bool {
         self.bare || self.end < self.gathered_from
     }
 
-    /// Notes a new name, or zeros.
+    /// Records that a file was created or zeroed.
     pub(super) fn changed(&mut self) {
         self.changes += 1;
     }
 
-    /// What a sync that begins now makes durable.
+    /// Returns the state that an fsync starting now would make durable.
     pub(super) fn to_sync(&self) -> ToSync {
         ToSync {
             end: self.end,
@@ -98,28 +99,29 @@ impl Writer {
         }
     }
 
-    /// That sync has succeeded.
+    /// Records that an fsync has made `confirmed` durable.
     pub(super) fn synced(&mut self, confirmed: &ToSync) {
         self.synced = self.synced.max(confirmed.end);
         self.changes_synced = self.changes_synced.max(confirmed.changes);
     }
 
-    /// The offset behind everything gathered.
+    /// Returns the offset after the last buffered entry.
     pub(super) fn gathered_end(&self) -> u64 {
         self.gathered_from + self.gathered_count()
     }
 
-    /// How many entries are gathered.
+    /// Returns the number of buffered entries.
     pub(super) fn gathered_count(&self) -> u64 {
         self.gathered.len() as u64 / ENTRY_LEN
     }
 
-    /// The offset of the first message, of a queue that starts late and has no file yet.
+    /// Returns the offset of the first message if the queue starts beyond `end` and has no file
+    /// yet.
     pub(super) fn late_start(&self) -> Option<u64> {
         self.unwritten().filter(|from| self.end < *from)
     }
 
-    /// Up to `count` entries from `at` on, if the first of them is not written yet.
+    /// Returns up to `count` entries starting at `at` if the first of them is still buffered.
     pub(super) fn in_memory(&self, at: u64, count: u64) -> InMemory {
         let Some(from) = self.unwritten().filter(|_| at < self.gathered_end()) else {
             return InMemory::Behind(u64::MAX);
@@ -130,12 +132,12 @@ impl Writer {
         InMemory::Here(Bytes::copy_from_slice(&gathered[..len]))
     }
 
-    /// The place of the first entry that is gathered and not written.
+    /// Returns the offset of the first buffered entry, if there is one.
     pub(super) fn unwritten(&self) -> Option<u64> {
         (!self.gathered.is_empty()).then_some(self.gathered_from)
     }
 
-    /// Gathers the entry at `at`. In a queue without any file it may be the first at any place.
+    /// Buffers the entry for queue offset `at`. A queue without files may start at any offset.
     pub(super) fn put(&mut self, at: u64, entry: &Entry, has_files: impl Fn() -> bool) -> Put {
         let end = self.gathered_end();
         if at < end {
@@ -146,7 +148,7 @@ impl Writer {
         } else if at - end > GAP_MAX {
             return Put::Gap;
         } else if at > end {
-            // Records between are gone, so nobody will ever put these entries.
+            // The records in between are lost, so their entries will never be dispatched.
             tracing::error!(end, at, "a hole in a queue; filled");
             let missing = (at - end) as usize;
             self.gathered.extend_from_slice(&Entry::FILLER.encode().repeat(missing));
@@ -155,19 +157,19 @@ impl Writer {
         Put::Done(at + 1 - end)
     }
 
-    /// The gathered entries that lie before `to`, a place.
+    /// Returns the buffered entries before queue offset `to`.
     pub(super) fn gathered_to(&self, to: u64) -> &[u8] {
         let len = (to.saturating_sub(self.gathered_from) * ENTRY_LEN) as usize;
         &self.gathered[..len.min(self.gathered.len())]
     }
 
-    /// The first `len` bytes gathered are written.
+    /// Records that the first `len` buffered bytes have been written.
     pub(super) fn wrote(&mut self, len: usize) {
         self.gathered_from += len as u64 / ENTRY_LEN;
         self.end = self.gathered_from;
         self.bare = false;
         if len == self.gathered.len() {
-            // An idle queue keeps no buffer.
+            // Free the buffer, so that an idle queue uses no memory for it.
             self.gathered = Vec::new();
         } else {
             self.gathered.drain(..len);

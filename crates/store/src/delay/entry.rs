@@ -1,4 +1,4 @@
-//! What the log says about messages that wait for their time.
+//! Delay index entries, and how they are derived from the records in the log.
 
 use message::delay::{self, Levels};
 use message::record::View;
@@ -6,25 +6,25 @@ use message::{PhysicalOffset, TransactionType, property, topic};
 
 use crate::commit_log::takes_place;
 
-/// The kind of a message that has a time of its own instead of a level.
+/// The `kind` of a timer message, which has an explicit due time instead of a delay level.
 pub(crate) const KIND_TIMER: u16 = 0;
 
-/// One message that waits. Ordered by time; messages of the same time by their place in the log.
+/// A pending delayed message. Entries are ordered by due time, then by log offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Entry {
-    /// When it is due, in ms of the wall clock.
+    /// The due time, in ms of the wall clock.
     pub(crate) due_ms: u64,
-    /// The offset of its record.
+    /// The log offset of the message's record.
     pub(crate) physical: u64,
-    /// Its delay level, or [`KIND_TIMER`].
+    /// The delay level, or [`KIND_TIMER`].
     pub(crate) kind: u16,
 }
 
-/// The latest time that six bytes hold.
+/// The latest due time that fits into six bytes.
 const DUE_MAX_MS: u64 = (1 << 48) - 1;
 
 impl Entry {
-    /// Its bytes: due 6, kind 2, offset 8, big-endian.
+    /// Encodes the entry as big-endian due time (6 bytes), kind (2) and log offset (8).
     pub(super) fn encode(&self) -> [u8; 16] {
         let head = self.due_ms.min(DUE_MAX_MS) << 16 | u64::from(self.kind);
         (u128::from(head) << 64 | u128::from(self.physical)).to_be_bytes()
@@ -37,17 +37,18 @@ impl Entry {
     }
 }
 
-/// What a record of the log changes.
+/// The effect of a log record on the delay index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// A message waits from now on.
+    /// A delayed message becomes pending.
     Parked(Entry),
-    /// The message whose record is at this offset waits no more: this record was made of it.
+    /// The message at this log offset is no longer pending, because the record delivers, copies or
+    /// recalls it.
     Done(u64),
 }
 
-/// Appends to `events` what this record changes. Records that are neither delayed nor made of a
-/// delayed one cost two comparisons.
+/// Appends the effects of a record to `events`. A record that is unrelated to delayed messages
+/// costs only two comparisons.
 pub(crate) fn note(view: &View<'_>, levels: &Levels, events: &mut Vec<Event>) {
     if let Some(cause) = cause(view) {
         events.push(Event::Done(cause));
@@ -57,8 +58,8 @@ pub(crate) fn note(view: &View<'_>, levels: &Levels, events: &mut Vec<Event>) {
     }
     let physical = view.physical_offset.0;
     if view.topic == topic::SCHEDULE {
-        // One without a level was not put there by a broker. It is due at once and, having no
-        // topic to go to, reported.
+        // A broker always sets a level. A record without one is treated as level 1, and its
+        // delivery reports an error because it has no destination topic.
         let level = level(view).unwrap_or(1);
         let due_ms = view.store_timestamp.saturating_add(levels.delay_ms(level).unwrap_or(0));
         let kind = levels.clamp(level).unwrap_or(1) as u16;
@@ -69,19 +70,20 @@ pub(crate) fn note(view: &View<'_>, levels: &Levels, events: &mut Vec<Event>) {
     }
 }
 
-/// The offset of the delayed message that this record was made of. A committed transaction names
-/// its half message in the same field and has the flag for it.
+/// Returns the log offset of the delayed message from which this record was derived. A committed
+/// transaction stores its half message's offset in the same field, but has the transaction flag
+/// set.
 fn cause(view: &View<'_>) -> Option<u64> {
     let PhysicalOffset(named) = view.prepared_transaction_offset;
     let is_derived = named != 0 && view.sys_flag.transaction() == TransactionType::None;
     is_derived.then_some(if named == FIRST_RECORD { 0 } else { named })
 }
 
-/// Stands for the record at offset 0 of the log: 0 itself says that there is no cause.
+/// Encodes a reference to the record at log offset 0, because 0 itself means "no reference".
 const FIRST_RECORD: u64 = u64::MAX;
 
-/// What a record that is made of the delayed one at `physical` carries as its
-/// `prepared_transaction_offset`.
+/// Returns the `prepared_transaction_offset` for a record derived from the delayed message at
+/// `physical`.
 pub(crate) fn cause_field(physical: u64) -> PhysicalOffset {
     PhysicalOffset(if physical == 0 { FIRST_RECORD } else { physical })
 }

@@ -1,4 +1,4 @@
-//! Which messages wait, ordered by the time when they are due.
+//! The index of pending delayed messages, ordered by due time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,111 +12,113 @@ use super::entry::{Entry, Event, KIND_TIMER};
 use super::manifest::{Manifest, RunMark};
 use super::run::{PAGE_ENTRIES, Reader, Run};
 
-/// The first pause after a message could not be delivered; each further one is twice as long …
+/// The backoff after the first failed delivery of a message. It doubles with each further failure.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
-/// … up to this. Then the message is set aside.
+/// The maximum backoff. A message that would exceed it is set aside until the next startup.
 const RETRY_LAST: Duration = Duration::from_secs(300);
-/// Of the entries that may be in memory, the part that is not worth a run: a save writes so few of
-/// them into the manifest.
+/// A save creates a run only if there are more than `in_memory_max / LOOSE_PART` entries in memory.
+/// Fewer entries are written into the manifest instead.
 const LOOSE_PART: usize = 256;
-/// How many runs there may be before some are merged: this many where little may be in memory …
+/// The lower bound on the number of runs allowed before a merge. It applies when `in_memory_max` is
+/// small.
 const RUNS_LEAST: usize = 4;
-/// … and this many at the most.
+/// The upper bound on the number of runs allowed before a merge.
 const RUNS_MOST: usize = 64;
 
-/// The messages that wait. Dispatch writes it, from what is visible; the task that delivers takes
-/// from it.
+/// The pending delayed messages. Dispatch updates the index from visible records, and the delivery
+/// task takes due messages from it.
 ///
-/// *Invariant:* a message is forgotten only when dispatch meets the record that was made of it. So
-/// a crash between the two loses nothing, and as recovery dispatches the same record again, it
-/// repeats nothing.
+/// *Invariant:* a message is removed only when dispatch reaches the record derived from it. A crash
+/// before that point therefore loses nothing. It also duplicates nothing, because recovery
+/// dispatches the derived record again.
 pub(crate) struct DelayIndex {
     state: Mutex<State>,
-    /// Rises when a message may be due earlier than all before it.
+    /// Advances when the earliest due time may have changed.
     changed: Watermark,
-    /// Rises when more entries are in memory than should be.
+    /// Advances when there are more than `in_memory_max` entries in memory.
     crowded: Watermark,
-    /// How many entries may be in memory before they go into a run.
+    /// The maximum number of entries kept in memory before they are written to a run.
     in_memory_max: usize,
-    /// Where the records begin that dispatch still has to show it.
+    /// The log offset from which dispatch must apply records to this index.
     from: u64,
     is_cut: bool,
 }
 
 #[derive(Default)]
 struct State {
-    /// What came since the last run.
+    /// The entries added since the last run was created.
     waiting: BTreeSet<Entry>,
     runs: Vec<Run>,
     next_run: u64,
-    /// Handed to the task that delivers, by offset: their records may be appended already, but
-    /// were not dispatched.
+    /// Entries handed to the delivery task, by log offset. Their delivery records may be appended
+    /// already, but have not been dispatched.
     taken: BTreeMap<u64, Entry>,
-    /// Those that are done and still in `waiting` or a run, by offset: dropped when their time
-    /// comes.
+    /// The log offsets of entries that are done but still in `waiting` or in a run. They are
+    /// dropped when they become due.
     done: BTreeSet<u64>,
-    /// Could not be delivered, by offset.
+    /// Entries whose delivery has failed, by log offset.
     failing: BTreeMap<u64, Failing>,
-    /// Being taken back, or copied to another segment, by offset: not delivered meanwhile.
+    /// The log offsets of messages that are being recalled or copied to another segment. They are
+    /// not delivered meanwhile.
     held: BTreeSet<u64>,
-    /// Nothing that stands before this offset waits: its segment is gone, and what waited there
-    /// was copied.
+    /// No message below this log offset is pending, because its segment was deleted and its pending
+    /// messages were copied.
     floor: u64,
-    /// By kind, the offset before which RocketMQ has delivered everything.
+    /// For each kind, the log offset below which RocketMQ has delivered all messages.
     delivered: BTreeMap<u16, u64>,
-    /// RocketMQ has delivered messages with a time of their own that were due before the first, in
-    /// ms, and stand before the second.
+    /// A due time in ms and a log offset. RocketMQ has delivered the timer messages that are below
+    /// both.
     timers_delivered: (u64, u64),
-    /// The end of the last record that is taken into account.
+    /// The end offset of the last record applied to the index.
     position: u64,
-    /// The first delayed message that this process has met, if any.
+    /// The log offset of the first delayed message that this process has seen, if any.
     first_parked: Option<u64>,
-    /// How many merges there were.
+    /// The number of merges so far.
     merges: u64,
-    /// Whether all that waits is known. Not in a store that RocketMQ has left, until what waits in
-    /// its queues is read.
+    /// Whether the index contains all pending messages. For a store taken over from RocketMQ, this
+    /// is false until the schedule queues have been read.
     is_complete: bool,
-    /// A page of a run is damaged: the next start computes all of it from the log.
+    /// Whether a page of a run is corrupt. The next startup then rebuilds the index from the log.
     is_damaged: bool,
-    /// The disk did not give the first entry of some run just now.
+    /// Whether the last attempt to read the first entry of some run failed with an I/O error.
     is_unread: bool,
 }
 
-/// A message that could not be delivered.
+/// A message whose delivery has failed.
 #[derive(Clone, Copy)]
 struct Failing {
     entry: Entry,
-    /// The next pause.
+    /// The backoff after the next failure.
     pause: Duration,
-    /// When it is tried again; `None`: it is under way, or set aside.
+    /// The time of the next attempt. `None` if an attempt is in flight or the message is set aside.
     retry_at: Option<Monotonic>,
     is_aside: bool,
 }
 
-/// Whether a message can be kept from being delivered.
+/// The result of trying to suspend the delivery of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hold {
-    /// It is held now, by whoever asked.
+    /// The caller now holds the message.
     Held,
-    /// It is about to be delivered, or somebody else holds it.
+    /// The message is being delivered, is held by another caller, or cannot be looked up right now.
     Busy,
-    /// It does not wait any more.
+    /// The message is no longer pending.
     Gone,
 }
 
-/// When something is to be done next.
+/// The next deadlines for the delivery task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Next {
-    /// When the next message is due, in ms of the wall clock.
+    /// The due time of the next message, in ms of the wall clock.
     pub(crate) due_ms: Option<u64>,
-    /// When a message is tried again that could not be delivered.
+    /// The time of the next retry of a failed delivery.
     pub(crate) retry_at: Option<Monotonic>,
-    /// The disk did not say all: there may be earlier ones.
+    /// Whether a run could not be read, so that earlier messages may exist.
     pub(crate) is_unsure: bool,
 }
 
 impl DelayIndex {
-    /// An index without entries that takes account of the log from `position` on.
+    /// Creates an empty index to which records are applied starting at log offset `position`.
     pub(crate) fn new(in_memory_max: u64, position: u64, is_complete: bool) -> Self {
         let state = State { position, is_complete, ..State::default() };
         Self {
@@ -129,18 +131,18 @@ impl DelayIndex {
         }
     }
 
-    /// The same index, told whether [`DelayIndex::is_cut`].
+    /// Returns this index with [`DelayIndex::is_cut`] set to `is_cut`.
     pub(super) fn of_cut_log(self, is_cut: bool) -> Self {
         Self { is_cut, ..self }
     }
 
-    /// Whether the log ends before what was delivered by an earlier process: what only a table beside
-    /// the log calls delivered may have to be delivered again.
+    /// Returns true if the log was truncated below the position that an earlier process had saved.
+    /// Messages that only an external offset table marks as delivered may then need redelivery.
     pub(crate) fn is_cut(&self) -> bool {
         self.is_cut
     }
 
-    /// Goes on with what a manifest says; `runs` are those that it names.
+    /// Restores the state from `manifest`. `runs` are the opened runs that it lists.
     pub(super) fn restore(&self, manifest: Manifest, runs: Vec<Run>, floor: u64) {
         let mut state = self.state();
         state.position = manifest.position.max(floor);
@@ -156,8 +158,8 @@ impl DelayIndex {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes what dispatch met from [`DelayIndex::from`] on, in the order of the log, up to
-    /// `position`.
+    /// Applies the `events` that dispatch collected, in log order, from records between
+    /// [`DelayIndex::from`] and `position`.
     pub(crate) fn apply(&self, events: &mut Vec<Event>, position: u64) {
         let mut state = self.state();
         state.position = state.position.max(position);
@@ -185,22 +187,23 @@ impl DelayIndex {
         }
     }
 
-    /// Where the records begin that dispatch has to show it.
+    /// Returns the log offset from which dispatch must apply records to this index.
     pub(crate) fn from(&self) -> u64 {
         self.from
     }
 
-    /// The end of the last record that is taken into account.
+    /// Returns the end offset of the last record applied to the index.
     pub(super) fn position(&self) -> u64 {
         self.state().position
     }
 
-    /// The first delayed message that this process has met, if any.
+    /// Returns the log offset of the first delayed message that this process has seen, if any.
     pub(super) fn first_parked(&self) -> Option<u64> {
         self.state().first_parked
     }
 
-    /// Adds what waits in the queues that RocketMQ has left. From then on all that waits is known.
+    /// Adds the pending messages found in RocketMQ's schedule queues and marks the index as
+    /// complete.
     pub(crate) fn complete(&self, found: Vec<Entry>) {
         let mut state = self.state();
         let first = found.iter().map(|entry| entry.physical).min();
@@ -209,14 +212,16 @@ impl DelayIndex {
         state.is_complete = true;
     }
 
-    /// Whether all that waits is known.
+    /// Returns true if the index contains all pending messages.
     pub(crate) fn is_complete(&self) -> bool {
         self.state().is_complete
     }
 
-    /// Drops what was delivered before recovery, while nobody takes anything yet. What RocketMQ has
-    /// delivered is left out from now on: by kind, what stands before an offset, and messages with a
-    /// time of their own that were due before the first of `timers` and stand before the second.
+    /// Drops the messages that were delivered before the restart. Call this before delivery starts.
+    ///
+    /// Also excludes the messages that RocketMQ has delivered. `delivered` maps each kind to the
+    /// log offset below which it is delivered. `timers` is a due time and a log offset, and timer
+    /// messages below both are delivered.
     pub(crate) fn drop_done(&self, delivered: BTreeMap<u16, u64>, timers: (u64, u64)) {
         let mut state = self.state();
         (state.delivered, state.timers_delivered) = (delivered, timers);
@@ -224,25 +229,25 @@ impl DelayIndex {
         waiting.retain(|entry| !done.remove(&entry.physical));
     }
 
-    /// Nothing that stands before this offset waits any more: its copies do.
+    /// Drops all entries below log offset `floor`. Their pending messages must have been copied.
     pub(crate) fn forget_below(&self, floor: u64) {
         let mut state = self.state();
         state.floor = state.floor.max(floor);
         state.done = state.done.split_off(&floor);
     }
 
-    /// Rises when a message may be due earlier than all before it.
+    /// Returns a watermark that advances when the earliest due time may have changed.
     pub(crate) fn changed(&self) -> &Watermark {
         &self.changed
     }
 
-    /// Rises when more entries are in memory than should be.
+    /// Returns a watermark that advances when there are too many entries in memory.
     pub(super) fn crowded(&self) -> &Watermark {
         &self.crowded
     }
 
-    /// Hands out up to `max` messages that are due at `now_ms`, the earliest first, and those whose
-    /// next attempt is due at `now`.
+    /// Takes up to `max` messages for delivery: first those whose retry is due at `now`, then those
+    /// that are due at `now_ms`, earliest first.
     pub(crate) fn take_due(&self, now_ms: u64, now: Monotonic, max: usize) -> Vec<Entry> {
         let state = &mut *self.state();
         let mut due = Vec::new();
@@ -268,14 +273,16 @@ impl DelayIndex {
         due
     }
 
-    /// Takes a message back that was not delivered, for a reason that is not its own.
+    /// Returns a taken message to the index without counting a failure, for example because the
+    /// store was busy.
     pub(crate) fn put_back(&self, entry: &Entry) {
         let State { waiting, taken, failing, .. } = &mut *self.state();
         if taken.remove(&entry.physical).is_none() {
             return;
         }
         match failing.get_mut(&entry.physical) {
-            // In one list alone, or a start would deliver it twice.
+            // Keep the entry in only one collection, or it would be delivered twice after a
+            // restart.
             Some(failing) => failing.retry_at = Some(Monotonic::default()),
             None => {
                 waiting.insert(*entry);
@@ -283,8 +290,8 @@ impl DelayIndex {
         }
     }
 
-    /// Takes a message back that cannot be delivered. Returns the pause until it is tried again;
-    /// `None` when it was tried long enough and is set aside until the next start.
+    /// Records a failed delivery. Returns the backoff until the next attempt, or `None` if the
+    /// retries are exhausted and the message is set aside until the next startup.
     pub(crate) fn fail(&self, entry: &Entry, now: Monotonic) -> Option<Duration> {
         let State { taken, failing, .. } = &mut *self.state();
         taken.remove(&entry.physical);
@@ -304,9 +311,9 @@ impl DelayIndex {
         Some(pause)
     }
 
-    /// Keeps a message that waits from being delivered, while it is taken back or copied. When the
-    /// record that ends its wait is dispatched, nobody holds it any more; without such a record, let
-    /// it go.
+    /// Suspends the delivery of a pending message while it is recalled or copied. The hold ends
+    /// when the record derived from the message is dispatched. If the caller appends no such
+    /// record, it must call [`DelayIndex::release`].
     pub(crate) fn hold(&self, entry: &Entry) -> Hold {
         let state = &mut *self.state();
         let physical = entry.physical;
@@ -327,14 +334,15 @@ impl DelayIndex {
                 }
             });
         if !waits {
-            // Nobody may take what cannot be read for delivered.
+            // After a read error the message may still be pending, so it must not be reported as
+            // gone.
             return if is_unread { Hold::Busy } else { Hold::Gone };
         }
         state.held.insert(physical);
         Hold::Held
     }
 
-    /// The message waits as before: it is delivered when it is due.
+    /// Releases a hold, so that the message is delivered when it is due.
     pub(crate) fn let_go(&self, entry: &Entry) {
         let mut state = self.state();
         state.held.remove(&entry.physical);
@@ -345,7 +353,7 @@ impl DelayIndex {
         self.changed.raise_to(self.changed.reached() + 1);
     }
 
-    /// When something is to be done next.
+    /// Returns the next deadlines for the delivery task.
     pub(crate) fn next(&self) -> Next {
         let state = &mut *self.state();
         let due_ms = state.first().map(|first| first.entry.due_ms);
@@ -357,20 +365,21 @@ impl DelayIndex {
         }
     }
 
-    /// Whether surely no message waits.
+    /// Returns true if it is certain that no message is pending.
     pub(crate) fn is_empty(&self) -> bool {
         let mut state = self.state();
         let has_none = state.taken.is_empty() && state.failing.is_empty();
         has_none && state.first().is_none() && state.is_known()
     }
 
-    /// A page could not be read: if it is damaged, the next start computes all of it from the log.
+    /// Records a failed page read. If the page is corrupt, the next startup rebuilds the index from
+    /// the log.
     pub(crate) fn unreadable(&self, error: &io::Error) {
         self.state().is_damaged |= is_damage(error);
     }
 
-    /// How many messages wait, for people: records that were made of what is not known any more
-    /// count against it.
+    /// Returns the approximate number of pending messages, for display. Done markers for messages
+    /// that the index no longer contains make the result too low.
     pub(crate) fn len(&self) -> u64 {
         let state = self.state();
         let in_runs: u64 = state.runs.iter().map(Run::left).sum();
@@ -378,19 +387,19 @@ impl DelayIndex {
         (in_runs + in_memory as u64).saturating_sub(state.done.len() as u64)
     }
 
-    /// How many messages could not be delivered and are set aside.
+    /// Returns the number of messages that were set aside after failed deliveries.
     pub(crate) fn aside_count(&self) -> usize {
         self.state().failing.values().filter(|failing| failing.is_aside).count()
     }
 
-    /// Whether the message at this offset was delivered or recalled already, as far as that is not
-    /// known from its being absent.
+    /// Returns true if `entry`, which is still in the index, has already been delivered or
+    /// recalled.
     pub(crate) fn is_done(&self, entry: &Entry) -> bool {
         let state = self.state();
         state.done.contains(&entry.physical) || state.is_below(entry)
     }
 
-    /// Reads everything that waits now, in the order of its time.
+    /// Returns an iterator over the current entries, ordered by due time.
     pub(crate) fn scan(&self) -> Scan {
         let state = self.state();
         let mut in_memory: Vec<Entry> = state.waiting.iter().copied().collect();
@@ -403,36 +412,36 @@ impl DelayIndex {
         Scan { readers }
     }
 
-    /// Whether a part of it could not be read.
+    /// Returns true if a corrupt page has been found.
     pub(super) fn is_damaged(&self) -> bool {
         self.state().is_damaged
     }
 
-    /// How many merges there were.
+    /// Returns the number of merges so far.
     #[cfg(test)]
     pub(super) fn merges(&self) -> u64 {
         self.state().merges
     }
 
-    /// The runs that are in no file yet.
+    /// Returns the runs that have not been written to a file yet.
     pub(super) fn unwritten(&self) -> Vec<(u64, Arc<Vec<Entry>>)> {
         let state = self.state();
         let runs = state.runs.iter();
         runs.filter_map(|run| Some((run.number, run.unwritten()?))).collect()
     }
 
-    /// The run is in this file now.
+    /// Records that run `number` is now stored in `file`.
     pub(super) fn written(&self, number: u64, file: SegmentFile) {
         if let Some(run) = self.state().runs.iter_mut().find(|run| run.number == number) {
             run.written(file);
         }
     }
 
-    /// The smaller half of the runs, when there are too many, and the number of the run that takes
-    /// their place.
+    /// If there are too many runs, returns a number for the merged run and the smaller half of the
+    /// runs as its inputs.
     pub(super) fn to_merge(&self) -> Option<(u64, Vec<(u64, Reader)>)> {
         let state = &mut *self.state();
-        // Each has a page in memory.
+        // Each run keeps one page in memory, so the memory limit determines the number of runs.
         let max = (self.in_memory_max / PAGE_ENTRIES as usize).clamp(RUNS_LEAST, RUNS_MOST);
         if state.runs.len() <= max || state.is_damaged {
             return None;
@@ -444,7 +453,7 @@ impl DelayIndex {
         Some((state.next_run - 1, inputs))
     }
 
-    /// Takes those out of `entries` that are done, and gives their offsets.
+    /// Removes the done entries from `entries` and returns their log offsets.
     pub(super) fn split_done(&self, entries: &mut Vec<Entry>) -> Vec<u64> {
         let state = self.state();
         let is_done = |entry: &Entry| state.done.contains(&entry.physical) || state.is_below(entry);
@@ -454,8 +463,8 @@ impl DelayIndex {
         done
     }
 
-    /// Puts a merged run in the place of those that it was made of. What was taken of them
-    /// meanwhile comes before everything that is left, because the earliest is always taken first.
+    /// Replaces the runs `inputs` with the merged `run`. Entries are always taken in order, so any
+    /// that were taken during the merge form a prefix of the merged run and are skipped.
     pub(super) fn merged(&self, inputs: &[u64], mut run: Run, dropped: &[u64]) -> io::Result<()> {
         let state = &mut *self.state();
         let mut first_left = None;
@@ -472,8 +481,8 @@ impl DelayIndex {
         Ok(())
     }
 
-    /// The state as a manifest says it, and what belongs into runs put into one. `None` while not
-    /// all that waits is known, or known surely.
+    /// Takes a snapshot of the index for saving, and moves the in-memory entries into a new run if
+    /// there are enough. Returns `None` if the index is incomplete, corrupt or unreadable.
     pub(super) fn freeze(&self) -> Option<Frozen> {
         let state = &mut *self.state();
         let first_due_ms = state.first().map(|first| first.entry.due_ms);
@@ -500,7 +509,8 @@ impl DelayIndex {
             loose: loose.into_iter().collect(),
             done: state.done.iter().copied().collect(),
         };
-        // Also what is set aside: were it taken for delivered, nobody would ever try it again.
+        // Include the messages that were set aside. If they counted as delivered, they would never
+        // be retried.
         let failing = state.failing.values().map(|failing| &failing.entry);
         let unfinished = failing.chain(state.taken.values());
         let unfinished = unfinished.map(|entry| entry.due_ms).min();
@@ -512,24 +522,24 @@ impl DelayIndex {
     }
 }
 
-/// The index at one moment.
+/// A snapshot of the index for saving.
 pub(super) struct Frozen {
     pub(super) manifest: Manifest,
-    /// Everything that was due before this time is delivered; `None` when nothing waits.
+    /// All messages due before this time have been delivered. `None` if no message is pending.
     pub(super) first_due_ms: Option<u64>,
-    /// Runs of which nothing is left.
+    /// The numbers of the runs that have no entries left.
     pub(super) used_up: Vec<u64>,
 }
 
-/// The earliest entry and where it is.
+/// The earliest entry and its location.
 struct First {
     entry: Entry,
-    /// The place of its run; `None`: in memory.
+    /// The index of the entry's run in `runs`, or `None` if the entry is in `waiting`.
     run: Option<usize>,
 }
 
 impl State {
-    /// A record that was made of the message at `physical` is in the log.
+    /// Marks the message at `physical` as done, because a record derived from it was dispatched.
     fn finish(&mut self, physical: u64) {
         self.held.remove(&physical);
         let was_taken = self.taken.remove(&physical).is_some();
@@ -539,12 +549,12 @@ impl State {
         }
     }
 
-    /// Whether all that waits is known, and could be read just now.
+    /// Returns true if the index is complete, is not corrupt, and was readable at the last attempt.
     fn is_known(&self) -> bool {
         self.is_complete && !self.is_damaged && !self.is_unread
     }
 
-    /// The earliest entry, done or not.
+    /// Returns the earliest entry, even if it is already done.
     fn first(&mut self) -> Option<First> {
         self.is_unread = false;
         let mut first = self.waiting.first().map(|entry| First { entry: *entry, run: None });
@@ -595,18 +605,18 @@ impl State {
         is_delivered || entry.physical < self.floor.max(delivered)
     }
 
-    /// Whether this entry, which is in no list any more, is done.
+    /// Returns true if `entry`, which was just popped, is done. Also removes its done marker.
     fn drop_if_done(&mut self, entry: &Entry) -> bool {
         self.done.remove(&entry.physical) || self.is_below(entry)
     }
 }
 
-/// Whether the page is damaged, and no other try would help.
+/// Returns true if `error` reports a corrupt page, so that a retry would not help.
 fn is_damage(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }
 
-/// Reads entries in the order of their time.
+/// Merges several runs into one sequence ordered by due time.
 pub(crate) struct Scan {
     readers: Vec<Reader>,
 }
@@ -616,10 +626,10 @@ impl Scan {
         Self { readers }
     }
 
-    /// The next entry.
+    /// Returns the next entry.
     ///
     /// # Errors
-    /// A page is damaged, or the disk refuses.
+    /// Returns an error if a page is corrupt or cannot be read.
     pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
         let mut first: Option<(usize, Entry)> = None;
         for (at, reader) in self.readers.iter_mut().enumerate() {

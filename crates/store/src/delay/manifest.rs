@@ -1,34 +1,35 @@
-//! The small file that says which runs count, how far each is, and up to where of the log that is
-//! so. Replaced whole; what is not named in it does not exist.
+//! The manifest of the delay index. It lists the live runs, how many entries were taken from each,
+//! and the log offset that this state corresponds to. It is replaced atomically, and runs that it
+//! does not list are ignored.
 //!
 //! ```text
 //! "hfdelay1" 8 │ position 8 │ next run 8 │ runs 8 │ single entries 8 │ done 8
-//!               (position 0: everything is to be computed; see `to_compute`)
+//!               (position 0: rebuild the index from the log; see `for_rebuild`)
 //! each run:     number 8 │ entries 8 │ taken 8
 //! each entry:   due in ms 6 │ kind 2 │ offset 8
 //! each done:    offset 8
-//! CRC of all before it 4                                             (big-endian)
+//! CRC of all preceding bytes 4                                       (big-endian)
 //! ```
 
 use super::entry::Entry;
 
 const MAGIC: [u8; 8] = *b"hfdelay1";
 
-/// The waiting messages at one moment of dispatch.
+/// The state of the delay index at one dispatch position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Manifest {
-    /// The end of the last record that is taken into account.
+    /// The end offset of the last record applied to the index.
     pub(super) position: u64,
-    /// The number of the next run that is made.
+    /// The number of the next run to be created.
     pub(super) next_run: u64,
     pub(super) runs: Vec<RunMark>,
-    /// Entries that are in no run.
+    /// The entries that are not in any run.
     pub(super) loose: Vec<Entry>,
-    /// Offsets of those in the runs that are done.
+    /// The log offsets of entries that are done but have not been dropped yet.
     pub(super) done: Vec<u64>,
 }
 
-/// One run and how far it is.
+/// A run's number, its length, and the number of entries taken from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RunMark {
     pub(super) number: u64,
@@ -37,19 +38,20 @@ pub(super) struct RunMark {
 }
 
 impl Manifest {
-    /// One that says that everything is to be computed from the log. What a table beside the log calls
-    /// delivered was so when the log ended at `noted_to`; `u64::MAX` when nobody knows.
+    /// Creates a manifest that makes the next startup rebuild the index from the log. `noted_to` is
+    /// the log's end offset for which the external offset tables were valid, or `u64::MAX` if
+    /// unknown. It is stored in `next_run`.
     pub(super) fn to_compute(noted_to: u64) -> Self {
         Self { next_run: noted_to, ..Self::default() }
     }
 
-    /// Whether a log that ends at `end` ended later once.
+    /// Returns true if this manifest was written for a log that extended beyond `end`.
     pub(super) fn is_of_cut_log(&self, end: u64) -> bool {
         let noted_to = if self.position == 0 { self.next_run } else { self.position };
         noted_to > end
     }
 
-    /// The same, with a number for the next run where there was [`Manifest::to_compute`]'s word.
+    /// Resets `next_run` to 0 if [`Manifest::for_rebuild`] used it to store a log offset.
     pub(super) fn numbered(self) -> Self {
         let next_run = if self.position == 0 { 0 } else { self.next_run };
         Self { next_run, ..self }
@@ -68,7 +70,7 @@ impl Manifest {
         bytes
     }
 
-    /// What the bytes say; `None` when they are damaged.
+    /// Decodes a manifest. Returns `None` if it is corrupt.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (content, crc) = bytes.split_last_chunk::<4>()?;
         let mut rest = content.strip_prefix(&MAGIC)?;

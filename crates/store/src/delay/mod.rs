@@ -1,10 +1,11 @@
-//! Delayed messages: which wait, and until when.
+//! The index of pending delayed messages and their due times.
 //!
-//! A delayed message is stored as RocketMQ stores it: in `SCHEDULE_TOPIC_XXXX` when it has a level,
-//! in `rmq_sys_wheel_timer` when it has a time of its own, with the topic and queue it is meant for
-//! in its properties. Dispatch feeds one index for both. When a message is due its record is copied
-//! to the topic it is meant for, and the copy names the record it was made of. Only when dispatch
-//! meets the copy is the message done: the proof that it was delivered is the delivered message.
+//! Delayed messages are stored as in RocketMQ: in `SCHEDULE_TOPIC_XXXX` if they have a delay level,
+//! and in `rmq_sys_wheel_timer` if they have an explicit due time. Their properties contain the
+//! destination topic and queue. Dispatch feeds both kinds into one index. When a message is due,
+//! its record is copied to the destination topic, and the copy refers to the original record. The
+//! message is done only when dispatch reaches the copy, so the delivered message is itself the
+//! proof of delivery.
 
 mod entry;
 mod index;

@@ -1,5 +1,6 @@
-//! One sorted run of waiting messages: a file that is written once, or a list on its way to become
-//! one. What is taken is always its first entry, so that one number says how far it is.
+//! A run: a sorted, immutable list of delay index entries, stored in a file or waiting to be
+//! written to one. Entries are always taken from the front, so a single number records the
+//! progress.
 
 use std::io;
 use std::sync::Arc;
@@ -8,33 +9,33 @@ use runtime::{Disk, SegmentFile};
 
 use super::entry::Entry;
 
-/// The length of a page in bytes: 255 entries, 12 bytes of zeros, the CRC of all before it.
+/// The length of a page in bytes: 255 entries, 12 bytes of zeros, and a CRC of the preceding bytes.
 pub(super) const PAGE_LEN: u64 = 4096;
-/// The entries of a page.
+/// The number of entries in a page.
 pub(super) const PAGE_ENTRIES: u64 = 255;
-/// Where the CRC of a page stands.
+/// The position of the CRC within a page.
 const CRC_AT: usize = PAGE_LEN as usize - 4;
-/// How many pages are written at once.
+/// The number of pages written at a time.
 const PAGES_AT_ONCE: usize = 64;
 
-/// A run and how far it is.
+/// A run and the progress through it.
 pub(super) struct Run {
-    /// Names its file.
+    /// The run's number, which determines its file name.
     pub(super) number: u64,
-    /// How many entries were taken.
+    /// The number of entries taken so far.
     pub(super) head: u64,
     reader: Reader,
 }
 
-/// Reads a run from some entry on; cheap to clone.
+/// A cursor over a run. It is cheap to clone.
 #[derive(Clone)]
 pub(super) struct Reader {
     source: Source,
-    /// How many entries the run has.
+    /// The total number of entries in the run.
     len: u64,
-    /// The next entry.
+    /// The index of the next entry.
     at: u64,
-    /// The page that was read last, and the number of its first entry.
+    /// The most recently read page, and the index of its first entry.
     page: Vec<Entry>,
     page_at: u64,
 }
@@ -46,29 +47,29 @@ enum Source {
 }
 
 impl Run {
-    /// A run that is in memory alone; `entries` are sorted.
+    /// Creates a run that exists only in memory. `entries` must be sorted.
     pub(super) fn in_memory(number: u64, entries: Vec<Entry>) -> Self {
         let len = entries.len() as u64;
         Self { number, head: 0, reader: Reader::new(Source::Memory(Arc::new(entries)), len) }
     }
 
-    /// A run of `len` entries in a file, of which `head` were taken.
+    /// Creates a run from a file with `len` entries, of which the first `head` have been taken.
     pub(super) fn in_file(number: u64, file: SegmentFile, len: u64, head: u64) -> Self {
         let reader = Reader { at: head, ..Reader::new(Source::File(file), len) };
         Self { number, head, reader }
     }
 
-    /// How many entries it has, taken ones included.
+    /// Returns the total number of entries, including the taken ones.
     pub(super) fn len(&self) -> u64 {
         self.reader.len
     }
 
-    /// How many are left.
+    /// Returns the number of remaining entries.
     pub(super) fn left(&self) -> u64 {
         self.len() - self.head
     }
 
-    /// The entries, when they are in no file yet.
+    /// Returns the entries if they have not been written to a file yet.
     pub(super) fn unwritten(&self) -> Option<Arc<Vec<Entry>>> {
         match &self.reader.source {
             Source::Memory(entries) => Some(entries.clone()),
@@ -76,26 +77,26 @@ impl Run {
         }
     }
 
-    /// It is in this file now.
+    /// Switches the run to reading from `file`, to which it has been written.
     pub(super) fn written(&mut self, file: SegmentFile) {
         self.reader.source = Source::File(file);
     }
 
-    /// The first entry that is left.
+    /// Returns the first remaining entry.
     ///
     /// # Errors
-    /// The page is damaged, or the disk refuses.
+    /// Returns an error if the page is corrupt or cannot be read.
     pub(super) fn first(&mut self) -> io::Result<Option<Entry>> {
         self.reader.at = self.head;
         self.reader.peek()
     }
 
-    /// Reads what is left.
+    /// Returns a cursor over the remaining entries.
     pub(super) fn reader(&self) -> Reader {
         Reader { at: self.head, ..self.reader.clone() }
     }
 
-    /// Takes everything before `first`.
+    /// Skips all entries before `first`, or all entries if it is `None`.
     pub(super) fn skip_to(&mut self, first: Option<Entry>) -> io::Result<()> {
         self.head = match first {
             Some(first) => self.place(&first)?,
@@ -104,13 +105,13 @@ impl Run {
         Ok(())
     }
 
-    /// Whether the entry is left.
+    /// Returns true if `entry` is among the remaining entries.
     pub(super) fn holds(&mut self, entry: &Entry) -> io::Result<bool> {
         self.reader.at = self.place(entry)?;
         Ok(self.reader.peek()? == Some(*entry))
     }
 
-    /// The number of the first entry that is left and not before `first`.
+    /// Returns the index of the first remaining entry that is not less than `first`.
     fn place(&mut self, first: &Entry) -> io::Result<u64> {
         let (mut low, mut high) = (self.head, self.len());
         while low < high {
@@ -124,7 +125,7 @@ impl Run {
         Ok(low)
     }
 
-    /// Leaves out the page that cannot be read.
+    /// Skips the rest of the current page, which is corrupt.
     pub(super) fn skip_page(&mut self) {
         self.head = ((self.head / PAGE_ENTRIES + 1) * PAGE_ENTRIES).min(self.len());
     }
@@ -135,12 +136,12 @@ impl Reader {
         Self { source, len, at: 0, page: Vec::new(), page_at: 0 }
     }
 
-    /// How many entries are left.
+    /// Returns the number of remaining entries.
     pub(super) fn left(&self) -> u64 {
         self.len - self.at
     }
 
-    /// The next entry, which stays the next.
+    /// Returns the next entry without advancing.
     pub(super) fn peek(&mut self) -> io::Result<Option<Entry>> {
         if self.at >= self.len {
             return Ok(None);
@@ -159,7 +160,7 @@ impl Reader {
         Ok(self.page.get((self.at - self.page_at) as usize).copied())
     }
 
-    /// The next entry.
+    /// Returns the next entry and advances.
     pub(super) fn next(&mut self) -> io::Result<Option<Entry>> {
         let entry = self.peek()?;
         self.at += 1;
@@ -172,18 +173,18 @@ pub(super) struct Writer {
     file: SegmentFile,
     pages: Vec<u8>,
     page: Vec<Entry>,
-    /// Where the next pages go.
+    /// The file position of the next write.
     at: u64,
     written: u64,
 }
 
 impl Writer {
-    /// The length of the file of a run with room for so many entries.
+    /// Returns the file length for a run of `len` entries.
     fn file_len(len: u64) -> u64 {
         len.div_ceil(PAGE_ENTRIES).max(1) * PAGE_LEN
     }
 
-    /// A new file with room for `len` entries.
+    /// Creates a file with space for `len` entries.
     pub(super) async fn create(disk: &Disk, path: &str, len: u64) -> io::Result<Self> {
         let file = disk.create_sparse(path, Self::file_len(len)).await?;
         Ok(Self { file, pages: Vec::new(), page: Vec::new(), at: 0, written: 0 })
@@ -216,7 +217,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes the file's content durable; gives it and the number of its entries.
+    /// Writes the remaining pages and fsyncs the file. Returns the file and its number of entries.
     pub(super) async fn finish(mut self) -> io::Result<(SegmentFile, u64)> {
         self.end_page()?;
         self.write()?;
@@ -225,7 +226,8 @@ impl Writer {
     }
 }
 
-/// Whether the file of a run holds so many entries. It may be longer: a merge leaves some out.
+/// Returns true if `file` is long enough for `len` entries. It may be longer, because a merge drops
+/// done entries.
 pub(super) fn is_long_enough(file: &SegmentFile, len: u64) -> bool {
     file.len() >= Writer::file_len(len)
 }

@@ -1,12 +1,12 @@
-//! The files of the delay index: opened at the start, written while the log grows.
+//! Loads the delay index at startup and saves it as the log grows.
 //!
 //! ```text
-//! delay/manifest                 what counts, replaced whole
+//! delay/manifest                 the live runs, replaced atomically
 //! delay/00000000000000000007.run sorted entries, written once
 //! ```
 //!
-//! Nothing here is needed for a message to be safe: all of it can be computed from the log. It saves
-//! a start from reading more of the log than its end.
+//! The safety of a message does not depend on these files, because they can be rebuilt from the
+//! log. They let a startup read only the end of the log.
 
 use std::io;
 use std::ops::Range;
@@ -21,38 +21,38 @@ use super::manifest::{Manifest, RunMark};
 use super::run::{Reader, Run, Writer, is_long_enough};
 use crate::layout::join;
 
-/// The index is saved when so much of the log was dispatched since: an unclean start has to read it
-/// again.
+/// The index is saved after this many log bytes have been dispatched, because recovery from an
+/// unclean shutdown must read them again.
 const SAVE_LEN: u64 = 64 << 20;
-/// So many entries are merged before others have their turn.
+/// The number of entries merged between yields.
 const MERGED_AT_ONCE: usize = 4096;
 
-/// What is written of the index.
+/// Saves the delay index to disk.
 pub(crate) struct Saver {
     disk: Disk,
     directory: String,
-    /// How much of the log is durable.
+    /// The log's `flushed` watermark.
     flushed: Watermark,
-    /// How much of it is wanted to be, now.
+    /// The log's watermark for requesting an immediate flush.
     flush_wanted: Watermark,
     index: Arc<DelayIndex>,
-    /// One save at a time.
+    /// Serializes saves.
     saving: tokio::sync::Mutex<()>,
-    /// Whether there is a manifest of this process or the one before.
+    /// Nonzero if a manifest exists, whether this process or an earlier one wrote it.
     has_manifest: Watermark,
     last: Mutex<Saved>,
 }
 
-/// What a save says.
+/// The result of a save.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Saved {
-    /// A start reads the log from here on.
+    /// The log offset from which the next startup must apply records to the index.
     pub(crate) position: u64,
-    /// Everything that was due before this time is durably delivered; `None` when nothing waits.
+    /// All messages due before this time are durably delivered. `None` if no message is pending.
     pub(crate) first_due_ms: Option<u64>,
 }
 
-/// Why the index was not saved.
+/// An error from saving the index.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SaveError {
     #[error("the delay index could not be written: {0}")]
@@ -61,26 +61,27 @@ pub(crate) enum SaveError {
     Closed(#[from] Closed),
 }
 
-/// What is found of the index at a start.
+/// The delay index as loaded at startup.
 pub(crate) struct Found {
     pub(crate) index: DelayIndex,
     pub(crate) has_manifest: bool,
 }
 
-/// Which messages a store has that were ever delayed.
+/// The kinds of delayed messages that a store has ever contained.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct EverDelayed {
     pub(crate) by_level: bool,
     pub(crate) by_time: bool,
 }
 
-/// Opens the index of a log that holds `log` and is dispatched from `dispatched_from` on anyway.
+/// Opens the index for a log that spans `log` and that is dispatched from `dispatched_from` in any
+/// case.
 ///
-/// 1. A manifest that is whole: the index goes on from its position.
-/// 2. Runs without one, a damaged one, or messages with a time of their own, which RocketMQ 4.9 does
-///    not have: everything is computed from the whole log.
-/// 3. None of it, but messages with a level: RocketMQ has left them, and what of them waits is read
-///    from their queues later, by who knows RocketMQ's progress.
+/// 1. If the manifest is valid, the index resumes from the manifest's position.
+/// 2. The index is rebuilt from the whole log if the manifest is corrupt. It is also rebuilt if the
+///    manifest is missing but there are runs, or timer messages, which RocketMQ 4.9 does not have.
+/// 3. Otherwise, any messages with a delay level were written by RocketMQ. The delivery task, which
+///    knows RocketMQ's progress, reads the pending ones from their queues later.
 pub(crate) async fn open(
     disk: &Disk,
     directory: &str,
@@ -105,7 +106,8 @@ pub(crate) async fn open(
         None => return Ok(fresh(dispatched_from, !ever.by_level)),
         Some(manifest) => manifest,
     };
-    // A damaged one does not say: a message may come twice, but none may be lost.
+    // With a corrupt manifest, assume that the log was truncated. Duplicates are acceptable, but
+    // lost messages are not.
     let is_cut = manifest.as_ref().map_or(is_damaged, |found| found.is_of_cut_log(log.end));
     if let Some(manifest) = manifest.filter(|manifest| manifest.position <= log.end)
         && let Some(runs) = open_runs(disk, directory, &manifest).await?
@@ -121,9 +123,9 @@ pub(crate) async fn open(
         return Ok(Found { index, has_manifest: true });
     }
     tracing::warn!(directory, "the delay index is missing; computing it from the whole CommitLog");
-    // Before the runs go: a start that finds neither takes the store for one that RocketMQ has left,
-    // and would deliver again what is delivered.
-    // Until the next save says more, later starts must know of the cut, too.
+    // Write a manifest before removing the runs. A startup that finds neither would assume a
+    // RocketMQ store and redeliver messages. The manifest also records the truncation for later
+    // startups, until the next save.
     let noted_to = if is_cut { u64::MAX } else { log.end };
     write(disk, directory, &Manifest::to_compute(noted_to)).await?;
     for file in files.iter().filter(|file| file.name.ends_with(RUN_SUFFIX)) {
@@ -133,9 +135,9 @@ pub(crate) async fn open(
     Ok(Found { index, has_manifest: true })
 }
 
-/// Lets a copy of a log have a manifest, which says that everything is to be computed. Without one, the
-/// first start as a master would take the store for one that RocketMQ has left, and deliver again what
-/// the last master has delivered.
+/// Ensures that a replica has a manifest, writing one that requests a rebuild if necessary. Without
+/// a manifest, its first startup as a master would assume a RocketMQ store and redeliver the
+/// messages that the previous master had delivered.
 pub(crate) async fn begin_copy(disk: &Disk, directory: &str) -> io::Result<()> {
     match disk.read(&join(directory, MANIFEST)).await {
         Ok(_) => Ok(()),
@@ -146,7 +148,7 @@ pub(crate) async fn begin_copy(disk: &Disk, directory: &str) -> io::Result<()> {
     }
 }
 
-/// Makes this the manifest, durably. The default one says that everything is to be computed.
+/// Durably replaces the manifest. A default manifest requests a rebuild from the log.
 async fn write(disk: &Disk, directory: &str, manifest: &Manifest) -> io::Result<()> {
     disk.create_dir(directory).await?;
     disk.replace(&join(directory, MANIFEST), &manifest.encode()).await
@@ -159,7 +161,7 @@ fn run_name(number: u64) -> String {
     format!("{number:020}{RUN_SUFFIX}")
 }
 
-/// Opens the runs of a manifest; `None` when one of them is missing or of another length.
+/// Opens the runs listed in `manifest`. Returns `None` if any of them is missing or too short.
 async fn open_runs(
     disk: &Disk,
     directory: &str,
@@ -201,13 +203,13 @@ impl Saver {
         }
     }
 
-    /// The index.
+    /// Returns the delay index.
     pub(crate) fn index(&self) -> &Arc<DelayIndex> {
         &self.index
     }
 
-    /// Saves the index whenever the log has grown by some megabytes, or memory is crowded, until it
-    /// is stopped or the store fails.
+    /// Saves the index whenever the log has grown by [`SAVE_LEN`] or too many entries are in
+    /// memory. Runs until `stop` is raised or the store fails.
     pub(crate) async fn keep_saving(self: Arc<Self>, dispatched: Watermark, stop: Stop) {
         loop {
             let grown = dispatched.wait(dispatched.reached().saturating_add(SAVE_LEN));
@@ -221,12 +223,12 @@ impl Saver {
         }
     }
 
-    /// Makes sure that there is a manifest before anything is delivered: without one, the next start
-    /// would take the store for one that RocketMQ has left, and deliver it again.
+    /// Ensures that a manifest exists before the first delivery. Without one, the next startup
+    /// would assume a RocketMQ store and redeliver messages.
     ///
-    /// The manifest names a place that is durable. Scenario: 1. it names one that is not; 2. the
-    /// power fails, and the log ends before that place; 3. messages are stored there again and wait;
-    /// 4. the next start begins to read behind them, and they are lost.
+    /// The manifest's position must be durable. Otherwise a power loss could truncate the log below
+    /// that position, new delayed messages could be stored in between, and the next startup would
+    /// skip them.
     pub(crate) async fn begin(&self) -> Result<(), SaveError> {
         if self.has_manifest.reached() > 0 {
             return Ok(());
@@ -242,8 +244,9 @@ impl Saver {
         Ok(())
     }
 
-    /// Saves the index as it is, once the log behind it is durable. `None` while not all that waits
-    /// is known; in a store without delayed messages nothing is written.
+    /// Saves the current index after flushing the log up to the index's position. Returns `None` if
+    /// the index is incomplete, corrupt or unreadable. Writes nothing in a store that has no
+    /// delayed messages.
     pub(crate) async fn save(&self) -> Result<Option<Saved>, SaveError> {
         let _one_at_a_time = self.saving.lock().await;
         let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
@@ -254,7 +257,7 @@ impl Saver {
         let mut obsolete = self.merge().await?;
         let Some(frozen) = self.index.freeze() else {
             if self.index.is_damaged() {
-                // The next start computes it.
+                // Make the next startup rebuild the index.
                 let noted_to = if self.index.is_cut() { u64::MAX } else { last.position };
                 self.write(&Manifest::to_compute(noted_to)).await?;
             }
@@ -275,7 +278,7 @@ impl Saver {
         Ok(Some(saved))
     }
 
-    /// How far a start does not read the log for this index.
+    /// Returns the log offset up to which the index has been saved.
     pub(crate) fn saved_to(&self) -> u64 {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).position
     }
@@ -286,7 +289,7 @@ impl Saver {
         Ok(())
     }
 
-    /// A file that stays behind is removed at the next start.
+    /// Removes a run file. If that fails, the next startup removes it.
     async fn remove(&self, name: &str) {
         if let Err(error) = self.disk.remove_file(&join(&self.directory, name)).await
             && error.kind() != io::ErrorKind::NotFound
@@ -295,7 +298,7 @@ impl Saver {
         }
     }
 
-    /// Writes the runs that are in memory alone.
+    /// Writes the runs that exist only in memory.
     async fn write_runs(&self) -> io::Result<()> {
         for (number, entries) in self.index.unwritten() {
             let mut writer = self.create(number, entries.len() as u64).await?;
@@ -310,7 +313,7 @@ impl Saver {
     async fn create(&self, number: u64, len: u64) -> io::Result<Writer> {
         self.disk.create_dir(&self.directory).await?;
         let path = join(&self.directory, &run_name(number));
-        // A try that failed may have left it.
+        // A failed earlier attempt may have left the file behind.
         match self.disk.remove_file(&path).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -318,8 +321,8 @@ impl Saver {
         Writer::create(&self.disk, &path, len).await
     }
 
-    /// Merges the smaller half of the runs when there are too many. Gives the numbers of those that
-    /// are obsolete once a manifest without them is written.
+    /// Merges the smaller half of the runs if there are too many. Returns the numbers of the input
+    /// runs, whose files can be removed once a manifest without them is written.
     async fn merge(&self) -> io::Result<Vec<u64>> {
         let Some((number, inputs)) = self.index.to_merge() else { return Ok(Vec::new()) };
         let numbers: Vec<u64> = inputs.iter().map(|(number, _)| *number).collect();

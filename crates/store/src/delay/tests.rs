@@ -1,4 +1,4 @@
-//! The index against a list of everything that was ever parked: any order of sends, deliveries,
+//! Tests the delay index against a naive model, with random sequences of sends, deliveries,
 //! failures, saves, merges and crashes.
 
 use std::collections::BTreeMap;
@@ -11,17 +11,18 @@ use sim::World;
 
 use super::{Entry, Event, EverDelayed, Saver, open};
 
-/// So few in memory that runs are made all the time: a save leaves at most two of them loose.
+/// A memory limit low enough to create runs constantly. A save leaves at most two entries outside
+/// runs.
 const IN_MEMORY_MAX: u64 = 512;
-/// The length of a record in this log.
+/// The length of every record in the model's log.
 const RECORD_LEN: u64 = 10;
 
-/// A log of what records change, and the naive index: who waits until when.
+/// A log of index events, and a naive map of the pending messages to compare the index with.
 struct Model {
     log: Vec<Event>,
     waiting: BTreeMap<u64, Entry>,
     saver: Saver,
-    /// How much of the log was dispatched in this life.
+    /// The number of log events applied to the index so far.
     dispatched: usize,
     flushed: Watermark,
     now_ms: u64,
@@ -81,7 +82,7 @@ impl Model {
         self.append(Event::Parked(entry));
     }
 
-    /// Takes what is due and delivers it, but for what fails or is put back.
+    /// Takes the due messages and delivers them, putting some back at random.
     fn deliver(&mut self, rng: &Rng) {
         let (now, index) = (Monotonic(Duration::ZERO), self.saver.index().clone());
         let max = 1 + rng.below(300) as usize;
@@ -128,7 +129,8 @@ fn it_hands_out_what_a_naive_index_does_through_any_crash() {
                         model = Model::start(&disk, model.log, model.now_ms).await;
                     }
                 }
-                // Whoever delivers has begun, and a delivery is known before the next.
+                // Like the delivery task, ensure that a manifest exists. Also dispatch each
+                // delivery before the next step.
                 model.dispatch();
                 model.saver.begin().await.expect("the disk is well");
             }

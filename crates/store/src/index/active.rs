@@ -1,8 +1,9 @@
-//! The file that entries go to: its slots live in memory, its entries in the file.
+//! The IndexFile that receives new entries. Its hash slots are kept in memory and its entries in
+//! the file.
 //!
-//! A chain's head changes with every entry, anywhere in the table, so the table is kept in memory
-//! and the file's own slots follow: some pages at each sync, the rest when the file is full or the
-//! store ends. They are derived from the entries, and after a crash they are made from them again.
+//! Every entry updates a slot at a random position, so the slot table is written back lazily: a few
+//! pages at each fsync, and the rest when the file is full or the store shuts down. The slots are
+//! derived from the entries and are rebuilt from them after a crash.
 
 use std::io;
 
@@ -11,39 +12,39 @@ use runtime::SegmentFile;
 use super::format::{ENTRY_LEN, Entry, Header, SLOT_LEN, Shape};
 use super::key::Key;
 
-/// Slots that are written back together.
+/// The number of slots in a page, the unit of write-back.
 const PAGE_SLOTS: u32 = 1024;
-/// The bytes of those.
+/// The length of a page of slots in bytes.
 const PAGE_LEN: usize = PAGE_SLOTS as usize * SLOT_LEN as usize;
 const ZEROS: [u8; PAGE_LEN] = [0; PAGE_LEN];
-/// Bytes of entries that are read at once.
+/// The number of entry bytes read at a time.
 const READ_LEN: u64 = 1 << 20;
 
-/// The newest file, which is not full.
+/// The newest IndexFile, which is not full yet.
 pub(super) struct Active {
-    /// Its name.
+    /// The file's name as a number.
     pub(super) name: u64,
-    /// Its bytes.
     pub(super) file: SegmentFile,
-    /// What it will say about itself.
+    /// The current header, which may not be written yet.
     pub(super) header: Header,
     shape: Shape,
-    /// The newest entry of each chain. Zeros that are never touched take no memory.
+    /// The number of the newest entry in each hash chain. Zero pages that are never touched use no
+    /// memory.
     slots: Vec<u32>,
-    /// Which pages of slots the file does not hold yet.
+    /// Which pages of slots have changes that are not in the file yet.
     stale: Vec<bool>,
-    /// The page that is looked at first when some are written back, so that each has its turn.
+    /// The page at which the next write-back starts, so that pages are written round-robin.
     turn: usize,
 }
 
 impl Active {
-    /// A new file of zeros.
+    /// Wraps a newly created, zero-filled file.
     pub(super) fn new(name: u64, file: SegmentFile, shape: Shape) -> Self {
         Self::reusing(Vec::new(), name, file, shape)
     }
 
-    /// The same with the table of the file before, if there was one. The allocator would keep a freed table in
-    /// memory, one for each thread that ever began a file.
+    /// Like [`Active::new`], but reuses the previous file's slot table if there is one. The
+    /// allocator would otherwise retain one freed table for every thread that ever started a file.
     pub(super) fn reusing(mut slots: Vec<u32>, name: u64, file: SegmentFile, shape: Shape) -> Self {
         if slots.len() == shape.slots as usize {
             slots.fill(0);
@@ -54,15 +55,16 @@ impl Active {
         Self { name, file, header: Header::EMPTY, shape, slots, stale, turn: 0 }
     }
 
-    /// Its table, for the next file.
+    /// Returns the slot table for reuse by the next file.
     pub(super) fn into_slots(self) -> Vec<u32> {
         self.slots
     }
 
-    /// The file as a clean end left it: its slots are believed. `None` when one of them cannot be.
+    /// Loads a file after a graceful shutdown, trusting its slots. Returns `None` if a slot refers
+    /// to an entry that does not exist.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the file cannot be read.
     pub(super) fn load(
         name: u64,
         file: SegmentFile,
@@ -73,7 +75,7 @@ impl Active {
         let table = active.file.slice(shape.slot_at(0), shape.entry_at(0) - shape.slot_at(0))?;
         let pages = active.slots.chunks_mut(PAGE_SLOTS as usize);
         for (slots, bytes) in pages.zip(table.chunks(PAGE_LEN)) {
-            // Most of them, unless the file is nearly full: there are as many slots in an empty one.
+            // Skip pages of zeros, which are the majority unless the file is nearly full.
             if *bytes == ZEROS[..bytes.len()] {
                 continue;
             }
@@ -87,11 +89,12 @@ impl Active {
         Ok(Some(active))
     }
 
-    /// The file as a crash left it: entries below `header.count` are durable, all else is made from
-    /// them. `None` when they are not what was written, or are not all of records before `limit`.
+    /// Loads a file after a crash and rebuilds its slots from the durable entries below
+    /// `header.count`. Returns `None` if an entry is corrupt or points to a record at or after
+    /// `limit`.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the file cannot be read.
     pub(super) fn rebuild(
         name: u64,
         file: SegmentFile,
@@ -119,21 +122,20 @@ impl Active {
         if header.count > 1 {
             active.header.end_physical = last;
         }
-        // The file's own slots may be of any moment.
+        // The slots in the file may be from any point in time, so all pages must be written back.
         active.stale.fill(true);
         Ok(Some(active))
     }
 
-    /// The newest entry of the chain that holds this hash, 0 for none.
+    /// Returns the number of the newest entry in the chain for `hash`, or 0 if the chain is empty.
     pub(super) fn newest(&self, hash: u32) -> u32 {
         self.slots[self.shape.slot_of(hash) as usize]
     }
 
-    /// Appends the first of `keys`, as many as fit, in one write; gives how many. After an error
-    /// none is there.
+    /// Appends as many of `keys` as fit, in one write. Returns the number appended.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the write fails. No key has been added in that case.
     pub(super) fn append(&mut self, keys: &[Key]) -> io::Result<usize> {
         let room = (self.shape.entries.saturating_sub(self.header.count)) as usize;
         let keys = &keys[..keys.len().min(room)];
@@ -146,7 +148,8 @@ impl Active {
             let entry = Entry { hash: key.hash, physical: key.physical, seconds, previous };
             bytes.extend_from_slice(&entry.encode());
         }
-        // The begin time must stand before anything is measured from it.
+        // Write the header before the first entry, because entry times are relative to its begin
+        // time.
         let begun = if before.count <= 1 { self.write_header() } else { Ok(()) };
         let at = self.shape.entry_at(before.count);
         if let Err(error) = begun.and_then(|()| self.file.write_at(at, &[&bytes])) {
@@ -160,7 +163,7 @@ impl Active {
         Ok(keys.len())
     }
 
-    /// Makes an entry the newest of its chain; gives the one that was.
+    /// Makes entry `number` the head of its hash chain. Returns the previous head.
     fn link(&mut self, hash: u32, number: u32) -> u32 {
         let slot = self.shape.slot_of(hash);
         let previous = std::mem::replace(&mut self.slots[slot as usize], number);
@@ -172,15 +175,15 @@ impl Active {
     /// Writes the header.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the write fails.
     pub(super) fn write_header(&self) -> io::Result<()> {
         self.file.write_at(0, &[&self.header.encode()])
     }
 
-    /// Writes up to `pages_max` pages of slots that the file does not hold yet.
+    /// Writes back up to `pages_max` dirty pages of slots.
     ///
     /// # Errors
-    /// What the disk says; what is not written stays to be.
+    /// Returns an error if a write fails. The unwritten pages stay dirty.
     pub(super) fn write_slots(&mut self, pages_max: usize) -> io::Result<()> {
         let (count, mut written) = (self.stale.len(), 0);
         let mut page_bytes = [0; PAGE_LEN];

@@ -1,4 +1,4 @@
-//! The bytes of an IndexFile: header, slots, entries (RocketMQ 4.9, big-endian).
+//! The IndexFile format: header, slots and entries (RocketMQ 4.9, big-endian).
 //!
 //! ```text
 //! header 40: begin time 8 │ end time 8 │ begin offset 8 │ end offset 8 │ slots used 4 │ count 4
@@ -15,56 +15,56 @@ pub(super) const SLOT_LEN: u64 = 4;
 /// The length of an entry in bytes.
 pub(super) const ENTRY_LEN: u64 = 20;
 
-/// How many slots and entries a file has.
+/// The number of slots and entries in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Shape {
-    /// Slots of the hash table.
+    /// The number of hash slots.
     pub(super) slots: u32,
-    /// Entries, the unused one with number 0 included.
+    /// The number of entries, including the unused entry 0.
     pub(super) entries: u32,
 }
 
 impl Shape {
-    /// The length of a file in bytes.
+    /// Returns the length of a file in bytes.
     pub(super) fn file_len(self) -> u64 {
         self.entry_at(self.entries)
     }
 
-    /// Where a slot stands.
+    /// Returns the file position of a slot.
     pub(super) fn slot_at(self, slot: u32) -> u64 {
         HEADER_LEN + u64::from(slot) * SLOT_LEN
     }
 
-    /// Where an entry stands.
+    /// Returns the file position of an entry.
     pub(super) fn entry_at(self, number: u32) -> u64 {
         self.slot_at(self.slots) + u64::from(number) * ENTRY_LEN
     }
 
-    /// The slot of a key.
+    /// Returns the slot for a key hash.
     pub(super) fn slot_of(self, hash: u32) -> u32 {
         hash % self.slots
     }
 }
 
-/// What a file says about itself.
+/// The header of an IndexFile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// When the message of the first entry was stored, in ms.
+    /// The store time of the first entry's message, in ms.
     pub(super) begin_timestamp: u64,
-    /// When the message of the last entry was stored, in ms.
+    /// The store time of the last entry's message, in ms.
     pub(super) end_timestamp: u64,
-    /// Where the record of the first entry stands in the CommitLog.
+    /// The log offset of the first entry's record.
     pub(super) begin_physical: u64,
-    /// Where the record of the last entry stands.
+    /// The log offset of the last entry's record.
     pub(super) end_physical: u64,
-    /// How many slots have a chain.
+    /// The number of non-empty slots.
     pub(super) slots_used: u32,
     /// The number of the next entry.
     pub(super) count: u32,
 }
 
 impl Header {
-    /// That of a file without entries.
+    /// The header of an empty file.
     pub(super) const EMPTY: Header = Header {
         begin_timestamp: 0,
         end_timestamp: 0,
@@ -74,7 +74,7 @@ impl Header {
         count: 1,
     };
 
-    /// Its bytes.
+    /// Encodes the header.
     pub(super) fn encode(&self) -> [u8; HEADER_LEN as usize] {
         let mut bytes = [0; HEADER_LEN as usize];
         bytes[0..8].copy_from_slice(&self.begin_timestamp.to_be_bytes());
@@ -86,7 +86,7 @@ impl Header {
         bytes
     }
 
-    /// The header of these bytes. A count of 0, which RocketMQ writes for nothing, is one of 1.
+    /// Decodes a header. A count of 0, which RocketMQ writes for an empty file, is read as 1.
     pub(super) fn decode(bytes: &[u8; HEADER_LEN as usize]) -> Self {
         let long = |at: usize| bytes[at..at + 8].iter().fold(0, |n, b| n << 8 | u64::from(*b));
         let int = |at: usize| bytes[at..at + 4].iter().fold(0, |n, b| n << 8 | u32::from(*b));
@@ -100,12 +100,13 @@ impl Header {
         }
     }
 
-    /// Whether no entry fits any more.
+    /// Returns true if the file has no space for another entry.
     pub(super) fn is_full(&self, shape: Shape) -> bool {
         self.count >= shape.entries
     }
 
-    /// Takes the next entry's message in; gives the seconds that its entry says.
+    /// Updates the header for a new entry. Returns the entry's time, in seconds since the begin
+    /// time.
     pub(super) fn take(&mut self, physical: u64, store_timestamp: u64) -> u32 {
         if self.count <= 1 {
             self.begin_physical = physical;
@@ -114,27 +115,27 @@ impl Header {
         self.end_physical = physical;
         self.end_timestamp = store_timestamp;
         self.count += 1;
-        // A clock that stepped back gives 0, as in RocketMQ.
+        // If the clock stepped back, this is 0, as in RocketMQ.
         let seconds = store_timestamp.saturating_sub(self.begin_timestamp) / 1000;
         seconds.min(i32::MAX as u64) as u32
     }
 }
 
-/// One entry: a key of one message.
+/// An index entry for one key of one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// See [`key_hash`](super::key::key_hash).
     pub(super) hash: u32,
-    /// Where the record stands in the CommitLog.
+    /// The log offset of the record.
     pub(super) physical: u64,
-    /// When it was stored: seconds since the file's begin time.
+    /// The store time, in seconds since the file's begin time.
     pub(super) seconds: u32,
-    /// The next older entry of the same slot, 0 for none.
+    /// The number of the previous entry in the same slot, or 0 if there is none.
     pub(super) previous: u32,
 }
 
 impl Entry {
-    /// Its bytes.
+    /// Encodes the entry.
     pub(super) fn encode(&self) -> [u8; ENTRY_LEN as usize] {
         let mut bytes = [0; ENTRY_LEN as usize];
         bytes[0..4].copy_from_slice(&self.hash.to_be_bytes());
@@ -144,7 +145,7 @@ impl Entry {
         bytes
     }
 
-    /// The entry of these bytes, whatever they are.
+    /// Decodes an entry without validating it.
     pub(super) fn decode(bytes: &[u8; ENTRY_LEN as usize]) -> Self {
         let int = |at: usize| bytes[at..at + 4].iter().fold(0, |n, b| n << 8 | u32::from(*b));
         Self {

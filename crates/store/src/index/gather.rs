@@ -1,4 +1,5 @@
-//! The keys that dispatch collects: shown chunk by chunk, committed many at a time.
+//! Collects message keys during dispatch. Keys are published after each chunk and written in
+//! batches.
 
 use std::io;
 use std::sync::Arc;
@@ -10,35 +11,35 @@ use super::key::{Key, hash_below, keys_among, prefix_hash};
 use super::set::Index;
 use crate::checkpoint::IndexMark;
 
-/// So many keys are gathered, 24 bytes each, and those of one more record, before they are written. A
-/// record can have thousands.
+/// The number of buffered keys (24 bytes each) that forces a write. The limit can be exceeded by
+/// the keys of one record, which may number in the thousands.
 const KEYS_GATHERED_MAX: usize = 256 << 10;
 
-/// Dispatch's end of the index.
+/// The interface through which dispatch adds keys to the index.
 pub(crate) struct Gather {
     index: Arc<Index>,
-    /// Not shown yet.
+    /// The keys that are not published yet.
     keys: Vec<Key>,
-    /// How many are shown and not committed, at most.
+    /// An upper bound on the number of keys that are published but not written.
     unwritten: usize,
-    /// The topic of the last record and the hash that its keys go onto: messages of one topic tend
-    /// to follow each other.
+    /// The last record's topic and its cached prefix hash. Consecutive messages often have the same
+    /// topic.
     topic: String,
     prefix: i32,
-    /// The keys of records before this offset were taken or are there.
+    /// The keys of records below this log offset are already collected or indexed.
     next: u64,
 }
 
 impl Gather {
-    /// An end without anything collected.
+    /// Creates an empty collector.
     pub(crate) fn new(index: Arc<Index>) -> Self {
         let next = index.start();
         let (keys, topic) = (Vec::new(), String::new());
         Self { index, keys, unwritten: 0, topic, prefix: prefix_hash(""), next }
     }
 
-    /// Collects the keys of a record, unless the index has them; `found` are the values of its
-    /// properties UNIQ_KEY and KEYS.
+    /// Collects the keys of a record unless they are already indexed. `found` contains the values
+    /// of its UNIQ_KEY and KEYS properties.
     pub(crate) fn put<'a>(&mut self, view: &View<'a>, found: [Option<&'a [u8]>; 2]) {
         let physical = view.physical_offset.0;
         if physical < self.next || !self.index.is_enabled() {
@@ -58,23 +59,23 @@ impl Gather {
         });
     }
 
-    /// Whether no more may be gathered before it is committed.
+    /// Returns true if the keys must be written before more are collected.
     pub(crate) fn has_enough(&self) -> bool {
         self.unwritten + self.keys.len() >= KEYS_GATHERED_MAX
     }
 
-    /// Lets lookups find what was collected.
+    /// Makes the collected keys visible to queries.
     pub(crate) fn show(&mut self) {
         if !self.keys.is_empty() {
             self.unwritten = self.index.show(&mut self.keys);
         }
     }
 
-    /// Commits what was collected, and what an earlier try left. Gives what a checkpoint may say
-    /// of it once it is synced.
+    /// Writes the collected keys, including any left over from a failed attempt. Returns the index
+    /// state that a checkpoint may record after the next fsync.
     ///
     /// # Errors
-    /// What the disk says; to be tried again.
+    /// Returns an error if a write fails. The call can be retried.
     pub(crate) async fn commit(&mut self) -> io::Result<IndexMark> {
         self.show();
         let max = KEYS_GATHERED_MAX + property::LEN_MAX;

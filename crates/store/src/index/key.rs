@@ -1,9 +1,9 @@
-//! The keys of a message, and what the index keeps of each.
+//! Extracts and hashes the keys of a message.
 
 use message::record::View;
 use message::{TransactionType, java_hash, java_hash_onto, property};
 
-/// Separates the words of the property KEYS, as in RocketMQ.
+/// The separator between keys in the KEYS property, as in RocketMQ.
 const SEPARATOR: u8 = b' ';
 
 /// One key of one message, to be indexed.
@@ -11,35 +11,35 @@ const SEPARATOR: u8 = b' ';
 pub(super) struct Key {
     /// See [`key_hash`].
     pub(super) hash: u32,
-    /// Where the record stands in the CommitLog.
+    /// The log offset of the record.
     pub(super) physical: u64,
-    /// When it was stored, in ms.
+    /// The store time in ms.
     pub(super) store_timestamp: u64,
 }
 
-/// What the index keeps of a key: Java's `abs(hashCode)` of `topic#key`, where the one value
-/// without an absolute one is 0.
+/// Returns the hash that the index stores for a key: the absolute value of Java's `hashCode` of
+/// `topic#key`. `i32::MIN`, which has no absolute value, maps to 0.
 pub(super) fn key_hash(topic: &str, key: &[u8]) -> u32 {
     hash_below(prefix_hash(topic), key)
 }
 
-/// The hash of `topic#`, onto which that of a key goes.
+/// Returns the Java hash of `topic#`, from which the hashes of the topic's keys continue.
 pub(super) fn prefix_hash(topic: &str) -> i32 {
     java_hash_onto(java_hash(topic), b"#")
 }
 
-/// [`key_hash`], of a topic whose [`prefix_hash`] is known.
+/// Computes [`key_hash`] from the topic's precomputed [`prefix_hash`].
 pub(super) fn hash_below(prefix: i32, key: &[u8]) -> u32 {
     java_hash_onto(prefix, key).checked_abs().unwrap_or(0) as u32
 }
 
-/// The keys by which a record is found, in the order of their entries: the unique key, then each
-/// word of KEYS. A rollback is found by none.
+/// Returns the keys of a record in index order: the unique key, then each word of KEYS. A rollback
+/// record has no keys.
 pub(super) fn keys_of<'a>(view: &View<'a>) -> impl Iterator<Item = &'a [u8]> {
     keys_among(view, property::find_all(view.properties, [property::UNIQ_KEY, property::KEYS]))
 }
 
-/// [`keys_of`] a record whose properties UNIQ_KEY and KEYS were looked up.
+/// Like [`keys_of`], but takes the already extracted UNIQ_KEY and KEYS properties.
 pub(super) fn keys_among<'a>(
     view: &View<'a>,
     found: [Option<&'a [u8]>; 2],
@@ -50,7 +50,7 @@ pub(super) fn keys_among<'a>(
     unique.into_iter().chain(words.filter(|word| !word.is_empty()))
 }
 
-/// Whether a record is found by this key of this topic.
+/// Returns true if the record belongs to `topic` and has `key`.
 pub(super) fn has_key(view: &View<'_>, topic: &str, key: &[u8]) -> bool {
     view.topic == topic && keys_of(view).any(|own| own == key)
 }

@@ -1,13 +1,14 @@
-//! The IndexFiles: messages by key, in RocketMQ's format.
+//! The key index: IndexFiles in RocketMQ's format, for looking up messages by key.
 //!
 //! ```text
-//! dispatch ──► Gather ──commit──► Index ──► newest file   (slots in memory, entries in the file)
-//!                                   │
-//!              query ◄──────────────┴─────► older files   (all on the disk)
+//! dispatch ──► KeyCollector ──commit──► Index ──► newest file   (slots in memory, entries on disk)
+//!                                         │
+//!                    query ◄──────────────┴─────► older files   (entirely on disk)
 //! ```
 //!
-//! *Invariant:* a key is found no earlier than its message is visible, and everything found is read
-//! from the log and compared. Entries are derived: what is damaged is made anew from the log.
+//! *Invariant:* a key is never found before its message is visible, and every match is read from
+//! the log and compared with the key. The index is derived data, so corrupt files are rebuilt from
+//! the log.
 
 mod active;
 mod format;

@@ -1,16 +1,18 @@
-//! Names of IndexFiles: the local time of creation as `yyyyMMddHHmmssSSS`, held as a number.
+//! IndexFile names: the local creation time as `yyyyMMddHHmmssSSS`, represented as a number.
 //!
-//! RocketMQ sorts the files by name, so a clock that steps back (or daylight saving that ends)
-//! would put a new file before an older one. Here a name is always greater than the last.
+//! RocketMQ sorts the files by name, so a backward clock step or the end of daylight saving time
+//! would order a new file before an older one. Here each name is always greater than the previous
+//! one.
 
 use message::calendar::{self, DAY_MS};
 
-/// The digits of a name.
+/// The number of digits in a name.
 const DIGITS: usize = 17;
-/// The last moment with a year of four digits: 9999-12-31T23:59:59.999.
+/// The latest time with a four-digit year: 9999-12-31T23:59:59.999.
 const LOCAL_MS_MAX: u64 = 253_402_300_799_999;
 
-/// The name of a file made at `local_ms`, behind the file called `last` (0 for none).
+/// Returns the name for a file created at `local_ms`. It is greater than `last`, the previous
+/// file's name (0 if there is none).
 pub(super) fn next(local_ms: u64, last: u64) -> u64 {
     let now = of_time(local_ms);
     if now > last {
@@ -18,23 +20,23 @@ pub(super) fn next(local_ms: u64, last: u64) -> u64 {
     }
     match to_time(last) {
         Some(time) => of_time(time + 1).max(last + 1),
-        // Not the name of a moment; somebody else made it up.
+        // The previous name is not a valid time, so another program must have chosen it.
         None => last + 1,
     }
 }
 
-/// The file name of a number.
+/// Formats a name as a file name.
 pub(super) fn text(name: u64) -> String {
     format!("{name:0DIGITS$}")
 }
 
-/// The number of a file name, if it is one.
+/// Parses a file name. Returns `None` if it is not the name of an IndexFile.
 pub(super) fn parse(text: &str) -> Option<u64> {
     let digits = text.len() == DIGITS && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok()).flatten()
 }
 
-/// The name of a moment of local time.
+/// Converts a local time to a name.
 fn of_time(local_ms: u64) -> u64 {
     let local_ms = local_ms.min(LOCAL_MS_MAX);
     let (year, month, day) = calendar::date(local_ms / DAY_MS);
@@ -45,14 +47,14 @@ fn of_time(local_ms: u64) -> u64 {
     pairs.iter().fold(year, |name, pair| name * 100 + pair) * 1000 + ms
 }
 
-/// The moment of local time that a name stands for, if it stands for one.
+/// Converts a name to a local time. Returns `None` if it is not a valid time.
 fn to_time(name: u64) -> Option<u64> {
     let (ms, rest) = (name % 1000, name / 1000);
     let pair = |at: u32| rest / 100u64.pow(at) % 100;
     let [second, minute, hour, day, month] = [0, 1, 2, 3, 4].map(pair);
     let days = calendar::days(rest / 10_000_000_000, month, day)?;
     let time = days * DAY_MS + ((hour * 60 + minute) * 60 + second) * 1000 + ms;
-    // Hours beyond 23 and days beyond the month's end come back as another name.
+    // An out-of-range hour or day does not survive the round trip.
     (of_time(time) == name).then_some(time)
 }
 

@@ -1,7 +1,8 @@
-//! Opening the IndexFiles: keep what can be trusted, remove the rest, say where to index again.
+//! Recovers the key index: keeps the trustworthy files, removes the rest, and determines where
+//! reindexing starts.
 //!
-//! The index is derived from the log. So whatever is wrong with a file, short, damaged or missing,
-//! is reported, and the file and all behind it are made anew; it never keeps a store from opening.
+//! The index is derived from the log. A short, corrupt or missing file is therefore logged and
+//! rebuilt, together with all later files. It never prevents the store from opening.
 
 use std::io;
 
@@ -20,27 +21,28 @@ use crate::config::StoreConfig;
 use crate::layout::join;
 use crate::segment_set::SegmentSet;
 
-/// How much of the log is read to see whether a file is missing before another, in bytes. Where
-/// so much of it has no key at all, nothing is taken for missing.
+/// The maximum number of log bytes scanned to detect a missing file. If that many bytes contain no
+/// key, no file is assumed to be missing.
 const GAP_LEN_MAX: u64 = 64 << 20;
 
-/// What the rest of recovery knows.
+/// The results of log recovery that index recovery needs.
 pub(crate) struct Claim<'a> {
-    /// What our checkpoint says; `None` when there is none of ours.
+    /// hotfire's checkpoint, if there is a valid one.
     pub(crate) checkpoint: Option<&'a Checkpoint>,
-    /// RocketMQ's `indexMsgTimestamp`: files that end later are not vouched for by it.
+    /// RocketMQ's `indexMsgTimestamp`. RocketMQ's checkpoint does not cover files that end later.
     pub(crate) index_timestamp: u64,
-    /// Whether records were cut off that the files may lead to: none is kept then.
+    /// Whether the log was truncated below the checkpoint. All files are then discarded, because
+    /// they may point to truncated records.
     pub(crate) is_cut: bool,
-    /// Whether the last process ended without saying so.
+    /// Whether the previous process ended without a graceful shutdown.
     pub(crate) unclean: bool,
-    /// The log, of which `first .. end` is stored.
+    /// The log's segments.
     pub(crate) log: &'a SegmentSet,
-    /// Its end.
+    /// The end offset of the log.
     pub(crate) end: u64,
 }
 
-/// The files that are kept, while they are looked at one by one.
+/// The state of index recovery while it validates the files one by one.
 struct Opening<'a> {
     disk: &'a Disk,
     directory: &'a str,
@@ -49,11 +51,11 @@ struct Opening<'a> {
     state: State,
 }
 
-/// Opens the index. Gives it and the offset of the log from which records must be indexed again:
-/// `u64::MAX` when there is no index.
+/// Opens the index. Returns it with the log offset from which records must be reindexed, which is
+/// `u64::MAX` if indexing is disabled.
 ///
 /// # Errors
-/// What the disk says.
+/// Returns an error if an I/O operation fails.
 pub(crate) async fn open(
     (disk, clock): (&Disk, &Clock),
     directory: String,
@@ -74,14 +76,15 @@ pub(crate) async fn open(
 }
 
 impl Opening<'_> {
-    /// Keeps what can be trusted; gives the offset from which records must be indexed again.
+    /// Recovers an enabled index. Returns the log offset from which records must be reindexed.
     async fn enabled(&mut self, names: &[u64]) -> io::Result<u64> {
         let first = self.claim.log.first().map_or(0, |segment| segment.base);
         let mut kept = if self.claim.is_cut { 0 } else { self.keep(names).await? };
         let vouched = self.claim.checkpoint.filter(|_| self.is_whole(&names[..kept]));
         let (last, behind) = self.last_end().unwrap_or((first, first));
         let (mut from, mut start) = match vouched {
-            // While queues are filled again, dispatch is behind what the index has.
+            // While queues are being rebuilt, the checkpoint can lag behind the contents of the
+            // index.
             Some(page) => (page.durable_to, page.durable_to.max(behind)),
             None => (last, behind),
         };
@@ -96,9 +99,9 @@ impl Opening<'_> {
         Ok(from.max(first))
     }
 
-    /// There is to be no index. Files are left for a time when there is one again, but after an
-    /// unclean end only those that the checkpoint vouches for as a whole: by then nobody knows any
-    /// more that the newest is not.
+    /// Handles a disabled index. The files are kept in case indexing is enabled again. After an
+    /// unclean shutdown, only the files that the checkpoint covers completely are kept, because a
+    /// later startup could no longer detect that the newest file is incomplete.
     async fn disabled(&self, names: &[u64]) -> io::Result<u64> {
         if self.claim.unclean {
             let newest = self.mark().map_or(0, |mark| mark.file);
@@ -108,7 +111,7 @@ impl Opening<'_> {
         Ok(u64::MAX)
     }
 
-    /// The names of all files, oldest first.
+    /// Returns the names of all IndexFiles, oldest first.
     async fn names(&self) -> io::Result<Vec<u64>> {
         let mut names = Vec::new();
         for entry in self.disk.list(self.directory).await? {
@@ -120,12 +123,14 @@ impl Opening<'_> {
         Ok(names)
     }
 
-    /// What our checkpoint says of the index, if it says something. A count of 0 says nothing.
+    /// Returns the index state in hotfire's checkpoint, if any. A count of 0 means that none was
+    /// recorded.
     fn mark(&self) -> Option<IndexMark> {
         self.claim.checkpoint.map(|page| page.index).filter(|mark| mark.count > 0)
     }
 
-    /// Takes over the files up to the first that cannot be trusted; gives how many.
+    /// Loads the files up to the first one that cannot be trusted. Returns the number of files
+    /// kept.
     async fn keep(&mut self, names: &[u64]) -> io::Result<usize> {
         for (at, name) in names.iter().enumerate() {
             if !self.keep_one(*name, at + 1 == names.len()).await? {
@@ -135,14 +140,15 @@ impl Opening<'_> {
         Ok(names.len())
     }
 
-    /// Whether our checkpoint vouches for everything that it speaks of and all of it was kept.
+    /// Returns true if hotfire's checkpoint records the index and the file that it names is the
+    /// last one kept.
     fn is_whole(&self, kept: &[u64]) -> bool {
         self.mark().is_some_and(|mark| mark.file == kept.last().copied().unwrap_or(0))
     }
 
-    /// From where on records are missing, by what the kept files say: the last record that they
-    /// have, and the first offset at which one may be missing. The last record of a full file may
-    /// have keys that no longer fitted: it is indexed once more, as RocketMQ does.
+    /// Returns the log offset of the last record in the kept files, and the first offset whose keys
+    /// may be missing. The last record of a full file may have had keys that did not fit, so it is
+    /// indexed again, as in RocketMQ.
     fn last_end(&self) -> Option<(u64, u64)> {
         let active = self.state.active.as_ref().map(|active| active.header);
         match active.filter(|header| header.count > 1) {
@@ -155,8 +161,8 @@ impl Opening<'_> {
         self.state.full.values().next_back().map(|full| full.header)
     }
 
-    /// The record at this offset of the log, if one starts there. What cannot be read is unknown,
-    /// and neither there nor missing.
+    /// Returns the record that starts at log offset `offset`, if any. An I/O error is propagated,
+    /// because it does not show whether the record exists.
     fn record(&self, offset: u64) -> io::Result<Option<Bytes>> {
         let Some(segment) = self.claim.log.find(offset) else { return Ok(None) };
         match record_at(&segment, offset) {
@@ -166,15 +172,17 @@ impl Opening<'_> {
         }
     }
 
-    /// Whether records with keys stand between what is kept and a file: another one is missing.
+    /// Returns true if records with keys lie between the kept files and the file with `header`,
+    /// which means that a file is missing.
     fn is_gap_before(&self, header: &Header) -> io::Result<bool> {
         let kept = self.last_full().map(|header| header.end_physical);
         let keyed = self.first_keyed(kept)?;
         Ok(header.count > 1 && keyed.is_some_and(|keyed| keyed < header.begin_physical))
     }
 
-    /// The first record with keys, behind the record at `last` if that is stored; `None` when it is
-    /// far.
+    /// Returns the offset of the first record with keys after the record at `last`, or from the
+    /// start of the log if `last` is no longer stored. Returns `None` if there is none within
+    /// [`GAP_LEN_MAX`] bytes.
     fn first_keyed(&self, last: Option<u64>) -> io::Result<Option<u64>> {
         let Some(first) = self.claim.log.first().map(|segment| segment.base) else {
             return Ok(None);
@@ -201,7 +209,7 @@ impl Opening<'_> {
         Ok(None)
     }
 
-    /// Takes a file over, if it can be trusted.
+    /// Loads one file if it can be trusted. Returns true if it was kept.
     async fn keep_one(&mut self, name: u64, is_newest: bool) -> io::Result<bool> {
         let Some((file, mut header)) = self.head(name).await? else { return Ok(false) };
         let is_vouched = match self.mark() {
@@ -221,7 +229,8 @@ impl Opening<'_> {
             return Ok(true);
         }
         if !is_newest {
-            // Such as one of zeros, whose end lies before every time: the power took its bytes.
+            // This catches a file that a power loss left zero-filled, whose end time of 0 passes
+            // the check above.
             tracing::error!(self.directory, name, "an IndexFile that another follows is not full");
             return Ok(false);
         }
@@ -233,7 +242,7 @@ impl Opening<'_> {
         Ok(self.go_on_with(name, active))
     }
 
-    /// Takes over the file that our checkpoint ends in.
+    /// Loads the file that hotfire's checkpoint names as the newest.
     fn keep_marked(&mut self, name: u64, file: SegmentFile, header: Header) -> io::Result<bool> {
         let clean = !self.claim.unclean;
         let loaded = match clean {
@@ -256,7 +265,8 @@ impl Opening<'_> {
         self.state.active.is_some()
     }
 
-    /// The file with the store time of its last entry, which a crash may have left at another.
+    /// Corrects the header's end time from the last entry's record, because a crash may have left a
+    /// different value.
     fn ended(&self, mut active: Active) -> io::Result<Active> {
         let record = self.record(active.header.end_physical)?;
         let stored = record.and_then(|r| View::parse(&r).ok().map(|view| view.store_timestamp));
@@ -266,7 +276,8 @@ impl Opening<'_> {
         Ok(active)
     }
 
-    /// A file and its header, if both can be what they say.
+    /// Opens a file and reads its header. Returns `None` if the length or header is invalid, or if
+    /// a file is missing before this one.
     async fn head(&self, name: u64) -> io::Result<Option<(SegmentFile, Header)>> {
         let path = join(self.directory, &name::text(name));
         let file = self.disk.open_sparse(&path).await?;
@@ -293,7 +304,7 @@ impl Opening<'_> {
         Ok(sound.filter(|_| !gap).map(|header| (file, header)))
     }
 
-    /// Removes files, newest first, each durably before the next.
+    /// Removes files, newest first. Each removal is durable before the next.
     async fn remove(&self, names: &[u64]) -> io::Result<()> {
         for name in names.iter().rev() {
             tracing::warn!(self.directory, name, "removed an IndexFile; it is made anew");
@@ -304,7 +315,7 @@ impl Opening<'_> {
     }
 }
 
-/// The error of a read of the log, with its place.
+/// Adds the log offset to the error of a failed log read.
 fn unread(offset: u64, error: &io::Error) -> io::Error {
     let what = format!("offset {offset} of the CommitLog cannot be read: {error}");
     io::Error::new(error.kind(), what)

@@ -1,4 +1,4 @@
-//! Looking messages up by key.
+//! Looks up messages by key.
 
 use std::io;
 
@@ -13,79 +13,79 @@ use crate::commit_log::CommitLog;
 use crate::error::ReadError;
 use crate::search::meant_at;
 
-/// The most messages in one answer: RocketMQ's `maxMsgsNumBatch`.
+/// The maximum number of messages in a query result. RocketMQ's `maxMsgsNumBatch`.
 pub const QUERY_COUNT_MAX: usize = 64;
-/// The most entries that one lookup reads. A chain of a full file has four on average; one that
-/// is longer than this belongs to a key of very many messages, asked for at an old time.
+/// The maximum number of entries that one lookup reads. A chain in a full file has four entries on
+/// average. This limit is only reached when a very common key is queried for an old time range.
 const QUERY_ENTRIES_MAX: u32 = 1 << 16;
-/// How far the clock is believed to have stepped back: entries so much older than what is asked
-/// for are still read, because records behind them may be younger than they.
+/// The largest backward clock step that a query tolerates. A scan continues this far past the start
+/// of the requested range, because earlier records may have later store times.
 const CLOCK_STEP_MS_MAX: u64 = 3_600_000;
-/// The most entries that are read when no clock is believed.
+/// The maximum number of entries read by the fallback lookup, which ignores store times.
 const UNTIMED_ENTRIES_MAX: u32 = 1 << 12;
 
-/// Which messages are looked for.
+/// A query for messages by key.
 #[derive(Clone, Copy, Debug)]
 pub struct QueryRequest<'a> {
     /// The topic.
     pub topic: &'a str,
-    /// A unique key or one word of KEYS.
+    /// A unique key, or one of the keys in the KEYS property.
     pub key: &'a str,
-    /// The most messages wanted; never more than [`QUERY_COUNT_MAX`].
+    /// The maximum number of messages to return. It is capped at [`QUERY_COUNT_MAX`].
     pub count_max: usize,
-    /// Not stored before this, in ms.
+    /// The earliest store time, in ms.
     pub begin_ms: u64,
-    /// Not stored after this, in ms. When nothing was stored between the two, messages that were
-    /// born between them are looked for: whoever asks goes by another clock than this broker's, or
-    /// this broker's was wrong.
+    /// The latest store time, in ms. If no match was stored in the range, the query falls back to
+    /// born times, because the client's clock may differ from the broker's or the broker's clock
+    /// may have been wrong.
     pub end_ms: u64,
 }
 
-/// What was found.
+/// The result of a query by key.
 #[derive(Clone, Debug, Default)]
 pub struct QueryResult {
-    /// Records, in the order of the log: the newest of those that match.
+    /// The newest matching records, in log order.
     pub messages: Vec<Bytes>,
-    /// Whether there may be more that match and are older: the lookup read as many entries as one
-    /// may, or found as many messages as were wanted.
+    /// Whether older matches may exist, because the lookup reached its entry limit or the requested
+    /// number of messages.
     pub cut_short: bool,
-    /// When the last message that is in the index was stored, in ms; 0 when none is.
+    /// The store time of the last indexed message in ms, or 0 if the index is empty.
     pub index_timestamp: u64,
-    /// Where its record stands in the CommitLog.
+    /// The log offset of the last indexed message.
     pub index_physical: u64,
 }
 
-/// One lookup under way.
+/// The state of one lookup.
 struct Lookup<'a> {
     log: &'a CommitLog,
     request: &'a QueryRequest<'a>,
     hash: u32,
-    /// Whether store times are believed: else a message counts by when it was born.
+    /// Whether the time range applies to store times. If false, it applies to born times.
     timed: bool,
     entries_left: u32,
-    /// Newest first.
+    /// The matching records and their log offsets, newest first.
     found: Vec<(u64, Bytes)>,
-    /// The newest record that cannot be compared because it is damaged.
+    /// The error for the newest candidate record that could not be compared because it is corrupt.
     damaged: Option<ReadError>,
 }
 
-/// Looks messages up: newest file first, each chain from its newest entry on. A record is read and
-/// compared before it is handed out, for different keys may have one hash.
+/// Looks up messages by key, newest first. Each candidate record is read and compared with the key,
+/// because different keys can have the same hash.
 pub(crate) async fn query(
     index: &Index,
     log: &CommitLog,
     request: &QueryRequest<'_>,
 ) -> Result<QueryResult, ReadError> {
-    // First, so that whatever lies before it is found.
+    // Read this first, so that the lookup covers everything up to the reported position.
     let (index_timestamp, index_physical) = index.last_update();
     let mut lookup = look(index, log, request, true).await?;
     if lookup.found.is_empty() && lookup.damaged.is_none() && request.is_bounded() {
-        // Scenario: 1. a producer's clock is an hour ahead, and so is the time in the message's id;
-        // 2. a client asks for the id, from that time on; 3. the message was stored before.
+        // Retry with born times. A client derives the start time from the message id, which uses
+        // the producer's clock. If that clock is ahead, the store time falls before the range.
         lookup = look(index, log, request, false).await?;
     }
     let cut_short = lookup.is_over();
-    // "Not there" would be a guess: it may be what was looked for.
+    // The corrupt record may be the requested one, so do not report that nothing was found.
     if let Some(damaged) = lookup.damaged.filter(|_| lookup.found.is_empty()) {
         return Err(damaged);
     }
@@ -95,7 +95,7 @@ pub(crate) async fn query(
     Ok(QueryResult { messages, cut_short, index_timestamp, index_physical })
 }
 
-/// Looks at the keys in memory, then walks along the chains of all files, the newest first.
+/// Searches the unwritten keys in memory, then the hash chain of each file, newest first.
 async fn look<'a>(
     index: &Index,
     log: &'a CommitLog,
@@ -117,19 +117,19 @@ async fn look<'a>(
 }
 
 impl QueryRequest<'_> {
-    /// Whether a message can lie outside the times asked for.
+    /// Returns true if the time range can exclude any message.
     fn is_bounded(&self) -> bool {
         self.begin_ms > 0 || self.end_ms < i64::MAX as u64
     }
 }
 
 impl Lookup<'_> {
-    /// Whether nothing more is to be read.
+    /// Returns true if the lookup has enough matches or has reached its entry limit.
     fn is_over(&self) -> bool {
         self.found.len() >= self.request.count_max.min(QUERY_COUNT_MAX) || self.entries_left == 0
     }
 
-    /// Looks at records whose keys are in no file yet.
+    /// Checks the candidate records whose keys have not been written to a file yet.
     async fn take_unwritten(&mut self, records: Vec<u64>) -> Result<(), ReadError> {
         for physical in records {
             if self.is_over() {
@@ -142,7 +142,7 @@ impl Lookup<'_> {
         Ok(())
     }
 
-    /// Walks along the chain of one file.
+    /// Follows the hash chain in one file.
     async fn walk(&mut self, head: &Head) -> Result<(), ReadError> {
         let header = &head.header;
         let begin = header.begin_timestamp;
@@ -164,7 +164,8 @@ impl Lookup<'_> {
             if self.timed && stored.saturating_add(CLOCK_STEP_MS_MAX) < self.request.begin_ms {
                 break;
             }
-            // Chains lead back in the file; one that does not would never end.
+            // A valid chain always points backwards. Stop at a corrupt link, which could loop
+            // forever.
             if entry.previous >= number {
                 break;
             }
@@ -173,7 +174,7 @@ impl Lookup<'_> {
         Ok(())
     }
 
-    /// Takes the record in, if it is one that is looked for.
+    /// Adds the record at `physical` to the results if it matches the query.
     async fn take(&mut self, physical: u64) -> Result<(), ReadError> {
         if self.found.iter().any(|(found, _)| *found == physical) {
             return Ok(());

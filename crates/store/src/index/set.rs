@@ -1,7 +1,7 @@
-//! The IndexFiles of a store: entries go to the newest, lookups read all.
+//! The set of IndexFiles of a store. New entries go to the newest file, and lookups read all files.
 //!
-//! *Invariant:* dispatch is the one writer. What it shows is found at once, in memory until it is committed,
-//! and is covered by a checkpoint only after [`Index::sync`].
+//! *Invariant:* dispatch is the only writer. A published key is found immediately, from memory
+//! until it is written. A checkpoint covers it only after [`Index::sync`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,70 +17,71 @@ use crate::checkpoint::IndexMark;
 use crate::layout::join;
 use crate::segment_set::RemoveError;
 
-/// Pages of slots that one sync writes back, 4 KiB each: the table of a busy broker is dirty
-/// everywhere, and to write all of it each second would cost more than the entries do.
+/// The number of 4 KiB slot pages written back per fsync. On a busy broker the whole slot table is
+/// dirty, and writing all of it every second would cost more than writing the entries.
 const SLOT_PAGES_AT_SYNC_MAX: usize = 64;
 
-/// For so many unwritten keys room is kept, 24 bytes each: what a busy broker has between two writes.
+/// The capacity retained for unwritten keys (24 bytes each). It is about what a busy broker
+/// collects between two writes.
 const UNWRITTEN_KEPT_MAX: usize = 32 << 10;
 
-/// The index of one open store.
+/// The key index of one open store.
 pub(crate) struct Index {
     disk: Disk,
     clock: Clock,
     directory: String,
-    /// What a new file is like; `None` when there is no index.
+    /// The dimensions of a new file, or `None` if indexing is disabled.
     shape: Option<Shape>,
     state: Mutex<State>,
 }
 
-/// What dispatch, lookups, the sync and the cleaner share.
+/// The state shared by dispatch, lookups, the checkpointer and the cleaner.
 #[derive(Default)]
 pub(super) struct State {
-    /// Files that take no more, by name.
+    /// The full files, by name.
     pub(super) full: BTreeMap<u64, Full>,
-    /// The file that entries go to.
+    /// The file that receives new entries.
     pub(super) active: Option<Active>,
-    /// The table of the last active file, until there is another.
+    /// The previous active file's slot table, kept for reuse by the next file.
     spare_slots: Vec<u32>,
-    /// Keys that are shown and in no file yet, oldest first.
+    /// The keys that are published but not written to a file yet, oldest first.
     pub(super) unwritten: Vec<Key>,
-    /// The keys of every record before this offset of the CommitLog were there at the start.
+    /// The keys of all records below this log offset were already indexed at startup.
     pub(super) start: u64,
-    /// Whether a file was made whose name may not be durable.
+    /// Whether a file was created since the last directory fsync.
     pub(super) names_dirty: bool,
-    /// Whether the directory is known to be there.
+    /// Whether the index directory is known to exist.
     pub(super) has_directory: bool,
 }
 
-/// A file that takes no more.
+/// An IndexFile that is full.
 pub(super) struct Full {
     pub(super) file: SegmentFile,
     pub(super) header: Header,
-    /// Whether all of it is durable.
+    /// Whether the whole file is durable.
     pub(super) synced: bool,
 }
 
-/// The start of one lookup in one file.
+/// The starting point of a lookup in one file.
 pub(super) struct Head {
     pub(super) file: SegmentFile,
     pub(super) header: Header,
     pub(super) shape: Shape,
-    /// The newest entry of the chain; `None` when the file's own slot says it.
+    /// The number of the chain's newest entry, or `None` if it must be read from the file's slot.
     pub(super) newest: Option<u32>,
 }
 
-/// Why the index is not durable.
+/// An error from making the index durable.
 #[derive(Debug)]
 pub(crate) enum SyncError {
-    /// A write: worth another try.
+    /// A write failed, which can be retried.
     Write(io::Error),
-    /// A sync: final.
+    /// An fsync failed, which is fatal.
     Sync(io::Error),
 }
 
 impl Index {
-    /// An index with what was found on the disk; without a shape there is none.
+    /// Creates the index from its recovered state. A `shape` of `None` disables indexing.
     pub(super) fn new(
         (disk, clock): (Disk, Clock),
         directory: String,
@@ -90,27 +91,27 @@ impl Index {
         Self { disk, clock, directory, shape, state: Mutex::new(state) }
     }
 
-    /// Whether there is an index.
+    /// Returns true if indexing is enabled.
     pub(crate) fn is_enabled(&self) -> bool {
         self.shape.is_some()
     }
 
-    /// The keys of every record before this offset of the CommitLog were there at the start.
+    /// Returns the log offset below which all keys were already indexed at startup.
     pub(super) fn start(&self) -> u64 {
         self.state().start
     }
 
-    /// Takes `keys` out and lets lookups find them; gives how many are not written now.
+    /// Drains `keys` and makes them visible to lookups. Returns the total number of unwritten keys.
     pub(super) fn show(&self, keys: &mut Vec<Key>) -> usize {
         let unwritten = &mut self.state().unwritten;
         unwritten.append(keys);
         unwritten.len()
     }
 
-    /// Writes the keys that were shown. After an error some are left: to be tried again.
+    /// Writes the published keys.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if a write fails. The remaining keys are kept, so the call can be retried.
     pub(super) async fn commit(&self) -> io::Result<IndexMark> {
         let Some(shape) = self.shape else { return Ok(IndexMark::default()) };
         while !self.state().write_keys()? {
@@ -119,12 +120,12 @@ impl Index {
         Ok(self.mark())
     }
 
-    /// What a checkpoint may say once everything is synced.
+    /// Returns the index state that a checkpoint may record after the next fsync.
     pub(crate) fn mark(&self) -> IndexMark {
         if self.is_enabled() { self.state().mark() } else { IndexMark::default() }
     }
 
-    /// Goes on to a new file.
+    /// Closes the active file and creates a new one.
     async fn roll(&self, shape: Shape) -> io::Result<()> {
         let (last, has_directory) = {
             let mut state = self.state();
@@ -146,11 +147,11 @@ impl Index {
         Ok(())
     }
 
-    /// Makes everything committed so far durable. Gives RocketMQ's `indexMsgTimestamp`: the store
-    /// time of the last entry of the last full file, in ms.
+    /// Makes all written entries durable. Returns RocketMQ's `indexMsgTimestamp`, the store time of
+    /// the last entry of the last full file, in ms.
     ///
     /// # Errors
-    /// [`SyncError`].
+    /// Returns a [`SyncError`] if a write or fsync fails.
     pub(crate) async fn sync(&self) -> Result<u64, SyncError> {
         let Some(shape) = self.shape else { return Ok(0) };
         let (full, active, names_dirty) = {
@@ -181,10 +182,10 @@ impl Index {
         Ok(newest.map_or(0, |full| full.header.end_timestamp))
     }
 
-    /// Writes back what the newest file does not hold of its slots, before a clean end.
+    /// Writes back all dirty slots of the newest file. Called during a graceful shutdown.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if a write fails.
     pub(crate) fn write_back(&self) -> io::Result<()> {
         match &mut self.state().active {
             Some(active) => active.write_slots(usize::MAX),
@@ -192,11 +193,11 @@ impl Index {
         }
     }
 
-    /// Removes the files all of whose records lie before `min_physical`, oldest first, each durably
-    /// before the next; the newest file stays.
+    /// Removes the files whose records are all below `min_physical`, oldest first. Each removal is
+    /// durable before the next, and the newest file is always kept.
     ///
     /// # Errors
-    /// What the disk says; what could not be removed is tried again.
+    /// Returns a [`RemoveError`]. A file that could not be unlinked is retried by the next call.
     pub(crate) async fn clean(&self, min_physical: u64) -> Result<(), RemoveError> {
         loop {
             let oldest = self.state().oldest_before(min_physical);
@@ -205,20 +206,20 @@ impl Index {
             self.disk.remove_file(&path).await.map_err(RemoveError::Remove)?;
             let removed = self.state().full.remove(&oldest);
             self.disk.sync_dir(&self.directory).await.map_err(RemoveError::Sync)?;
-            // Outside the lock: closing it frees its blocks.
+            // Close the file outside the lock, because closing it frees its blocks.
             drop(removed);
         }
     }
 
-    /// The records of the unwritten keys with this hash, newest first. Ask before [`Index::heads`]: a key that
-    /// is written in between is then seen twice, and not missed.
+    /// Returns the log offsets of the unwritten keys with `hash`, newest first. Call this before
+    /// [`Index::heads`], so that a key written in between is seen twice instead of being missed.
     pub(super) fn unwritten(&self, hash: u32) -> Vec<u64> {
         let state = self.state();
         let keys = state.unwritten.iter().rev().filter(|key| key.hash == hash);
         keys.map(|key| key.physical).collect()
     }
 
-    /// Where to look for a hash, newest file first.
+    /// Returns the starting points for looking up `hash`, newest file first.
     pub(super) fn heads(&self, hash: u32) -> Vec<Head> {
         let Some(shape) = self.shape else { return Vec::new() };
         let state = self.state();
@@ -237,7 +238,8 @@ impl Index {
         active.chain(full).collect()
     }
 
-    /// The store time in ms and the offset of the record of the last entry; zeros without one.
+    /// Returns the store time in ms and the log offset of the last indexed record, or zeros if the
+    /// index is empty.
     pub(super) fn last_update(&self) -> (u64, u64) {
         let state = self.state();
         if let Some(last) = state.unwritten.last() {
@@ -255,7 +257,7 @@ impl Index {
 }
 
 impl State {
-    /// Writes as many keys as the active file has room for; whether that was all of them.
+    /// Writes as many keys as fit into the active file. Returns true if no unwritten keys remain.
     fn write_keys(&mut self) -> io::Result<bool> {
         if let Some(active) = self.active.as_mut().filter(|_| !self.unwritten.is_empty()) {
             let appended = active.append(&self.unwritten)?;
@@ -274,20 +276,21 @@ impl State {
         IndexMark { file, count, timestamp: 0 }
     }
 
-    /// The name of the newest file; 0 without one.
+    /// Returns the name of the newest file, or 0 if there is none.
     fn last_name(&self) -> u64 {
         let full = self.full.last_key_value().map_or(0, |(name, _)| *name);
         self.active.as_ref().map_or(full, |active| active.name)
     }
 
-    /// The oldest file, if it is not the newest too and all its records lie before `min_physical`.
+    /// Returns the oldest file's name if all its records are below `min_physical` and it is not
+    /// also the newest file.
     fn oldest_before(&self, min_physical: u64) -> Option<u64> {
         let (name, oldest) = self.full.first_key_value()?;
         let is_newest = self.full.len() == 1 && self.active.is_none();
         (!is_newest && oldest.header.end_physical < min_physical).then_some(*name)
     }
 
-    /// Ends the active file: all that is derived goes into it, then it takes no more.
+    /// Writes the active file's slots and header and moves it to the full files.
     fn close_active(&mut self) -> io::Result<()> {
         let Some(active) = &mut self.active else { return Ok(()) };
         active.write_slots(usize::MAX)?;

@@ -1,4 +1,4 @@
-//! One pass over the log that holds everything else against it.
+//! Checks a store by reading the log once and comparing all other files with it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,59 +15,59 @@ use super::trust::{Page, Trust};
 use super::walk::{Bad, Cause, Step, Walk};
 use crate::deleted::Deleted;
 
-/// How a check is made.
+/// The options of a check.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CheckOptions {
-    /// How many slots an IndexFile has, where its length does not tell: RocketMQ's
-    /// `maxHashSlotNum`.
+    /// The number of slots in an IndexFile (RocketMQ's `maxHashSlotNum`), for files whose length
+    /// does not imply it.
     pub index_slots: Option<u64>,
 }
 
-/// What a store holds, as far as it could be read.
+/// Statistics about the readable contents of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Segments of the CommitLog.
+    /// The number of CommitLog segments.
     pub log_files: u64,
     /// The offset of the first record.
     pub log_start: u64,
-    /// The offset behind the last record.
+    /// The end offset of the last record.
     pub log_end: u64,
-    /// Whole records.
+    /// The number of complete records.
     pub records: u64,
-    /// Their bytes.
+    /// The total length of the records in bytes.
     pub record_bytes: u64,
-    /// ConsumeQueues.
+    /// The number of ConsumeQueues.
     pub queues: u64,
-    /// Their files.
+    /// The number of ConsumeQueue files.
     pub queue_files: u64,
-    /// Entries whose record is there.
+    /// The number of queue entries whose record exists.
     pub queue_entries: u64,
-    /// Entries whose record was cleaned away, and fillers.
+    /// The number of filler entries and of queue entries whose record retention has deleted.
     pub queue_entries_gone: u64,
-    /// IndexFiles.
+    /// The number of IndexFiles.
     pub index_files: u64,
-    /// Entries whose record is there.
+    /// The number of index entries whose record exists.
     pub index_entries: u64,
-    /// Entries whose record was cleaned away.
+    /// The number of index entries whose record retention has deleted.
     pub index_entries_gone: u64,
-    /// Up to where hotfire's checkpoint vouches for everything, if it does.
+    /// The log offset that hotfire's checkpoint covers, if there is a valid checkpoint.
     pub durable_to: Option<u64>,
     /// The store times of the first and the last record, in ms.
     pub times: Option<[u64; 2]>,
 }
 
-/// What a check came to.
+/// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// What the store holds.
+    /// Statistics about the store's contents.
     pub summary: Summary,
-    /// What was found.
+    /// The problems and notes that the check found.
     pub findings: Findings,
     pub(super) broken_queues: Vec<BrokenQueue>,
 }
 
 impl Report {
-    /// Whether nothing was found that is an error.
+    /// Returns true if no finding has error severity.
     pub fn is_sound(&self) -> bool {
         self.findings.count(Severity::Error) == 0
     }
@@ -83,11 +83,12 @@ impl Report {
     }
 }
 
-/// Checks a store from end to end and changes nothing. `done` counts the bytes of the log that
-/// were read, of [`Survey::log_bytes`].
+/// Checks a whole store without modifying it. `done` reports progress as the number of log bytes
+/// read, out of [`Survey::log_bytes`].
 ///
 /// # Errors
-/// [`InspectError`] when the checkpoint cannot be read; what else cannot be read is a finding.
+/// Returns an [`InspectError`] if the checkpoint cannot be read. Other read errors are reported
+/// as findings.
 pub async fn check(
     disk: &Disk,
     survey: &Survey,
@@ -95,13 +96,14 @@ pub async fn check(
     done: &AtomicU64,
 ) -> Result<Report, InspectError> {
     let mut report = Report::default();
-    // Before the log: in a store that runs, the log is then never behind its checkpoint.
+    // Read the checkpoint before the log, so that the log of a running store never appears shorter
+    // than its checkpoint.
     let page = check_page(disk, survey, &mut report).await?;
     let trust = Trust { page, unclean: survey.unclean };
     check_names(survey, &mut report);
     check_configs(disk, survey, &mut report).await;
     let log_start = survey.log.first().map_or(0, |piece| piece.base);
-    // One that cannot be read is among the tables that are checked above.
+    // A corrupt `deleted.json` has already been reported by `check_configs`.
     let deleted = Deleted::read(disk, &survey.layout.deleted()).await.unwrap_or_default();
     let mut pass = Pass {
         trust,
@@ -131,7 +133,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// Takes one step along the log; false at its end.
+    /// Checks the next record of the log. Returns false at the end of the log.
     async fn step(&mut self) -> bool {
         let at = self.walk.at();
         match self.walk.step().await {
@@ -140,7 +142,7 @@ impl Pass<'_> {
             Step::Bad(bad) => return self.bad(at, &bad),
             Step::Record(record) => match View::parse(&record) {
                 Ok(view) => return self.record(&view).await,
-                // The walk has parsed it before.
+                // This is not expected, because the walk has already parsed the record.
                 Err(error) => {
                     let bad = Bad { cause: error.into(), next: None, residue: None };
                     return self.bad(at, &bad);
@@ -155,7 +157,7 @@ impl Pass<'_> {
         let (at, time) = (view.physical_offset.0, view.store_timestamp);
         let (torn, is_whole) = (view.properties.contains(&0), view.crc_holds());
         if (torn || !is_whole) && !self.trust.covers(at, self.last_ms) {
-            // What an unclean end leaves half written.
+            // This is a record that an unclean shutdown left half written.
             self.tail(at, "the record there is torn").await;
             return false;
         }
@@ -188,7 +190,7 @@ impl Pass<'_> {
         true
     }
 
-    /// No record stands at `at`. Says whether the log goes on behind.
+    /// Reports invalid data at `at`. Returns true if the log continues after it.
     fn bad(&mut self, at: u64, bad: &Bad) -> bool {
         let (file, byte) = self.walk.file_of(at);
         let place = (file, Some(byte));
@@ -211,7 +213,7 @@ impl Pass<'_> {
         true
     }
 
-    /// No record stands at `at` or behind it.
+    /// Reports the end of the log at `at`, after which no record follows. Always returns false.
     fn ends(&mut self, at: u64, bad: &Bad, place: (String, Option<u64>)) -> bool {
         let cause = &bad.cause;
         let vouched = self.trust.page.mark.is_some_and(|mark| at < mark.durable_to);
@@ -229,7 +231,7 @@ impl Pass<'_> {
         false
     }
 
-    /// A torn record at `at` ends the log.
+    /// Reports a torn record at `at` that ends the log.
     async fn tail(&mut self, at: u64, cause: &str) {
         let (next, _) = self.walk.search(self.walk.at().saturating_sub(1)).await;
         let (file, byte) = self.walk.file_of(at);
@@ -259,7 +261,7 @@ impl Pass<'_> {
         self.report
     }
 
-    /// The checkpoint against the end of the log.
+    /// Compares the checkpoint with the end of the log.
     fn check_ends(&mut self) {
         let Summary { log_start, log_end, records, .. } = self.report.summary;
         let end = log_end.max(log_start);
@@ -317,7 +319,7 @@ async fn check_page(
     Ok(page)
 }
 
-/// What the names of the files say.
+/// Reports the findings that follow from file names and lengths alone.
 fn check_names(survey: &Survey, report: &mut Report) {
     if survey.unclean {
         let place = (survey.layout.abort(), None);

@@ -1,4 +1,4 @@
-//! Records one after the other, out of the log or out of a queue.
+//! Dumps records sequentially from the log or from one queue.
 
 use message::record::View;
 use runtime::Disk;
@@ -10,42 +10,42 @@ use super::window::Window;
 use crate::consume_queue::Entry;
 use crate::layout::ENTRY_LEN;
 
-/// Which records are wanted; each part that is given narrows it.
+/// Selects the records to dump. Each field that is set narrows the selection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DumpRequest {
-    /// Only of this topic.
+    /// The topic to dump.
     pub topic: Option<String>,
-    /// Only of this queue; with a topic it is read through its ConsumeQueue.
+    /// The queue id to dump. If `topic` is also set, records are read through the ConsumeQueue.
     pub queue: Option<u32>,
-    /// Only places in the queue from here on …
+    /// The first queue offset to dump.
     pub from: Option<u64>,
-    /// … and before this one.
+    /// The queue offset at which to stop (exclusive).
     pub to: Option<u64>,
-    /// The offset in the log to begin at; a record starts there.
+    /// The log offset to start at. It must be the start of a record.
     pub offset: Option<u64>,
 }
 
-/// What a dump comes across.
+/// An item produced by a dump.
 #[derive(Debug)]
 pub enum Dumped<'a> {
     /// A record.
     Record(&'a View<'a>),
-    /// A place without one: damage in the log, an entry that points astray.
+    /// A location without a valid record, because the log or a queue entry is corrupt.
     Bad {
         /// The offset in the log.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the problem.
         why: String,
     },
 }
 
-/// Takes what a dump comes across; false when it has seen enough.
+/// A callback that receives the items of a dump. It returns false to stop the dump.
 pub type Sink<'a> = &'a mut (dyn FnMut(Dumped<'_>) -> bool + Send);
 
-/// Shows the records that are asked for, in the order of the log or of the queue.
+/// Passes the requested records to `sink`, in log order or queue order.
 ///
 /// # Errors
-/// [`InspectError`] when there is no such queue, or no record at the offset.
+/// Returns an [`InspectError`] if the queue does not exist or no record starts at the offset.
 pub async fn dump(
     disk: &Disk,
     survey: &Survey,
@@ -125,7 +125,7 @@ async fn dump_queue(
             let Some(entry) = bytes.first_chunk().and_then(Entry::decode) else {
                 return Ok(());
             };
-            // Of a filler and of what was cleaned away there is nothing to show.
+            // Skip fillers and entries whose records retention has deleted.
             let is_gone = entry.is_filler() || entry.physical < walk.start();
             if !is_gone && !show(&mut walk, place, entry.physical, sink).await {
                 return Ok(());
@@ -135,7 +135,8 @@ async fn dump_queue(
     Ok(())
 }
 
-/// Shows the record at `offset`, which has that place; false when the sink has seen enough.
+/// Passes the record at `offset`, which should have `queue_offset`, to `sink`. Returns false if the
+/// sink stops the dump.
 async fn show(
     walk: &mut Walk<'_>,
     place: u64,

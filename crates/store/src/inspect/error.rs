@@ -1,43 +1,43 @@
-//! Why a store could not be looked at.
+//! The errors of store inspection.
 
 use std::io;
 
-/// A store was not inspected, or not to its end.
+/// An error that prevented or aborted the inspection of a store.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
-    /// There is nothing that looks like a store.
+    /// The directory does not contain a store.
     #[error("there is no commitlog directory here; give the store's root (storePathRootDir)")]
     NoStore,
-    /// The CommitLog is configured to be elsewhere, and nothing is there.
+    /// The separately configured CommitLog directory is empty or missing.
     #[error("there is nothing in {directory}; mount its disk, or correct storePathCommitLog")]
     NoLog {
-        /// Where it should be.
+        /// The configured CommitLog directory.
         directory: String,
     },
-    /// The disk refused what everything else needs.
+    /// An essential I/O operation failed.
     #[error("{path}: {source}; check the disk and the permissions")]
     Disk {
-        /// What was read or changed.
+        /// The path that was being read or modified.
         path: String,
-        /// What the disk says.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// No record starts where one was asked for.
+    /// No record starts at the requested offset.
     #[error("no record starts at offset {offset}{}; see where they do without it", and_next(*next))]
     NoRecord {
-        /// What was asked for.
+        /// The requested log offset.
         offset: u64,
-        /// Where the next one starts, if there is one.
+        /// The offset of the next record, if there is one.
         next: Option<u64>,
     },
-    /// There is no such queue.
+    /// The requested queue does not exist.
     #[error(
         "there is no ConsumeQueue of {topic}/{queue_id}; leave out --queue to read the CommitLog"
     )]
     NoQueue {
         /// The topic.
         topic: String,
-        /// The number of the queue.
+        /// The queue id.
         queue_id: u32,
     },
 }

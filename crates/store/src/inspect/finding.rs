@@ -1,23 +1,23 @@
-//! What a check finds: kinds, how bad each is, and where, with a bound on how many are kept.
+//! The findings of a check: their kinds, severities and locations.
 
 use std::collections::BTreeMap;
 
-/// How many findings of one kind are kept whole; the others are only counted.
+/// The maximum number of findings kept per kind. Further findings are only counted.
 pub const FINDINGS_PER_KIND_MAX: usize = 20;
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Worth knowing; the next start deals with it, or there is nothing to do.
+    /// Informational. The next startup handles it, or no action is needed.
     Note,
-    /// Something is odd, but no message is lost or misplaced by it.
+    /// The store is in an unexpected state, but no message is lost or misplaced.
     Warning,
-    /// What the files say contradicts itself: messages are lost, damaged or not found.
+    /// The files are inconsistent, so messages are lost, corrupt or cannot be found.
     Error,
 }
 
 impl Severity {
-    /// In one word.
+    /// Returns the lowercase name of the severity.
     pub fn name(self) -> &'static str {
         match self {
             Self::Note => "note",
@@ -27,7 +27,7 @@ impl Severity {
     }
 }
 
-/// What a finding is about.
+/// The category of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "the table in `Kind::row` says what each one is")]
 pub enum Kind {
@@ -76,7 +76,7 @@ const REBUILD_INDEX: &str = "`hotfire store repair` removes the index; the next 
 const NEXT_START: &str = "nothing to do: the next start deals with it";
 
 impl Kind {
-    /// Its name for machines, what it is, and what to do about it.
+    /// Returns the kind's machine-readable name, its description and its remedy.
     fn row(self) -> [&'static str; 3] {
         match self {
             Self::Unread => ["unread", "what the disk refuses to read", "check the disk"],
@@ -209,47 +209,47 @@ impl Kind {
         }
     }
 
-    /// Its name for machines.
+    /// Returns the machine-readable name.
     pub fn name(self) -> &'static str {
         self.row()[0]
     }
 
-    /// What it is.
+    /// Returns a short description.
     pub fn title(self) -> &'static str {
         self.row()[1]
     }
 
-    /// What to do about it.
+    /// Returns the suggested remedy.
     pub fn remedy(self) -> &'static str {
         self.row()[2]
     }
 }
 
-/// One thing that was found.
+/// One problem or note reported by a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// How bad it is.
+    /// The severity of the finding.
     pub severity: Severity,
-    /// What it is about.
+    /// The category of the finding.
     pub kind: Kind,
-    /// The file, from the store's root; of a directory when it is about all in it.
+    /// The affected file or directory, relative to the store's root.
     pub file: String,
-    /// The byte in that file, if it is about one.
+    /// The affected byte position in the file, if any.
     pub at: Option<u64>,
-    /// What is wrong there, in one sentence.
+    /// A one-sentence description of the problem.
     pub what: String,
 }
 
-/// Everything found of one kind and severity.
+/// All findings of one kind and severity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// How many there are.
+    /// The total number of findings.
     pub count: u64,
-    /// The first of them, [`FINDINGS_PER_KIND_MAX`] at most.
+    /// The first findings, at most [`FINDINGS_PER_KIND_MAX`].
     pub kept: Vec<Finding>,
 }
 
-/// All findings, worst first.
+/// All findings of a check, most severe first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     groups: BTreeMap<(std::cmp::Reverse<Severity>, Kind), Group>,
@@ -265,18 +265,18 @@ impl Findings {
         }
     }
 
-    /// By severity, worst first, and kind.
+    /// Returns the findings grouped by severity, most severe first, and then by kind.
     pub fn groups(&self) -> impl Iterator<Item = (Severity, Kind, &Group)> {
         self.groups.iter().map(|((severity, kind), group)| (severity.0, *kind, group))
     }
 
-    /// How many of a severity there are.
+    /// Returns the number of findings with `severity`.
     pub fn count(&self, severity: Severity) -> u64 {
         let of = self.groups().filter(|(found, ..)| *found == severity);
         of.map(|(.., group)| group.count).sum()
     }
 
-    /// Whether there is one of this kind and severity.
+    /// Returns true if there is a finding with this severity and kind.
     pub fn has(&self, severity: Severity, kind: Kind) -> bool {
         self.groups.contains_key(&(std::cmp::Reverse(severity), kind))
     }

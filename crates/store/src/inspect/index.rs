@@ -1,7 +1,8 @@
-//! The IndexFiles beside the log: every key has its entry, every entry its key, every chain holds.
+//! Checks the IndexFiles against the log: every key has an entry, every entry has a key, and every
+//! hash chain is intact.
 //!
-//! Entries stand in the order of the log, so both are read once, side by side. Memory: four bytes
-//! a slot of the file that is read, [`SLOTS_MAX`] slots at most.
+//! Index entries are in log order, so the log and the index are each read once, in step. The check
+//! uses four bytes of memory per slot of the current file, for at most [`SLOTS_MAX`] slots.
 //!
 //! ```text
 //! header 40: begin time 8 │ end time 8 │ begin offset 8 │ end offset 8 │ slots 4 │ next entry 4
@@ -21,23 +22,23 @@ use super::window::Window;
 const HEADER_LEN: u64 = 40;
 const SLOT_LEN: u64 = 4;
 const ENTRY_LEN: u64 = 20;
-/// RocketMQ's slots unless configured otherwise, and the length of its files then.
+/// RocketMQ's default number of slots, and the resulting file length.
 const SLOTS_STANDARD: u64 = 5_000_000;
 const LEN_STANDARD: u64 = 420_000_040;
-/// The most slots that are held in memory.
+/// The maximum number of slots held in memory.
 pub(super) const SLOTS_MAX: u64 = 1 << 28;
 
-/// What the index holds.
+/// Statistics about the index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) files: u64,
-    /// Entries that have a record.
+    /// The number of entries whose record exists.
     pub(super) entries: u64,
-    /// Entries whose record was cleaned away.
+    /// The number of entries whose record retention has deleted.
     pub(super) gone: u64,
 }
 
-/// One entry.
+/// A decoded index entry and its number.
 #[derive(Clone, Copy)]
 struct Entry {
     number: u64,
@@ -47,7 +48,7 @@ struct Entry {
     previous: u32,
 }
 
-/// The file that is read now.
+/// The IndexFile that is currently being read.
 struct Open {
     path: String,
     window: Window,
@@ -55,17 +56,17 @@ struct Open {
     begin_ms: u64,
     begin_at: u64,
     end_at: u64,
-    /// The number behind its last entry.
+    /// The number after that of the file's last entry.
     count: u64,
     /// The number of the next entry.
     next: u64,
     /// The newest entry of each slot so far.
     newest: Vec<u32>,
-    /// Where the last entry's record stands.
+    /// The log offset of the last entry's record.
     last_at: u64,
 }
 
-/// All IndexFiles, where the log has come to.
+/// A cursor over all IndexFiles that advances in step with the log.
 pub(super) struct Index<'a> {
     disk: &'a Disk,
     files: std::slice::Iter<'a, File>,
@@ -74,16 +75,17 @@ pub(super) struct Index<'a> {
     log_start: u64,
     open: Option<Open>,
     pending: Option<Entry>,
-    /// The key that is hashed: topic#key.
+    /// A reusable buffer for the string that is hashed, `topic#key`.
     key: String,
     hashes: Vec<(u32, bool)>,
-    /// Whether a file could not be checked, so that nothing can be missed.
+    /// Whether a file could not be checked. Missing keys are not reported in that case.
     is_partial: bool,
     pub(super) counts: Counts,
 }
 
 impl<'a> Index<'a> {
-    /// The files, by name. `slots` is how many each has, if it is known.
+    /// Creates a cursor over `files`, which are sorted by name. `slots` is the number of slots per
+    /// file, if known.
     pub(super) fn new(
         disk: &'a Disk,
         files: &'a [File],
@@ -140,12 +142,12 @@ impl<'a> Index<'a> {
         }
     }
 
-    /// Looks at what the log has not named: entries behind its end.
+    /// Checks the remaining entries, which point beyond the last record of the log.
     pub(super) async fn finish(&mut self, findings: &mut Findings) {
         self.pass_until(u64::MAX, findings).await;
     }
 
-    /// Passes the entries of records before `at`.
+    /// Consumes the entries that point below `at`, and reports those that match no record.
     async fn pass_until(&mut self, at: u64, findings: &mut Findings) {
         while let Some(entry) = self.peek(findings).await.filter(|entry| entry.at < at) {
             self.pending = None;
@@ -159,7 +161,7 @@ impl<'a> Index<'a> {
         }
     }
 
-    /// The hashes of all keys of a record.
+    /// Computes the hashes of all keys of a record.
     fn hash_keys(&mut self, view: &View<'_>) {
         self.hashes.clear();
         if view.sys_flag.transaction() == TransactionType::Rollback {
@@ -173,7 +175,7 @@ impl<'a> Index<'a> {
             self.key.push_str(view.topic);
             self.key.push('#');
             self.key.push_str(&String::from_utf8_lossy(key));
-            // Java's abs of the smallest int is itself, and RocketMQ takes 0 instead.
+            // `i32::MIN` has no absolute value, so RocketMQ uses 0 instead.
             let hash = java_hash(&self.key).checked_abs().unwrap_or(0) as u32;
             if !self.hashes.iter().any(|(known, _)| *known == hash) {
                 self.hashes.push((hash, false));
@@ -192,7 +194,7 @@ impl<'a> Index<'a> {
         }
     }
 
-    /// The next entry of all files, without passing it.
+    /// Returns the next entry across all files without consuming it.
     async fn peek(&mut self, findings: &mut Findings) -> Option<Entry> {
         while self.pending.is_none() {
             if self.open.is_none() {
@@ -262,7 +264,7 @@ impl<'a> Index<'a> {
         })
     }
 
-    /// All entries were read: the header and the slots must agree with them.
+    /// Checks a file's header and slots against its entries, after all entries have been read.
     fn end_file(&mut self, mut open: Open, findings: &mut Findings) {
         let severity = self.trust.index_severity(open.last_at, u64::MAX);
         let severity = if self.trust.unclean { severity } else { Severity::Error };
@@ -304,7 +306,8 @@ impl<'a> Index<'a> {
 
     fn add(&self, kind: Kind, entry: &Entry, what: String, findings: &mut Findings) {
         let Some(open) = &self.open else { return };
-        // What was not vouched for is dropped by the next start, whatever it holds.
+        // Recovery discards entries that the checkpoint does not cover, so problems in those are
+        // only notes.
         let severity = match self.trust.index_severity(entry.at, u64::MAX) {
             Severity::Warning => Severity::Error,
             other => other,
@@ -315,7 +318,8 @@ impl<'a> Index<'a> {
 }
 
 impl Open {
-    /// The next entry, and what is wrong with its place in its chain.
+    /// Reads the next entry. Also returns a description of the problem if its chain link or order
+    /// is wrong.
     fn take(&mut self) -> std::io::Result<(Entry, Option<String>)> {
         let at = HEADER_LEN + self.slots * SLOT_LEN + self.next * ENTRY_LEN;
         let bytes = self.window.get(at, ENTRY_LEN)?;
@@ -345,7 +349,8 @@ impl Open {
     }
 }
 
-/// How many slots a file of this length has: RocketMQ's own number, or a quarter of its entries.
+/// Infers the number of slots from a file's length: either RocketMQ's default, or a quarter of the
+/// number of entries.
 fn slots_of(len: u64) -> Option<u64> {
     if len == LEN_STANDARD {
         return Some(SLOTS_STANDARD);
@@ -355,7 +360,7 @@ fn slots_of(len: u64) -> Option<u64> {
     rest.is_multiple_of(unit).then_some(rest / unit)
 }
 
-/// Whether a file of this length can have so many slots.
+/// Returns true if a file of `len` bytes can have `slots` slots.
 fn fits(slots: u64, len: u64) -> bool {
     let entries = len.checked_sub(HEADER_LEN + slots.min(SLOTS_MAX) * SLOT_LEN);
     (1..=SLOTS_MAX).contains(&slots) && entries.is_some_and(|len| len.is_multiple_of(ENTRY_LEN))

@@ -1,9 +1,9 @@
-//! Whether a text is JSON as RocketMQ writes it: keys may be bare numbers.
+//! Validates JSON in RocketMQ's dialect, in which object keys may be unquoted numbers.
 
-/// How deep values may lie in each other.
+/// The maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
-/// Says where and why a text is no JSON.
+/// Validates `text`. The error describes the first syntax error and its position.
 pub(super) fn check(text: &[u8]) -> Result<(), String> {
     let mut scan = Scan { text, at: 0 };
     scan.value(0)?;
@@ -47,7 +47,7 @@ impl Scan<'_> {
         }
     }
 
-    /// Items with commas between, up to `close`.
+    /// Parses comma-separated items up to the `close` delimiter.
     fn items(
         &mut self,
         close: u8,

@@ -1,10 +1,9 @@
-//! A store looked at from outside: checked, shown, put right. For tools, not for a broker.
+//! Offline tools that check, dump and repair a store. The broker does not use them.
 //!
-//! *Invariant:* everything here but [`repair`] only reads, and reads through
-//! [`runtime::Disk::open_sparse`]: no hole is filled, nothing changed, no permission to write
-//! needed. It works on stores of RocketMQ 4.9 as on hotfire's. Nothing is opened for longer than
-//! it is read, and memory is bounded by the number of queues, not by their length: see
-//! `queues.rs` and `index.rs`.
+//! *Invariant:* everything except [`repair`] is read-only and reads through
+//! [`runtime::Disk::open_sparse`], so it allocates no blocks and needs no write permission. The
+//! tools work on stores of both RocketMQ 4.9 and hotfire. Files are open only while they are read.
+//! Memory use depends on the number of queues, not on their length; see `queues.rs` and `index.rs`.
 
 mod check;
 mod dump;

@@ -1,8 +1,9 @@
-//! The ConsumeQueues beside the log: every record has its entry, every entry its record.
+//! Checks the ConsumeQueues against the log: every record has an entry, and every entry has a
+//! record.
 //!
-//! The log is read in its own order and names the queues in turn; each queue is read in its order,
-//! a block at a time. Memory: [`BLOCKS_LEN_MAX`] for all blocks together (at least
-//! [`BLOCK_ENTRIES_MIN`] entries for each queue), and some 300 bytes a queue.
+//! The log is read sequentially, and each record is compared with its queue, which is read one
+//! block at a time. All blocks together use at most [`BLOCKS_LEN_MAX`] bytes, except that each
+//! queue gets at least [`BLOCK_ENTRIES_MIN`] entries. Each queue needs about 300 more bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,71 +23,74 @@ use crate::consume_queue::Entry;
 use crate::deleted::Deleted;
 use crate::layout::{ENTRY_LEN, is_directory_name};
 
-/// The bytes of all blocks that are held at the same time.
+/// The maximum total size of the blocks held in memory, in bytes.
 pub(super) const BLOCKS_LEN_MAX: u64 = 64 << 20;
-/// The fewest and the most entries that are read at once.
+/// The minimum and maximum number of entries read at a time.
 const BLOCK_ENTRIES_MIN: u64 = 16;
 const BLOCK_ENTRIES_MAX: u64 = 4096;
-/// Codes up to here are addresses in RocketMQ's ConsumeQueueExt.
+/// Tags codes up to this value are addresses in RocketMQ's `ConsumeQueueExt`.
 const EXT_ADDRESS_MAX: i64 = i32::MIN as i64 - 1;
-/// Light queues: their entries belong to records of other topics.
+/// The topic prefix of RocketMQ's light message queues, whose entries point to records of other
+/// topics.
 const LIGHT_PREFIX: &str = "%LMQ%";
 
-/// What the queues hold.
+/// Statistics about the queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) queues: u64,
     pub(super) files: u64,
-    /// Entries that have a record.
+    /// The number of entries whose record exists.
     pub(super) entries: u64,
-    /// Entries whose record was cleaned away, and fillers.
+    /// The number of fillers and of entries whose record retention has deleted.
     pub(super) gone: u64,
-    /// Queues with errors that filling them again from the log mends.
+    /// The queues with errors that a rebuild from the log would fix.
     pub(super) broken: BTreeSet<(String, u32)>,
 }
 
-/// A queue with errors that filling it again from the log mends.
+/// A queue with errors that a rebuild from the log would fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct BrokenQueue {
     pub(super) topic: String,
     pub(super) queue_id: u32,
-    /// Whether the log has a record of it, so that its places are known when its files are gone.
+    /// Whether the log has a record of this queue, from which its offsets can be recovered after
+    /// its files are removed.
     pub(super) is_in_log: bool,
 }
 
-/// All queues, each where the log has come to.
+/// Cursors over all queues that advance in step with the log.
 pub(super) struct Queues<'a> {
     source: Source<'a>,
     queues: BTreeMap<&'a str, BTreeMap<u32, Queue<'a>>>,
-    /// Queues that the log knows and the disk does not.
+    /// The number of records of each queue that appears in the log but has no directory.
     absent: BTreeMap<(String, u32), u64>,
-    /// What the queues hold no entries of any more.
+    /// The deleted offset ranges, for which the queues have no entries.
     deleted: Deleted,
     levels: Levels,
     trust: Trust,
-    /// Where the log begins: entries of older records are right.
+    /// The start of the log. Entries that point below it refer to deleted records and are not
+    /// errors.
     log_start: u64,
     pub(super) counts: Counts,
 }
 
-/// Where entries are read from, and how many at once.
+/// The disk to read entries from, and the number of entries per read.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     disk: &'a Disk,
     block: u64,
 }
 
-/// One queue.
+/// A cursor over one queue.
 struct Queue<'a> {
     files: &'a QueueFiles,
-    /// The next place, once the log has named one.
+    /// The next expected queue offset. `None` until the log has had a record of this queue.
     next: Option<u64>,
-    /// The block that was read last: its first place, its bytes.
+    /// The first queue offset and the bytes of the most recently read block.
     at: u64,
     bytes: Bytes,
 }
 
-/// What stands at a place.
+/// The contents of a queue at one offset.
 enum Slot {
     Nothing,
     Entry(Entry),
@@ -181,7 +185,7 @@ impl<'a> Queues<'a> {
         }
     }
 
-    /// The broken ones, and whether the log still has a record of each.
+    /// Returns the queues that need a rebuild, and whether the log still has a record of each.
     pub(super) fn broken(&self) -> Vec<BrokenQueue> {
         let broken = self.counts.broken.iter();
         let broken = broken.map(|(topic, queue_id)| {
@@ -192,7 +196,7 @@ impl<'a> Queues<'a> {
         broken.collect()
     }
 
-    /// Looks at what the log has not named: the files themselves, and entries behind the last.
+    /// Checks each queue's files, and the entries that follow its last record in the log.
     pub(super) async fn finish(&mut self, findings: &mut Findings) {
         let (source, log_start) = (self.source, self.log_start);
         let trust = self.trust;
@@ -236,7 +240,7 @@ impl<'a> Queues<'a> {
     }
 }
 
-/// Where findings of one place go.
+/// Reports the findings for one queue offset.
 struct About<'a> {
     severity: Severity,
     findings: &'a mut Findings,
@@ -254,7 +258,7 @@ impl About<'_> {
         self.findings.add(Finding { severity, kind, file, at: Some(at), what });
     }
 
-    /// An entry that no record stands behind.
+    /// Reports an entry that has no corresponding record.
     fn stray(&mut self, queue: &Queue<'_>, place: u64, slot: &Slot, is_behind: bool) {
         let what = match slot {
             Slot::Unread(error) => return self.add(queue, Kind::Unread, place, error.to_string()),
@@ -274,7 +278,8 @@ impl About<'_> {
 }
 
 impl Queue<'_> {
-    /// Comes to `place`, which a record has. `None` when there is nothing to compare there.
+    /// Advances the cursor to a record's `queue_offset` and reports gaps and duplicates. Returns
+    /// `None` for a duplicate, which has no entry to compare with.
     async fn advance<'b>(
         &mut self,
         source: Source<'_>,
@@ -302,7 +307,7 @@ impl Queue<'_> {
         Some(about)
     }
 
-    /// Places before the first record that is still there: fillers and older entries.
+    /// Checks that the entries at `queue_offsets` are fillers or point to deleted records.
     async fn check_gone(
         &mut self,
         source: Source<'_>,
@@ -320,7 +325,7 @@ impl Queue<'_> {
         }
     }
 
-    /// What stands at a place.
+    /// Reads the contents of the queue at `queue_offset`.
     async fn slot(&mut self, source: Source<'_>, place: u64) -> Slot {
         let held = self.at..self.at + self.bytes.len() as u64 / ENTRY_LEN;
         if !held.contains(&place) {
@@ -339,7 +344,8 @@ impl Queue<'_> {
         }
     }
 
-    /// Up to a block of entries from `place` on, of one file; none when there is no such file.
+    /// Reads up to one block of entries from one file, starting at `queue_offset`. Returns no bytes
+    /// if no file contains that offset.
     async fn read(&self, source: Source<'_>, place: u64) -> io::Result<Bytes> {
         let byte = place * ENTRY_LEN;
         let piece = self.files.pieces.iter().rfind(|piece| piece.base <= byte);
@@ -351,7 +357,7 @@ impl Queue<'_> {
         file.slice(from, (source.block * ENTRY_LEN).min(file.len().saturating_sub(from)))
     }
 
-    /// The places from `start` on where something may stand, by file.
+    /// Returns, for each file, the range of queue offsets from `start` that may contain data.
     async fn data(&self, disk: &Disk, start: u64) -> Vec<Range<u64>> {
         let mut ranges = Vec::new();
         for piece in &self.files.pieces {
@@ -365,17 +371,17 @@ impl Queue<'_> {
         ranges
     }
 
-    /// The place that the first file begins with.
+    /// Returns the queue offset at which the first file starts.
     fn first(&self) -> u64 {
         self.files.pieces.first().map_or(0, |piece| piece.base / ENTRY_LEN)
     }
 
-    /// How many places its files have.
+    /// Returns the total capacity of the queue's files, in entries.
     fn held_places(&self) -> u64 {
         self.files.pieces.iter().map(|piece| piece.len / ENTRY_LEN).sum()
     }
 
-    /// The file of a place and the byte in it.
+    /// Returns the file that contains `queue_offset` and the byte position within it.
     fn file_of(&self, place: u64) -> (String, u64) {
         let byte = place * ENTRY_LEN;
         match self.files.pieces.iter().rfind(|piece| piece.base <= byte && byte < piece.end()) {
@@ -384,7 +390,7 @@ impl Queue<'_> {
         }
     }
 
-    /// Whether each file begins where the one before it ends, and holds whole entries.
+    /// Checks that the files are contiguous and contain whole entries. Returns true if they do.
     fn check_files(&self, severity: Severity, findings: &mut Findings) -> bool {
         let mut is_sound = true;
         let mut add = |piece: &Piece, what: String| {
@@ -408,7 +414,7 @@ impl Queue<'_> {
     }
 }
 
-/// The tags code of an entry, against the record's.
+/// Compares an entry's tags code with the code computed from its record.
 fn check_tags(
     levels: &Levels,
     view: &View<'_>,
@@ -432,7 +438,7 @@ fn check_tags(
     };
     let due = view.store_timestamp.saturating_add(delay_ms) as i64;
     if code != due {
-        // Levels can be configured otherwise, so this is no proof of anything.
+        // This is at most a warning, because the broker may be configured with other delay levels.
         about.severity = about.severity.min(Severity::Warning);
         let why = if code == hash {
             ", but the code of its tags (a RocketMQ that rebuilt the queue)"

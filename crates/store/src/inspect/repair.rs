@@ -1,7 +1,7 @@
-//! What can be put right without knowing anything that the log does not say.
+//! Offline repairs that need no information beyond the store itself.
 //!
-//! *Invariant:* no byte of the CommitLog is touched. What is removed is derived from it and made
-//! again by the next start, or says nothing. A torn tail is recovery's work, not a tool's.
+//! *Invariant:* a repair never modifies the contents of the CommitLog. It only removes empty files
+//! and derived files, which the next startup rebuilds. A torn log tail is left to recovery.
 
 use runtime::Disk;
 
@@ -11,46 +11,47 @@ use super::finding::{Kind, Severity};
 use super::json;
 use super::survey::Survey;
 
-/// Bytes of the checkpoint that are RocketMQ's; hotfire's mark stands behind them.
+/// The length of RocketMQ's part of the checkpoint file. hotfire's mark follows it.
 const ROCKETMQ_LEN: usize = 64;
 
-/// One thing that a repair does.
+/// A repair action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remedy {
-    /// Removes files, the last first.
+    /// Removes the files, in reverse order.
     Remove(Vec<String>),
     /// Keeps RocketMQ's times in the checkpoint and drops hotfire's mark.
     DropMark(String),
-    /// Puts the second file's text in the place of the first.
+    /// Replaces the first file with the contents of the second.
     Restore(String, String),
 }
 
-/// A remedy and what it is for.
+/// A repair action and its justification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// What is done.
+    /// The action to perform.
     pub remedy: Remedy,
-    /// To what, in words.
+    /// A description of the action's target.
     pub what: String,
-    /// Why, in one sentence.
+    /// A one-sentence reason for the action.
     pub why: &'static str,
-    /// How many bytes it removes.
+    /// The number of bytes that the action removes.
     pub bytes: u64,
 }
 
-/// What a repair would do, and what it leaves alone.
+/// The actions that a repair would perform, and the problems that it cannot fix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// In this order.
+    /// The actions, in execution order.
     pub steps: Vec<Step>,
-    /// What is broken and not mended here, with the reason.
+    /// The problems that the repair does not fix, each with the reason.
     pub left: Vec<String>,
-    /// What the next start of hotfire makes anew: what the steps remove, or what was removed.
+    /// The data that hotfire's next startup rebuilds, because the steps remove it or it is already
+    /// missing.
     pub awaited: Vec<String>,
 }
 
 impl Plan {
-    /// What to do about a report.
+    /// Plans the repairs for the findings in `report`.
     pub async fn of(disk: &Disk, survey: &Survey, report: &Report) -> Self {
         let mut plan = Self::default();
         plan.remove_empty(survey);
@@ -113,7 +114,8 @@ impl Plan {
                 continue;
             }
             if !broken.is_in_log {
-                // Filled from nothing it would begin at place 0, and consumers are far beyond.
+                // A rebuild without any record would restart the queue at offset 0, far below its
+                // consumers' offsets.
                 let text = "the CommitLog has no message of it that would tell where it stands";
                 self.left.push(format!("{name}: {text}"));
                 continue;
@@ -155,16 +157,16 @@ impl Plan {
     }
 }
 
-/// Does what a plan says, each step durably before the next: again after a crash is harmless. The
-/// caller holds the store's lock.
+/// Executes `plan`. Each step is durable before the next, so the repair can be rerun after a crash.
+/// The caller must hold the store's lock.
 ///
 /// # Errors
-/// [`InspectError`] when the disk refuses; the steps before stand.
+/// Returns an [`InspectError`] if an I/O operation fails. The earlier steps remain in effect.
 pub async fn repair(disk: &Disk, plan: &Plan) -> Result<(), InspectError> {
     for step in &plan.steps {
         match &step.remedy {
             Remedy::Remove(paths) => {
-                // The last first, so that a crash leaves no hole between files.
+                // Remove the newest file first, so that a crash leaves no gap between files.
                 for path in paths.iter().rev() {
                     remove(disk, path).await.map_err(|error| InspectError::disk(path, error))?;
                 }

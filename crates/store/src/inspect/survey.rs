@@ -1,4 +1,4 @@
-//! The files of a store, by what they are for. Nothing is opened.
+//! Lists and classifies the files of a store without opening them.
 
 use std::collections::BTreeMap;
 
@@ -7,19 +7,18 @@ use runtime::{Disk, Entry, EntryKind};
 use super::error::InspectError;
 use crate::layout::{Layout, StorePaths, join, parent, segment_base};
 
-/// One file of a sequence: segments, queue files.
+/// A CommitLog segment or a ConsumeQueue file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Piece {
-    /// The offset of its first byte, from its name.
+    /// The offset of the file's first byte, parsed from its name.
     pub(super) base: u64,
-    /// Its length in bytes.
+    /// The file's length in bytes.
     pub(super) len: u64,
-    /// Its path.
     pub(super) path: String,
 }
 
 impl Piece {
-    /// The offset behind its last byte.
+    /// Returns the offset at which the file ends.
     pub(super) fn end(&self) -> u64 {
         self.base + self.len
     }
@@ -30,46 +29,46 @@ impl Piece {
 pub(super) struct QueueFiles {
     pub(super) topic: String,
     pub(super) queue_id: u32,
-    /// Where they are.
+    /// The queue's directory.
     pub(super) directory: String,
     pub(super) pieces: Vec<Piece>,
 }
 
-/// What lies under a store's root.
+/// An inventory of a store's files.
 #[derive(Clone, Debug)]
 pub struct Survey {
     pub(super) layout: Layout,
     pub(super) log: Vec<Piece>,
     pub(super) queues: Vec<QueueFiles>,
-    /// IndexFiles, by name: path and length.
+    /// The paths and lengths of the IndexFiles, sorted by name.
     pub(super) indexes: Vec<Entry>,
-    /// `config/*.json` and their `.bak`: paths and lengths.
+    /// The paths and lengths of `config/*.json` and their `.bak` files.
     pub(super) configs: Vec<Entry>,
-    /// Whether the abort file is there.
+    /// Whether the abort file exists.
     pub(super) unclean: bool,
-    /// Whether the ring of direct I/O is there.
+    /// Whether the ring file for direct I/O exists.
     pub(super) has_ring: bool,
-    /// Files of sequences that have no bytes.
+    /// The segments, queue files and IndexFiles that have zero length.
     pub(super) empty: Vec<String>,
-    /// What has a name that no file of a store has.
+    /// The files whose names do not belong in a store.
     pub(super) foreign: Vec<String>,
-    /// Parts of a RocketMQ store that are not looked at.
+    /// The parts of a RocketMQ store that are not checked.
     pub(super) unchecked: Vec<String>,
 }
 
 impl Survey {
-    /// Lists the files of the store at `root`, relative to the disk's root.
+    /// Lists the files of the store at `root`, which is relative to the disk's root.
     ///
     /// # Errors
-    /// [`InspectError`]: there is no CommitLog, or a directory cannot be listed.
+    /// Returns an [`InspectError`] if there is no CommitLog or a directory cannot be listed.
     pub async fn of(disk: &Disk, root: &str) -> Result<Self, InspectError> {
         Self::of_parts(disk, root, &StorePaths::default()).await
     }
 
-    /// As [`Survey::of`], of a store with parts elsewhere.
+    /// Like [`Survey::of`], for a store with parts outside its root.
     ///
     /// # Errors
-    /// As for [`Survey::of`].
+    /// Same as [`Survey::of`].
     pub async fn of_parts(
         disk: &Disk,
         root: &str,
@@ -115,7 +114,7 @@ impl Survey {
         Ok(survey)
     }
 
-    /// The bytes of all CommitLog segments, as long as they are.
+    /// Returns the total file length of all CommitLog segments.
     pub fn log_bytes(&self) -> u64 {
         self.log.iter().map(|piece| piece.len).sum()
     }
@@ -123,12 +122,13 @@ impl Survey {
     async fn add_top(&mut self, disk: &Disk, entry: &Entry) -> Result<(), InspectError> {
         let path = join(self.layout.root(), &entry.name);
         match (entry.name.as_str(), is_directory(entry)) {
-            // What they hold is computed from the log.
+            // The delay index is not checked, because it can be rebuilt from the log.
             ("delay", true) => {}
             ("commitlog" | "consumequeue", true) | ("checkpoint" | "lock" | "queues", false) => {}
             ("ring", false) => self.has_ring = true,
             ("abort", false) => self.unclean = true,
-            // What a configured one has taken the place of is no part of the store.
+            // If the index is configured to be elsewhere, a directory at the default path is not
+            // part of the store.
             ("index", true) if path == self.layout.index() => {
                 for file in list(disk, &path).await? {
                     self.add_index(&path, file);
@@ -139,7 +139,8 @@ impl Survey {
                     self.add_config(&path, file);
                 }
             }
-            // Where hotfire kept them at first: beside the logs.
+            // JSON files in the root are checked like tables. Early hotfire versions kept the
+            // tables there.
             (name, false) if name.ends_with(".json") || name.ends_with(".json.bak") => {
                 self.configs.push(Entry { name: path, ..entry.clone() });
             }
@@ -188,7 +189,7 @@ impl Survey {
         Ok(())
     }
 
-    /// The files of a sequence, by offset.
+    /// Lists the segments or queue files in `dir`, sorted by offset.
     async fn pieces(&mut self, disk: &Disk, dir: &str) -> Result<Vec<Piece>, InspectError> {
         let mut pieces = Vec::new();
         for file in list(disk, dir).await? {
@@ -203,7 +204,8 @@ impl Survey {
         Ok(pieces)
     }
 
-    /// Configuration files and whether each has a `.bak`, by path without it.
+    /// Pairs each configuration file with its `.bak` file, keyed by the path without the `.bak`
+    /// suffix.
     pub(super) fn config_pairs(&self) -> BTreeMap<&str, [Option<&Entry>; 2]> {
         let mut pairs: BTreeMap<&str, [Option<&Entry>; 2]> = BTreeMap::new();
         for entry in &self.configs {
@@ -217,7 +219,7 @@ impl Survey {
     }
 }
 
-/// Parts of newer or clustered RocketMQ stores, and what a creation or a replacement leaves.
+/// Returns true for files of newer or clustered RocketMQ stores, and for leftover temporary files.
 fn is_known_elsewhere(name: &str) -> bool {
     let names = ["consumequeue_ext", "timerwheel", "timerlog", "compaction", "batchconsumequeue"];
     let more = ["epochFileCheckpoint", "brokerIdentity"];

@@ -1,38 +1,39 @@
-//! The checkpoint page, and what may be expected of the bytes that it vouches for.
+//! Parses the checkpoint and determines which data it guarantees to be consistent.
 
 use super::finding::Severity;
 
-/// Where hotfire's mark stands.
+/// The byte at which hotfire's mark starts.
 const MARK_AT: usize = 64;
-/// How far behind the checkpoint RocketMQ recovers, in ms.
+/// How long before the checkpoint's timestamps RocketMQ starts its recovery, in ms.
 const ROCKETMQ_SLACK_MS: u64 = 3_000;
 
-/// What a checkpoint page says.
+/// The parsed contents of a checkpoint file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Page {
-    /// RocketMQ's times in ms: of the last message flushed, queued and indexed.
+    /// RocketMQ's store times of the last flushed, queued and indexed message, in ms.
     pub(super) times: [u64; 3],
-    /// Hotfire's mark, if it holds.
+    /// hotfire's mark, if it is present and valid.
     pub(super) mark: Option<Mark>,
-    /// Whether there is a mark that does not hold.
+    /// Whether there is a mark with an invalid checksum.
     pub(super) is_void: bool,
 }
 
-/// Hotfire's mark.
+/// hotfire's section of the checkpoint file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
-    /// Everything in the log below this offset is durable, and its queue entries are.
+    /// All records below this log offset are durable, and so are their queue entries.
     pub(super) durable_to: u64,
-    /// Whether the same is said of the index.
+    /// Whether the mark also covers the key index.
     pub(super) is_indexed: bool,
 }
 
 impl Page {
-    /// Reads the page, however long it is.
+    /// Parses a checkpoint file of any length.
     pub(super) fn read(page: &[u8]) -> Self {
         let word = |at: usize| page.get(at..at + 8).and_then(|bytes| bytes.first_chunk::<8>());
         let word = |at: usize| word(at).map_or(0, |bytes| u64::from_be_bytes(*bytes));
-        // Where the checksum stands: behind what it covers.
+        // The checksum directly follows the bytes that it covers, so its position depends on the
+        // version.
         let crc_at = match page.get(MARK_AT..MARK_AT + 8) {
             Some(b"hotfire1") => Some(MARK_AT + 24),
             Some(b"hotfire2") => Some(MARK_AT + 40),
@@ -51,18 +52,18 @@ impl Page {
     }
 }
 
-/// Which bytes must be right, and which the next start puts right anyway.
+/// Distinguishes data that must be consistent from data that the next startup repairs anyway.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trust {
-    /// The page.
+    /// The parsed checkpoint.
     pub(super) page: Page,
-    /// Whether the last process ended without saying so.
+    /// Whether the previous process ended without a graceful shutdown.
     pub(super) unclean: bool,
 }
 
 impl Trust {
-    /// Whether what was stored at `at` of the log, at that time, must be there, and its queue
-    /// entry too.
+    /// Returns true if the record at log offset `at` with this store time, and its queue entry,
+    /// must be durable.
     pub(super) fn covers(&self, at: u64, store_time_ms: u64) -> bool {
         match self.page.mark {
             Some(mark) => at < mark.durable_to,
@@ -70,12 +71,12 @@ impl Trust {
         }
     }
 
-    /// How bad it is when something about the record at `at` is wrong.
+    /// Returns the severity of a problem with the record at `at`.
     pub(super) fn severity(&self, at: u64, store_time_ms: u64) -> Severity {
         if self.covers(at, store_time_ms) { Severity::Error } else { Severity::Note }
     }
 
-    /// How bad it is when the index lacks the record at `at`.
+    /// Returns the severity of a missing index entry for the record at `at`.
     pub(super) fn index_severity(&self, at: u64, store_time_ms: u64) -> Severity {
         let vouched = self.page.mark.is_some_and(|mark| mark.is_indexed && at < mark.durable_to);
         match (vouched, self.unclean) {
@@ -85,7 +86,7 @@ impl Trust {
         }
     }
 
-    /// The time up to which a RocketMQ broker counts everything as durable.
+    /// Returns the store time up to which a RocketMQ broker considers all data durable.
     fn rocketmq_ms(&self) -> u64 {
         self.page.times[0].min(self.page.times[1]).saturating_sub(ROCKETMQ_SLACK_MS)
     }
@@ -95,7 +96,7 @@ impl Trust {
 mod tests {
     use super::*;
 
-    /// A page with a mark of so many bytes behind its magic.
+    /// Builds a checkpoint file whose mark consists of `magic` followed by `words`.
     fn page(magic: &[u8; 8], words: &[u64]) -> Vec<u8> {
         let mut page = vec![0; 4096];
         page[64..72].copy_from_slice(magic);

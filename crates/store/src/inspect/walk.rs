@@ -1,7 +1,7 @@
-//! The CommitLog from record to record, going on behind what is damaged.
+//! Iterates over the CommitLog's records and continues after corrupt ranges.
 //!
-//! Apart from recovery's walk on purpose: that one stops at the first byte that is no record, and
-//! this one must say what follows it.
+//! This is deliberately separate from recovery's iterator. Recovery stops at the first invalid
+//! byte, whereas a check must report what follows it.
 
 use std::io;
 
@@ -13,90 +13,91 @@ use super::survey::Piece;
 use super::window::{WINDOW_LEN, Window};
 use crate::layout::BLANK_HEAD_LEN;
 
-/// How many bytes tell a record from anything else: up to the offset that it says it has.
+/// The number of bytes needed to recognize a record: its header up to and including the offset
+/// field.
 const HEAD_LEN: u64 = PHYSICAL_OFFSET_AT as u64 + 8;
 
-/// Why no record stands at an offset.
+/// The reason why there is no record at an offset.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Cause {
-    /// Zeros: nothing was ever written.
+    /// The bytes are zero, so nothing was ever written there.
     #[error("zeros stand there")]
     Zeros,
-    /// Its bytes are none.
+    /// The bytes do not parse as a record.
     #[error("{0}")]
     Record(#[from] RecordError),
-    /// It says that it stands elsewhere.
+    /// The record's offset field does not match its location.
     #[error("the record there says that it stands at {0}")]
     Position(u64),
-    /// The blank does not end where the segment ends.
+    /// The blank marker does not extend to the end of the segment.
     #[error("a blank of {len} bytes stands there, {left} before the segment's end")]
     Blank { len: u32, left: u64 },
-    /// No segment holds it.
+    /// No segment contains a record at the offset.
     #[error("no record of the log stands there")]
     Outside,
-    /// The disk refused.
+    /// The read failed.
     #[error("{0}")]
     Disk(#[from] io::Error),
 }
 
-/// What a step along the log meets.
+/// The result of one step through the log.
 pub(super) enum Step {
-    /// A record that has its place; its body is not checked.
+    /// A record whose offset field matches its location. Its body has not been checked.
     Record(Bytes),
-    /// The blank at a segment's end.
+    /// The blank marker at the end of a segment.
     Blank,
-    /// No record.
+    /// Invalid data.
     Bad(Bad),
-    /// The files end.
+    /// The end of the last segment.
     End,
 }
 
-/// A place without a record.
+/// An offset that has no valid record.
 pub(super) struct Bad {
-    /// Why there is none.
+    /// The reason why there is no record.
     pub(super) cause: Cause,
-    /// Where the next record stands, if there is one; the walk goes on there.
+    /// The offset of the next record, if there is one. Iteration continues there.
     pub(super) next: Option<u64>,
-    /// The first byte behind the place that is not zero, before `next`.
+    /// The offset of the first nonzero byte between the invalid offset and `next`.
     pub(super) residue: Option<u64>,
 }
 
-/// A walk along the segments.
+/// An iterator over the records in a sequence of segments.
 pub(super) struct Walk<'a> {
     disk: &'a Disk,
     pieces: &'a [Piece],
     index: usize,
     window: Option<Window>,
-    /// Where the next step is taken.
+    /// The offset of the next step.
     at: u64,
 }
 
 impl<'a> Walk<'a> {
-    /// Starts at `at`, which is the start of a record, or in front of all segments.
+    /// Creates an iterator at `at`, which must be the start of a record or precede all segments.
     pub(super) fn new(disk: &'a Disk, pieces: &'a [Piece], at: u64) -> Self {
         let index = pieces.iter().position(|piece| at < piece.end()).unwrap_or(pieces.len());
         let at = pieces.get(index).map_or(at, |piece| at.max(piece.base));
         Self { disk, pieces, index, window: None, at }
     }
 
-    /// The offset that the first segment begins with.
+    /// Returns the start offset of the first segment.
     pub(super) fn start(&self) -> u64 {
         self.pieces.first().map_or(0, |piece| piece.base)
     }
 
-    /// Where the next step is taken.
+    /// Returns the offset of the next step.
     pub(super) fn at(&self) -> u64 {
         self.at
     }
 
-    /// The file of an offset, and the byte in it.
+    /// Returns the file that contains log offset `at` and the byte position within it.
     pub(super) fn file_of(&self, at: u64) -> (String, u64) {
         let piece = self.pieces.iter().rfind(|piece| piece.base <= at).or(self.pieces.first());
         let unknown = || ("commitlog".to_owned(), at);
         piece.map_or_else(unknown, |piece| (piece.path.clone(), at.saturating_sub(piece.base)))
     }
 
-    /// Takes one step.
+    /// Reads the next item and advances past it.
     pub(super) async fn step(&mut self) -> Step {
         let pieces = self.pieces;
         let Some(piece) = pieces.get(self.index) else { return Step::End };
@@ -125,7 +126,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The record at `at`, wherever the walk is; it goes on there.
+    /// Seeks to `at` and returns the record there.
     pub(super) async fn record_at(&mut self, at: u64) -> Result<Bytes, Cause> {
         let holds = |piece: &Piece| piece.base <= at && at < piece.end();
         let pieces = self.pieces;
@@ -142,7 +143,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Moves to the start of a record, or to a segment's end.
+    /// Moves to `at`, which is the start of a record or the end of a segment.
     fn move_to(&mut self, at: u64) {
         self.at = at;
         while let Some(piece) = self.pieces.get(self.index).filter(|piece| piece.end() <= at) {
@@ -163,11 +164,12 @@ impl<'a> Walk<'a> {
         Ok(self.window.insert(window))
     }
 
-    /// The first record behind `from`, and the first byte from there on that is not zero.
+    /// Returns the offset of the first record after `from`, and that of the first nonzero byte at
+    /// or after `from`.
     pub(super) async fn search(&self, from: u64) -> (Option<u64>, Option<u64>) {
         let mut residue = None;
         for piece in &self.pieces[self.index.min(self.pieces.len())..] {
-            // What cannot be opened holds no record that can be read.
+            // Skip a segment that cannot be opened, because none of its records are readable.
             let Ok(mut window) = Window::open(self.disk, &piece.path).await else { continue };
             let found = search_piece(&mut window, piece, from, &mut residue);
             if found.is_some() {
@@ -183,7 +185,7 @@ enum Found {
     SegmentEnd,
 }
 
-/// What stands at `at` of the log, in `piece`.
+/// Reads the record or end-of-segment marker at log offset `at` in `segment`.
 fn found_at(window: &mut Window, piece: &Piece, at: u64) -> Result<Found, Cause> {
     let left = piece.end() - at;
     if left < BLANK_HEAD_LEN {
@@ -212,7 +214,7 @@ fn found_at(window: &mut Window, piece: &Piece, at: u64) -> Result<Found, Cause>
     Ok(Found::Record(record))
 }
 
-/// The first record of a segment that stands behind `from`.
+/// Returns the offset of the first record after `from` in one segment.
 fn search_piece(
     window: &mut Window,
     piece: &Piece,
@@ -222,7 +224,7 @@ fn search_piece(
     let end = piece.base + window.data_end();
     let mut at = from.max(piece.base);
     while at < end {
-        // A window that cannot be read is passed over.
+        // Skip a window that cannot be read.
         let chunk = window.get(at - piece.base, WINDOW_LEN).unwrap_or_default();
         let first = chunk.iter().position(|byte| *byte != 0);
         if let (None, Some(first)) = (&residue, first) {
@@ -238,21 +240,21 @@ fn search_piece(
             }
         }
         let read = if chunk.is_empty() { WINDOW_LEN } else { chunk.len() as u64 };
-        // A head that begins at this window's end is seen whole in the next one.
+        // Overlap the windows, so that a header at the end of this one is complete in the next.
         at += if at + read >= end || read <= HEAD_LEN { read } else { read - HEAD_LEN };
     }
     None
 }
 
-/// Whether the bytes begin as a record that belongs at `at` does.
+/// Returns true if `bytes` start with a record's magic and an offset field equal to `at`.
 fn may_start(bytes: &[u8], at: u64) -> bool {
-    // The one byte that both magics begin with rules out most places.
+    // Test the first byte, which both magics share, to reject most positions quickly.
     bytes[4] == (MAGIC_V1 >> 24) as u8
         && matches!(number(bytes, 4), MAGIC_V1 | MAGIC_V2)
         && bytes[PHYSICAL_OFFSET_AT..][..8] == at.to_be_bytes()
 }
 
-/// The number in the four bytes at `at`.
+/// Reads the big-endian `u32` at byte `at`.
 fn number(bytes: &[u8], at: usize) -> u32 {
     bytes[at..].first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
 }

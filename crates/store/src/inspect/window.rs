@@ -1,14 +1,14 @@
-//! A file read from front to back, a window at a time.
+//! A buffered reader for sequential access to a file.
 
 use std::io;
 
 use bytes::Bytes;
 use runtime::{Disk, SegmentFile};
 
-/// How many bytes are read at once.
+/// The number of bytes read at a time.
 pub(super) const WINDOW_LEN: u64 = 1 << 20;
 
-/// An open file and the part of it that was read last.
+/// An open file and its most recently read range.
 pub(super) struct Window {
     file: SegmentFile,
     at: u64,
@@ -16,23 +16,23 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Opens a file that nobody is going to change through this.
+    /// Opens a file for reading.
     pub(super) async fn open(disk: &Disk, path: &str) -> io::Result<Self> {
         let file = disk.open_sparse(path).await?;
         Ok(Self { file, at: 0, bytes: Bytes::new() })
     }
 
-    /// The length of the file in bytes.
+    /// Returns the length of the file in bytes.
     pub(super) fn len(&self) -> u64 {
         self.file.len()
     }
 
-    /// The offset behind the last byte that may be other than zero.
+    /// Returns the position after the last byte that may be nonzero.
     pub(super) fn data_end(&self) -> u64 {
         self.file.data_end().unwrap_or(self.file.len())
     }
 
-    /// The bytes `at .. at + len`, or to the file's end where that comes first.
+    /// Returns the bytes `at .. at + len`, truncated at the end of the file.
     pub(super) fn get(&mut self, at: u64, len: u64) -> io::Result<Bytes> {
         let len = len.min(self.len().saturating_sub(at));
         let held = self.at..self.at + self.bytes.len() as u64;

@@ -1,4 +1,5 @@
-//! Recovery of the log: find its end, cut off what is behind it, make what is left durable.
+//! CommitLog recovery: finds the end of the log, truncates everything after it, and makes the rest
+//! durable.
 
 use std::io;
 use std::ops::Range;
@@ -14,40 +15,42 @@ use crate::layout::{join, segment_name};
 use crate::quarantine::Quarantine;
 use crate::segment_set::{Segment, SegmentSet};
 
-/// What is known and what is not.
+/// What recovery knows about the durability of the log.
 pub(super) struct Doubt {
-    /// The checkpoint vouches for everything below this offset.
+    /// The checkpoint covers everything below this offset.
     pub(super) durable_to: u64,
-    /// The log went on at least to here, whatever stands before it: behind this a record that is
-    /// not whole is a torn tail, before it is damage.
+    /// The log is known to extend at least to this offset. An invalid record before it is
+    /// corruption, and one after it is a torn tail.
     pub(super) proven_to: u64,
-    /// Whether the last process ended without saying so.
+    /// Whether the previous process ended without a graceful shutdown.
     pub(super) unclean: bool,
 }
 
-/// Where a walk along the log ended.
+/// The end of the log as found by the recovery scan.
 pub(super) struct End {
-    /// The offset behind the last record.
+    /// The end offset of the last record.
     pub(super) offset: u64,
-    /// What stands there instead of a record.
+    /// The reason why no record follows.
     cause: String,
-    /// Whether nothing was ever written there: how every valid log ends.
+    /// Whether nothing was ever written at `offset`, which is how an intact log ends.
     is_plain: bool,
 }
 
-/// Opens the log's segments, of which none is read yet.
+/// Opens the log's segments without reading them.
 pub(super) async fn open(disk: &Disk, directory: &str) -> Result<SegmentSet, OpenError> {
     let failed = |error| OpenError::disk(directory, error);
     disk.create_dir(directory).await.map_err(failed)?;
     SegmentSet::open(disk, directory.into()).await.map_err(failed)
 }
 
-/// How far the log surely went on, of a store without a checkpoint of ours. After a clean end all
-/// of it was durable before its last segment was begun. After an unclean one, one segment of slack:
-/// nobody leaves that much to the page cache.
+/// Returns the offset up to which the log is known to extend, for a store without a hotfire
+/// checkpoint. After a graceful shutdown, that is the start of the last non-empty segment. After an
+/// unclean one it is one segment earlier, assuming that the page cache never contains more than a
+/// segment of unflushed data.
 ///
 /// # Errors
-/// A segment's start cannot be read: whether it was begun is unknown then, and not no.
+/// Returns an error if the start of a segment cannot be read. Such a segment must not be
+/// treated as empty.
 pub(super) fn proven_without_checkpoint(
     segments: &SegmentSet,
     unclean: bool,
@@ -64,8 +67,8 @@ pub(super) fn proven_without_checkpoint(
     Ok(0)
 }
 
-/// What the disk says where the log cannot be read, by file, byte and offset. It is never the end
-/// of the log: what stands there is unknown.
+/// Creates the error for a failed log read, naming the file, byte position and log offset. A read
+/// error must never be treated as the end of the log.
 fn unread(segments: &SegmentSet, offset: u64, source: io::Error) -> OpenError {
     let base = segments.find(offset).map_or(offset, |segment| segment.base);
     let path = join(segments.directory(), &segment_name(base));
@@ -73,9 +76,9 @@ fn unread(segments: &SegmentSet, offset: u64, source: io::Error) -> OpenError {
     OpenError::Disk { what, source }
 }
 
-/// Finds the end of the log, walking from the start of `range`, which is the end of a record; the
-/// log ends where `range` does, or before. `seen` is shown every record on the way. What is damaged is
-/// quarantined.
+/// Finds the end of the log by scanning `range`, which must start on a record boundary. The log
+/// ends at the end of `range` or earlier. Calls `seen` for every record and quarantines corrupt
+/// ranges.
 pub(super) fn find_end(
     segments: &SegmentSet,
     doubt: &Doubt,
@@ -110,8 +113,8 @@ pub(super) fn find_end(
     Ok(end)
 }
 
-/// Ends the log: nothing stands behind `end` afterwards, durably. What stands before it is made
-/// durable now, or, when that would take long, is left to the task that flushes.
+/// Durably truncates the log at `end`. The records before `end` are made durable now or, if there
+/// are more than `settle_len_max` bytes, later by the flush task.
 pub(super) async fn settle(
     disk: &Disk,
     config: &StoreConfig,
@@ -129,7 +132,7 @@ pub(super) async fn settle(
             clear(&tail, end.offset, doubt).await.map_err(failed)?;
             tail
         }
-        // A new one is zero by the disk's promise; looking at all of it would cost seconds.
+        // A new segment is guaranteed to be zero-filled. Checking all of it would take seconds.
         None => {
             let len = (config.segment_size, ALLOCATED_MIN);
             let created = segments.create_durably(disk, end.offset, len).await;
@@ -156,10 +159,11 @@ pub(super) async fn settle(
     Ok(opened)
 }
 
-/// Gives blocks to what follows the end of the log.
+/// Allocates blocks after the end of the log.
 async fn make_room(tail: &Segment, end: u64) -> io::Result<()> {
     match tail.file.allocate(end + ALLOCATED_MIN - tail.base).await {
-        // Nothing is appended before there is room; until then messages can be read.
+        // Open the store anyway. Messages can be read, and appends are rejected until there is
+        // space.
         Err(error) if error.kind() == io::ErrorKind::StorageFull => {
             tracing::warn!(%error, "the CommitLog finds no room to grow");
             Ok(())
@@ -168,11 +172,11 @@ async fn make_room(tail: &Segment, end: u64) -> io::Result<()> {
     }
 }
 
-/// Makes everything behind the end zero, durably, before anything is appended: a stale byte there
-/// must never read as a record again.
+/// Durably zeroes everything after `end` before the first append, so that stale bytes can never be
+/// mistaken for a record.
 async fn clear(tail: &Segment, end: u64, doubt: &Doubt) -> io::Result<()> {
     if !doubt.unclean && end == doubt.durable_to {
-        // After a clean end nothing was ever written behind it.
+        // After a graceful shutdown, nothing was written beyond the checkpoint.
         return Ok(());
     }
     let in_doubt = if doubt.unclean { end + DOUBT_LEN } else { end };
@@ -184,9 +188,9 @@ async fn clear(tail: &Segment, end: u64, doubt: &Doubt) -> io::Result<()> {
     Ok(())
 }
 
-/// Each segment must start where the one before it ends: they are created and removed one by one
-/// and durably, so no crash leaves a hole. One in what was durable is a lost file; behind that
-/// nothing is known, and nothing is touched.
+/// Checks that the segments are contiguous. They are created and removed durably, one at a time, so
+/// a crash cannot leave a gap. A gap in the durable part of the log is a lost file and is
+/// quarantined. Any other gap or overlap is an error, and nothing is changed.
 fn check_chain(
     segments: &SegmentSet,
     doubt: &Doubt,
@@ -206,7 +210,7 @@ fn check_chain(
     Ok(())
 }
 
-/// Walks from record to record. A read that fails is no end: what stands there is unknown.
+/// Scans the records in `range`. A failed read is an error, not the end of the log.
 fn walk(
     segments: &SegmentSet,
     doubt: &Doubt,
@@ -235,14 +239,14 @@ fn walk(
     }
 }
 
-/// Cuts off the segments behind the one that the log ends in.
+/// Removes the segments after the one in which the log ends.
 async fn cut(disk: &Disk, segments: &SegmentSet, tail: &Segment, end: &End) -> io::Result<()> {
     report_what_is_lost(segments, tail, end);
     segments.remove_from(disk, tail.end()).await
 }
 
-/// A record at the start of a later segment means that the log went on behind the end: pages of
-/// an unsynced tail that a power failure took, or damage. Never silently.
+/// Logs an error if the next segment starts with a record. The log then continued beyond `end`, so
+/// either a power loss dropped unsynced pages or the log is corrupt.
 fn report_what_is_lost(segments: &SegmentSet, tail: &Segment, end: &End) {
     let Some(next) = segments.find(tail.end()) else { return };
     if let Ok(Found::Record(_)) = next_at(&next, next.base) {

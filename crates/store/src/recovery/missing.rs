@@ -1,9 +1,8 @@
-//! A store whose CommitLog is missing although it had one.
+//! Refuses to open a store whose CommitLog is unexpectedly missing.
 //!
-//! Scenario that this is for: 1. the CommitLog is on a disk of its own; 2. that disk is not mounted,
-//! or the configuration names another directory; 3. a start finds an empty log, cuts all queues and
-//! the index back to it and lowers every group's offset to 0; 4. the disk is mounted again, and every
-//! group consumes everything once more.
+//! The CommitLog's disk may be unmounted, or its path misconfigured. Recovering the apparently
+//! empty log would truncate all queues and the index and reset every consumer offset to 0. Once the
+//! disk was mounted again, every group would consume all messages again.
 
 use runtime::{Disk, EntryKind};
 
@@ -14,11 +13,11 @@ use crate::error::OpenError;
 use crate::layout::{Layout, segment_base};
 use crate::segment_set::SegmentSet;
 
-/// Refuses a store that has no segment of the CommitLog, if anything else in it says that there were
-/// messages. Changes nothing.
+/// Fails if the store has no CommitLog segment but other files show that it had messages. Changes
+/// nothing.
 ///
 /// # Errors
-/// [`OpenError::LogMissing`], or what the disk says.
+/// Returns [`OpenError::LogMissing`] in that case, or an I/O error.
 pub(crate) async fn refuse_missing_log(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
     if has_segment(disk, &layout.commit_log()).await? {
         return Ok(());
@@ -36,15 +35,16 @@ pub(crate) async fn refuse_missing_log(disk: &Disk, layout: &Layout) -> Result<(
         }
     }
     let offsets = layout.consumer_offsets();
-    // The table's keys are `topic@group`; a new broker writes one without any.
+    // The table's keys have the form `topic@group`, and a new broker writes a table without keys.
     if read(disk, &offsets).await?.is_some_and(|table| table.contains(&b'@')) {
         left.push(offsets);
     }
     if left.is_empty() { Ok(()) } else { Err(missing(disk, layout, left).await) }
 }
 
-/// Refuses a log without a single record if RocketMQ's checkpoint says that some were durable and
-/// the queues have files: it is another log than theirs. Our own checkpoint says so by an offset.
+/// Fails if the log has no records although RocketMQ's checkpoint reports durable messages and the
+/// queues have files. The log then does not belong to those queues. With a hotfire checkpoint, its
+/// durable offset reveals the same problem.
 pub(super) async fn refuse_empty_log(
     disk: &Disk,
     layout: &Layout,
@@ -64,8 +64,8 @@ pub(super) async fn refuse_empty_log(
     Err(missing(disk, layout, left).await)
 }
 
-/// The checkpoint that counts: where it is configured to be, else where RocketMQ 4.9 has it, which
-/// knows no such setting. Its path, our section if it is there, and RocketMQ's times.
+/// Reads the checkpoint from its configured path, or else from the default path, which RocketMQ 4.9
+/// always uses. Returns the path, hotfire's section if it is valid, and RocketMQ's timestamps.
 pub(super) async fn read_checkpoint(
     disk: &Disk,
     layout: &Layout,
@@ -78,7 +78,7 @@ pub(super) async fn read_checkpoint(
     Ok((layout.checkpoint(), None, Times::default()))
 }
 
-/// A small file, if it is there.
+/// Reads a small file. Returns `None` if it does not exist.
 pub(super) async fn read(disk: &Disk, path: &str) -> Result<Option<bytes::Bytes>, OpenError> {
     match disk.read(path).await {
         Ok(bytes) => Ok(Some(bytes)),

@@ -1,8 +1,8 @@
-//! Recovery: the checklist from a directory to a store that stands. Idempotent: killed at any
-//! write, the next run starts over and comes to the same log.
+//! Recovery: brings a store directory into a consistent state at startup. It is idempotent, so if
+//! it is killed at any write, the next run starts over and produces the same log.
 //!
-//! *Invariant:* nothing that the checkpoint vouches for is changed. What lies behind it is read
-//! record by record, and the first that is not whole ends the log.
+//! *Invariant:* data covered by the checkpoint is not changed. Later records are validated one by
+//! one, and the first invalid one ends the log.
 
 mod log;
 mod missing;
@@ -38,7 +38,7 @@ use missing::{read, read_checkpoint, refuse_empty_log};
 pub(crate) use plan::Plan;
 use progress::Progress;
 
-/// What recovery needs.
+/// The inputs of recovery.
 pub(crate) struct Ground {
     pub(crate) disk: Disk,
     pub(crate) clock: Clock,
@@ -46,8 +46,8 @@ pub(crate) struct Ground {
     pub(crate) config: Arc<StoreConfig>,
 }
 
-/// What recovery gives: a log that ends where its records end, queues that know their next places,
-/// and a dispatcher that still has to go from the checkpoint to that end.
+/// The result of recovery: a truncated log, queues that know their next offsets, and a dispatcher
+/// that must still process the records after the checkpoint.
 pub(crate) struct Recovered {
     pub(crate) log: Arc<CommitLog>,
     pub(crate) queues: Arc<Queues>,
@@ -55,29 +55,30 @@ pub(crate) struct Recovered {
     pub(crate) delays: Arc<Saver>,
     pub(crate) deleter: Arc<Deleter>,
     pub(crate) dispatcher: Dispatcher,
-    /// How far log and queues are vouched for: where dispatch goes on.
+    /// The log offset up to which the log and the queues are checkpointed.
     pub(crate) vouched: u64,
 }
 
-/// Brings the store at the root to a state in which it takes messages. The lock is held already.
+/// Recovers the store so that it can accept messages. The caller must hold the store's lock.
 ///
-/// The steps, and what each is for:
-/// 1. Was the last end unclean? Only then can pages be in doubt that the kernel calls clean.
-/// 2. The checkpoint: what is durable, log and queues alike.
-/// 3. The queues: after a clean end their ends stand in one file; else cut them back to the
-///    checkpoint.
-///    What was deleted with its topic is left out from here on.
-/// 4. The log: walk from there and find its end. Every record met is the last of its queue so far,
-///    so that no place of a queue is ever given twice.
-/// 5. Cut off and zero what is behind the end, sync the rest.
-/// 6. The index: keep what can be trusted.
-/// 7. The abort file, durable before the first append.
+/// The steps are:
 ///
-/// What was walked, and what the index lacks, is dispatched behind, by the task that dispatches
-/// everything: until it has caught up, queues know that they hold more than they show.
+/// 1. Detect an unclean shutdown. Only then can the kernel have clean pages that are not on disk.
+/// 2. Read the checkpoint, which gives the durable part of the log and the queues.
+/// 3. Restore the queues' offsets from the `queues` file after a graceful shutdown. Otherwise
+///    truncate the queues to the checkpoint. Exclude the messages of deleted topics.
+/// 4. Scan the log from the checkpoint to find its end. Each record advances its queue's next
+///    offset, so that no queue offset is assigned twice.
+/// 5. Truncate and zero the log after its end, and fsync the rest.
+/// 6. Keep the IndexFiles that can be trusted.
+/// 7. Durably create the abort file before the first append.
+///
+/// The scanned records, and any that the index lacks, are dispatched in the background by the
+/// regular dispatch task. Until it catches up, the queues know that they have more messages than
+/// are visible.
 pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     let Ground { disk, clock, layout, config } = ground;
-    // RocketMQ 4.9 has its abort file below the root, whatever is configured.
+    // Also check the default abort path, which RocketMQ 4.9 uses regardless of configuration.
     let plan = Plan::read(disk, layout).await?;
     let unclean = plan.is_some()
         || read(disk, &layout.abort()).await?.is_some()
@@ -87,7 +88,8 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     if let (Some(Plan::CutTo(to)), Some(page)) = (plan, &mut checkpoint)
         && page.durable_to > to
     {
-        // Its times, and what it says of the index, are about more than what stays.
+        // Discard the checkpoint's timestamps and index state, because they cover truncated
+        // records.
         (page.durable_to, page.index, times) = (to, IndexMark::default(), Times::default());
         is_cut = true;
     }
@@ -125,14 +127,15 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     });
     let whole = queues::take_over(disk, layout, &queues, moment).await?
         || queues::cut(&queues, &queues::Beneath::new(&segments, &quarantine, vouched)).await?;
-    // Also those whose files were back after a power failure, and were cut away since.
+    // Repeat this for all queues, including those whose files reappeared after a power loss and
+    // have just been truncated.
     queues::leave_out(&queues, &deleted, |_| true).await?;
     let mut queue_entries = 0;
     for queue in queues.all() {
         queue_entries += queue.end();
         queue.assign_from(queue.end());
     }
-    // Nobody has counted the entries before a cut.
+    // After a truncation, the checkpoint's entry count does not apply and cannot be compared.
     let is_whole = |page: Checkpoint| is_cut || page.queue_entries == queue_entries;
     let whole = whole && !emptied && checkpoint.is_some_and(is_whole);
     let filled_to = if whole { vouched } else { first };
@@ -187,7 +190,7 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
         leave_mark(disk, layout, &mark).await?;
     }
     let index = Arc::new(index);
-    // Of the record before, where that is the last one that the checkpoint knows.
+    // The previous record's store time is known only if dispatch resumes exactly at the checkpoint.
     let is_known = checkpoint.is_some_and(|checkpoint| checkpoint.durable_to == from);
     let store_timestamp = if is_known { store_timestamp } else { 0 };
     let at = Snapshot { position: from, queue_entries, index: index.mark(), store_timestamp };
@@ -208,20 +211,21 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     if plan.is_some() {
         Plan::done(disk, layout).await?;
     }
-    // The index that a cut has taken is made durable again also when nothing is appended.
+    // After a truncation, subtract 1 to force a checkpoint, so that the rebuilt index becomes
+    // durable even if nothing is appended.
     let vouched = filled_to.saturating_sub(u64::from(is_cut));
     Ok(Recovered { log, queues, index, delays, deleter, dispatcher, vouched })
 }
 
-/// Which messages were ever delayed.
+/// Returns the kinds of delayed messages that the store has ever contained.
 fn ever_delayed(queues: &Queues) -> EverDelayed {
     let queues = queues.all();
     let has = |topic: &str| queues.iter().any(|queue| queue.topic() == topic);
     EverDelayed { by_level: has(topic::SCHEDULE), by_time: has(topic::TIMER) }
 }
 
-/// Walks `range` of the log, or to its end, and tells each queue what stands there. What is damaged is
-/// on record before anything is cut or vouched for.
+/// Scans `range` of the log, or up to the log's end, and records each message's offset in its
+/// queue. Corrupt ranges are persisted before anything is truncated or checkpointed.
 async fn walk(
     ground: &Ground,
     segments: &SegmentSet,
@@ -242,14 +246,15 @@ async fn walk(
     Ok(end)
 }
 
-/// What is damaged had a place in its queue, which is not given again: scenario 1. the last message of a
-/// queue rots, whose entry was not written yet; 2. the broker is killed and starts; 3. whoever has
-/// consumed that message would never get the next one.
+/// Reserves the queue offsets of corrupt records, so that they are not assigned again. This matters
+/// if the last message of a queue is corrupted before its entry is written and the broker is then
+/// killed. A consumer that had consumed that message would skip the next one if it got the same
+/// offset.
 fn note_damaged(segments: &SegmentSet, quarantine: &Quarantine, queues: &Queues) {
     for range in quarantine.all() {
         let record = segments.find(range.from).map(|segment| record_at(&segment, range.from));
         let Some(Ok(record)) = record else { continue };
-        // The checksum covers the body alone, so the rest may be as it was written.
+        // The checksum only covers the body, so the header of a corrupt record may still be intact.
         match View::parse(&record) {
             Ok(view) if view.physical_offset.0 == range.from => note_place(queues, &view),
             _ => {}
@@ -257,15 +262,15 @@ fn note_damaged(segments: &SegmentSet, quarantine: &Quarantine, queues: &Queues)
     }
 }
 
-/// Leaves a mark on a store that has none. From then on one without is one that lost it, and not
-/// one that has only just begun.
+/// Writes a hotfire checkpoint to a store that has no usable one. From then on, a missing
+/// checkpoint means that it was lost, not that the store is new.
 async fn leave_mark(disk: &Disk, layout: &Layout, mark: &Checkpoint) -> Result<(), OpenError> {
     let path = layout.checkpoint();
     let left = disk.replace(&path, &mark.encode()).await;
     left.map_err(|error| OpenError::disk(&path, error))
 }
 
-/// The next message of the record's queue comes behind it.
+/// Advances the next offset of the record's queue past the record.
 fn note_place(queues: &Queues, record: &View<'_>) {
     if !takes_place(record.sys_flag) {
         return;
@@ -296,7 +301,7 @@ async fn raise_abort(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
         if other == path || disk.read(&other).await.is_err() {
             return Ok(());
         }
-        // From here on the configured one speaks for both.
+        // The configured abort file now exists, so the default one is redundant.
         disk.remove_file(&other).await?;
         disk.sync_dir(parent(&other)).await
     };

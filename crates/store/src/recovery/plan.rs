@@ -1,8 +1,9 @@
-//! What a running store has decided about the next opening: to cut its log, or to begin it elsewhere.
+//! The `cut-to` file, with which a running store makes its next startup truncate the log or start
+//! it at another offset.
 //!
-//! A log that has gone another way than its master's is cut where they part. That is a recovery with an
-//! upper bound, so it happens where recoveries do. The file stays until it is done: a crash in between
-//! starts over.
+//! A log that has diverged from its master's is truncated at the point of divergence. This is
+//! implemented as a recovery with an upper bound, so it happens at startup. The file is removed
+//! only afterwards, so a crash in between repeats the operation.
 
 use runtime::Disk;
 
@@ -14,17 +15,17 @@ use crate::segment_set::SegmentSet;
 
 use super::missing::read;
 
-/// What the next opening does with the log before anything else.
+/// An operation that the next startup performs on the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
-    /// Cuts off what stands from this offset on, where a record begins.
+    /// Truncates the log at this offset, which is the start of a record.
     CutTo(u64),
-    /// Begins an empty log at this offset, where a segment of the original does.
+    /// Starts an empty log at this offset, which is the start of a segment on the master.
     BeginAt(u64),
 }
 
 impl Plan {
-    /// The text of its file.
+    /// Encodes the contents of the file.
     pub(crate) fn encode(self) -> String {
         match self {
             Self::CutTo(to) => format!("cut to {to}\n"),
@@ -41,7 +42,7 @@ impl Plan {
         }
     }
 
-    /// The plan, if there is one.
+    /// Reads the plan. Returns `None` if the file does not exist.
     pub(super) async fn read(disk: &Disk, layout: &Layout) -> Result<Option<Self>, OpenError> {
         let path = layout.plan();
         let Some(text) = read(disk, &path).await? else { return Ok(None) };
@@ -52,7 +53,7 @@ impl Plan {
         })
     }
 
-    /// The plan is carried out, durably.
+    /// Durably removes the file after the plan has been carried out.
     pub(super) async fn done(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
         let path = layout.plan();
         let failed = |error| OpenError::disk(&path, error);
@@ -61,7 +62,7 @@ impl Plan {
     }
 }
 
-/// Lets an empty log begin at `at`. Whatever segments are there hold nothing.
+/// Makes an empty log start at `at`. Any existing segments must be empty.
 pub(super) async fn begin_at(
     disk: &Disk,
     config: &StoreConfig,

@@ -1,4 +1,4 @@
-//! Says how far a long recovery is: to who watches it, or in lines of the log.
+//! Reports the progress of a long recovery, to a [`RecoveryWatch`] or in log messages.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -7,26 +7,26 @@ use runtime::{Clock, Monotonic};
 
 use crate::recovery_watch::RecoveryWatch;
 
-/// How long nothing is said, at the least.
+/// The minimum interval between progress log messages.
 const PAUSE: Duration = Duration::from_secs(3);
-/// So many bytes are read between two looks at the clock.
+/// The number of bytes read between two progress updates.
 const LOOK_LEN: u64 = 16 << 20;
 
-/// How far the walk along the log is.
+/// The progress of the recovery scan.
 pub(super) struct Progress<'a> {
     clock: &'a Clock,
     watch: &'a RecoveryWatch,
     from: u64,
-    /// The end of the files: the log ends there at the latest.
+    /// The end of the last segment, which is an upper bound on the end of the log.
     to: u64,
     begun: Monotonic,
     told: Monotonic,
-    /// Where the clock is looked at next.
+    /// The offset at which the next progress update is due.
     look_at: u64,
 }
 
 impl<'a> Progress<'a> {
-    /// A walk begins; says how much there is to be read, at the most.
+    /// Starts tracking a scan and reports the maximum amount to be read.
     pub(super) fn begin(
         clock: &'a Clock,
         watch: &'a RecoveryWatch,
@@ -39,7 +39,7 @@ impl<'a> Progress<'a> {
         Self { clock, watch, from, to, begun: now, told: now, look_at: from + LOOK_LEN }
     }
 
-    /// The walk has come to `offset`.
+    /// Records that the scan has reached `offset`.
     pub(super) fn at(&mut self, offset: u64) {
         if offset < self.look_at {
             return;
@@ -55,7 +55,7 @@ impl<'a> Progress<'a> {
     }
 }
 
-/// How much of `all` is read, in percent, and how fast, in MB/s.
+/// Returns the percentage of `all` that has been read and the speed in MB/s.
 fn figures(all: Range<u64>, at: u64, took: Duration) -> (u64, u64) {
     let (len, read) = (all.end.saturating_sub(all.start), at.saturating_sub(all.start));
     let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).max(1);

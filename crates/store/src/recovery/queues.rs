@@ -1,5 +1,5 @@
-//! Recovery of the queues: open their files and cut them back to what the checkpoint vouches for.
-//! What was behind is dispatched again from the log.
+//! ConsumeQueue recovery: finds the queues' files and truncates them to the checkpoint. Later
+//! entries are dispatched from the log again.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,12 +19,12 @@ use crate::layout::{ENTRY_LEN, Layout, join, segment_base};
 use crate::quarantine::Quarantine;
 use crate::segment_set::SegmentSet;
 
-/// How many entries before the end of a queue are looked at one by one.
+/// The number of entries at the end of a queue that are checked individually.
 const LAST_ENTRIES: u64 = 512;
 
-/// Finds every queue that has a directory, and its files, by one walk; opens none of them. An
-/// empty file is the rest of a creation that a crash cut short: it is removed. What is neither a
-/// queue's directory nor a file of one is left alone.
+/// Finds all queues and their files in one directory walk, without opening any file. Removes empty
+/// files, which are left over from a crash during creation. Ignores unrelated files and
+/// directories.
 pub(super) async fn open(
     disk: &Disk,
     layout: &Layout,
@@ -42,7 +42,7 @@ pub(super) async fn open(
         };
         let Name { topic, queue_id: Some(queue_id), base } = name else { continue };
         let queue = match last.take() {
-            // The files of a queue follow each other.
+            // The walk lists the files of a queue consecutively.
             Some(last) if last.queue_id() == queue_id && last.topic() == topic => last,
             _ => queues.get(topic, queue_id),
         };
@@ -58,7 +58,7 @@ pub(super) async fn open(
     Ok(queues)
 }
 
-/// A path below the directory of the queues: `topic/queue/file`, or the start of one.
+/// A parsed path under the queues' directory: `topic/queue/file` or a prefix of it.
 struct Name<'a> {
     topic: &'a str,
     queue_id: Option<u32>,
@@ -73,7 +73,7 @@ impl<'a> Name<'a> {
         if parts.next().is_some() || is_file != file.is_some() {
             return None;
         }
-        // "+7" and "07" read as numbers, too, but are nobody's.
+        // Reject names such as "+7" and "07", which parse as numbers but are not queue directories.
         let queue_id = match queue {
             Some(name) => Some(name.parse().ok().filter(|id: &u32| id.to_string() == name)?),
             None => None,
@@ -86,8 +86,8 @@ impl<'a> Name<'a> {
     }
 }
 
-/// Lets go of what was deleted with its topic, in the queues that `now` says, also where a crash cut
-/// the deletion short.
+/// Removes the messages of deleted topics from the queues for which `now` returns true. This also
+/// completes a deletion that a crash interrupted.
 pub(super) async fn leave_out(
     queues: &Queues,
     deleted: &Deleted,
@@ -98,7 +98,8 @@ pub(super) async fn leave_out(
         if now(&queue) {
             let left = async {
                 if queue.end() <= first {
-                    // Durably: the next start may come before anything else is written.
+                    // Remove the files durably, because the next restart may come before any other
+                    // write.
                     queue.remove_from(0).await?;
                 }
                 queue.delete_before(first).await
@@ -109,8 +110,8 @@ pub(super) async fn leave_out(
     Ok(())
 }
 
-/// Takes over the ends that a clean shutdown has written, if they are those of this `moment`: no
-/// file of a queue is looked into then. Says whether it did.
+/// Restores the queues' offsets from the file written by a graceful shutdown, if it matches
+/// `stamp`. No queue file is read in that case. Returns true if the offsets were restored.
 pub(super) async fn take_over(
     disk: &Disk,
     layout: &Layout,
@@ -126,15 +127,15 @@ pub(super) async fn take_over(
     }
 }
 
-/// What the entries of queues lead to.
+/// The log against which queue entries are validated.
 pub(super) struct Beneath<'a> {
-    /// The log, of which nothing is cut yet.
+    /// The log's segments, before truncation.
     pub(super) log: &'a SegmentSet,
-    /// Where what is found damaged goes.
+    /// Receives the corrupt ranges that validation finds.
     pub(super) quarantine: &'a Quarantine,
-    /// The checkpoint vouches for everything below this offset.
+    /// The checkpoint covers everything below this offset.
     pub(super) vouched: u64,
-    /// By segment, how far it was looked through for damage.
+    /// For each segment, the offset up to which it has been scanned for corruption.
     examined: Mutex<BTreeMap<u64, u64>>,
 }
 
@@ -143,9 +144,9 @@ impl<'a> Beneath<'a> {
         Self { log, quarantine, vouched, examined: Mutex::default() }
     }
 
-    /// Whether the log is damaged at `offset`, which is vouched for: then an entry that leads there
-    /// may well be right. Reads its segment from the start on, as nothing else is known to be the
-    /// start of a record, and each part of it once.
+    /// Returns true if the log is corrupt at the checkpointed `offset`, in which case an entry that
+    /// points there may be correct. Scans the segment from its start, the only known record
+    /// boundary, and scans each part only once.
     fn is_damaged(&self, offset: u64) -> io::Result<bool> {
         let Some(segment) = self.log.find(offset) else { return Ok(true) };
         let mut examined = self.examined.lock().unwrap_or_else(PoisonError::into_inner);
@@ -164,8 +165,8 @@ impl<'a> Beneath<'a> {
     }
 }
 
-/// Cuts every queue back to the entries of records below what is vouched for. Says whether all of
-/// them were sound; otherwise they must be filled from the start of the log.
+/// Truncates every queue to the entries of checkpointed records. Returns true if all those entries
+/// were valid. Otherwise the queues must be rebuilt from the start of the log.
 pub(super) async fn cut(queues: &Queues, beneath: &Beneath<'_>) -> Result<bool, OpenError> {
     let sound = &AtomicBool::new(true);
     let cut = |queue: Arc<Queue>| async move {
@@ -201,8 +202,8 @@ async fn cut_one(queues: &Queues, queue: &Arc<Queue>, beneath: &Beneath<'_>) -> 
     Ok(scanned == Some(end))
 }
 
-/// Removes files from the first on that does not follow the one before, or that no whole number
-/// of entries fits into.
+/// Removes the first file that is not contiguous with its predecessor or not aligned to whole
+/// entries, and all later files.
 async fn drop_misfits(queue: &Queue) -> io::Result<()> {
     let mut expected = None;
     for file in queue.spans() {
@@ -217,10 +218,11 @@ async fn drop_misfits(queue: &Queue) -> io::Result<()> {
     Ok(())
 }
 
-/// The position behind the last entry that the checkpoint vouches for; `None` when there is none.
+/// Returns the queue offset after the last checkpointed entry, or `None` if there is none.
 ///
-/// All of those are durable and in the order of the log. What stands behind is nothing, or entries
-/// of later records: whatever was there is made zero at every start. So the end can be halved for.
+/// Checkpointed entries are durable and in log order. They are followed only by zeros or by entries
+/// of later records, because every startup zeroes the rest. A binary search therefore finds the
+/// end.
 async fn vouched_end(queue: &Queue, vouched: u64) -> io::Result<Option<u64>> {
     let spans = queue.spans();
     let (mut low, mut high) = (0, spans.len());
@@ -233,8 +235,8 @@ async fn vouched_end(queue: &Queue, vouched: u64) -> io::Result<Option<u64>> {
         }
     }
     let Some(file) = low.checked_sub(1).map(|last| spans[last]) else { return Ok(None) };
-    // No further than there is data: a look into a hole takes a page of memory, and 100,000 queues
-    // would each take one for every halving.
+    // Search only the part of the file that has data. Reading a hole allocates a page of memory,
+    // which would happen at every search step in each of 100,000 queues.
     let (mut low, mut high) = (file.first() + 1, queue.data_behind(file).await?);
     while low < high {
         let middle = low.midpoint(high);
@@ -247,13 +249,14 @@ async fn vouched_end(queue: &Queue, vouched: u64) -> io::Result<Option<u64>> {
     in_order(queue, file.first(), low).await.map(Some)
 }
 
-/// Whether the checkpoint vouches for the entry at `at`, if there is one.
+/// Returns true if there is an entry at `at` and the checkpoint covers it.
 async fn is_vouched(queue: &Queue, at: u64, vouched: u64) -> io::Result<bool> {
     let entry = queue.entry(at).await?;
     Ok(entry.is_some_and(|entry| entry.is_filler() || entry.end() <= vouched))
 }
 
-/// `end`, or a position before it where the last entries stop to be there in the log's order.
+/// Returns `end`, or the offset of the first missing or out-of-order entry among the last
+/// [`LAST_ENTRIES`] before it.
 async fn in_order(queue: &Queue, first: u64, end: u64) -> io::Result<u64> {
     let from = first.max(end.saturating_sub(LAST_ENTRIES));
     let entries = queue.entries(from, end - from).await?;
@@ -271,8 +274,7 @@ async fn in_order(queue: &Queue, first: u64, end: u64) -> io::Result<u64> {
     Ok(at)
 }
 
-/// The position behind the last entry, at `end` or before, whose record says that it is its own, or
-/// is lost.
+/// Returns the offset after the last entry before `end` that [`matches`] its record.
 async fn matching_end(queue: &Queue, beneath: &Beneath<'_>, end: u64) -> io::Result<Option<u64>> {
     let Some(first) = queue.spans().first().copied() else { return Ok(None) };
     let mut end = end;
@@ -287,12 +289,11 @@ async fn matching_end(queue: &Queue, beneath: &Beneath<'_>, end: u64) -> io::Res
     Ok(None)
 }
 
-/// Whether the entry at `at` points to the record that has this place, or to one that is gone, or
-/// to where the log is damaged.
+/// Returns true if the entry at `at` points to its own record, to a deleted record, or into a
+/// corrupt range of the log.
 ///
-/// Scenario that the last is for: 1. a message is durable and consumed, and the group's offset lies
-/// behind it; 2. its record rots; 3. a start cuts its entry, and gives its place to the next
-/// message; 4. the group never asks for that one.
+/// An entry for a corrupt record must be kept. A consumer group may have committed an offset past
+/// it, and would skip the next message if that message reused the queue offset.
 async fn matches(queue: &Queue, beneath: &Beneath<'_>, at: u64) -> io::Result<bool> {
     let Some(entry) = queue.entry(at).await? else { return Ok(false) };
     let log = beneath.log;
@@ -300,15 +301,15 @@ async fn matches(queue: &Queue, beneath: &Beneath<'_>, at: u64) -> io::Result<bo
     if entry.is_filler() || entry.physical < first {
         return Ok(true);
     }
-    // Bits of it have turned: it was vouched for, and leads to where nothing is. The log knows
-    // better.
+    // The entry is in the checkpointed range but points beyond the checkpoint, so it is corrupt and
+    // must be rebuilt from the log.
     if entry.end() > beneath.vouched {
         return Ok(false);
     }
     let Some(segment) = log.find(entry.physical) else { return Ok(true) };
     let record = match record_at(&segment, entry.physical) {
         Ok(record) => record,
-        // What cannot be read is unknown, and no reason to cut what is vouched for.
+        // A read error proves nothing and must not cause checkpointed entries to be truncated.
         Err(Bad::Disk(error)) => return Err(error),
         Err(_) => return beneath.is_damaged(entry.physical),
     };
@@ -321,7 +322,8 @@ async fn matches(queue: &Queue, beneath: &Beneath<'_>, at: u64) -> io::Result<bo
     Ok(is_its_own || beneath.is_damaged(entry.physical)?)
 }
 
-/// The first position before `end` whose message is still in the log; `end` when none is.
+/// Returns the first queue offset before `end` whose record is still in the log, or `end` if there
+/// is none.
 async fn first_message(queue: &Queue, log: &SegmentSet, end: u64) -> io::Result<u64> {
     let log_first = log.first().map_or(0, |segment| segment.base);
     queue.first_at(log_first, end).await

@@ -1,4 +1,4 @@
-//! Where a segment ends: records that fit to the byte, and those that are one too long.
+//! Tests segment boundaries, with records that fit exactly and records that are one byte too long.
 
 use message::PhysicalOffset;
 use sim::World;
@@ -7,10 +7,10 @@ use store::{AppendError, Appended, FlushMode, Store, StoreConfig};
 use crate::ground::{append_plain as append, open, pooled, read_all, small};
 
 const SEGMENT: u64 = 64 << 10;
-/// What stays free behind every record.
+/// The number of bytes that stay free after every record, for the blank marker.
 const BLANK_HEAD: u64 = 8;
 
-/// With and without private buffers between an append and its segment.
+/// Returns configurations for both flush modes, and one with the transient store pool.
 fn configs() -> [StoreConfig; 3] {
     [small(FlushMode::Sync), small(FlushMode::Async), pooled()]
 }
@@ -29,7 +29,7 @@ async fn record(store: &Store, len: u64) -> Result<Appended, AppendError> {
     append(store, &queue, &vec![7; (len - u64::from(around.len)) as usize]).await
 }
 
-/// Fills the first segment so that `left` bytes stay.
+/// Fills the first segment until `left` bytes remain.
 async fn leave(store: &Store, left: u64) {
     let empty = append(store, &store.queue("Orders", 0), b"").await.unwrap();
     let filled = record(store, SEGMENT - left - 2 * u64::from(empty.len)).await.unwrap();
@@ -104,7 +104,8 @@ fn a_record_for_which_the_next_segment_is_too_short_is_refused() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
-        // A store whose configured segments have grown: the next one is still of the old size.
+        // Increase the configured segment size after the next segment was created with the old
+        // size.
         let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
         let queue = store.queue("Orders", 0);
         let first = append(&store, &queue, b"first").await.unwrap();
@@ -120,7 +121,7 @@ fn a_record_for_which_the_next_segment_is_too_short_is_refused() {
         let taken = store.appended().reached();
         match refused {
             Err(AppendError::TooLarge { part: "record", .. }) => assert_eq!(taken, first.end),
-            // The shutdown found no prepared segment of the old size.
+            // No segment of the old size had been prepared before the shutdown.
             Ok(appended) => assert_eq!(appended.end, taken),
             other => panic!("{other:?}"),
         }

@@ -1,5 +1,5 @@
-//! After an unclean end: messages are taken at once, what was found becomes visible behind, and
-//! nobody is told an end that is too low.
+//! Tests the period after an unclean shutdown: appends are accepted immediately, recovered messages
+//! become visible in the background, and no consumer is given an end offset that is too low.
 
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use store::{
 
 use crate::ground::{QUEUES, append, message, open, open_behind, read_all, small};
 
-/// A store that was killed with so many messages in each queue, of which the checkpoint knows none.
+/// Writes `each` messages to every queue and kills the store before any checkpoint covers them.
 async fn killed(world: &World, node: &Node, each: u64) {
     let store = open(world, node, small(FlushMode::Async)).await.unwrap();
     for number in 0..each * QUEUES.len() as u64 {
@@ -35,7 +35,7 @@ async fn get(store: &Store, queue: &QueueHandle, from: u64) -> GetResult {
     store.get(&request).await
 }
 
-/// What needs no turn of any other task.
+/// Polls a future once and returns its output. Panics if it would have to wait.
 fn now<T>(future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -44,7 +44,7 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-/// Opens the store and looks at it before any of its tasks had a turn.
+/// Opens the store and calls `look` before any background task has run.
 async fn at_once<T: Send + 'static>(
     world: &World,
     node: &Node,
@@ -168,7 +168,7 @@ fn what_is_made_durable_behind_is_flushed_only_then() {
         let rng = world.stream("test");
         world.block_on(async {
             killed(&world, &node, 60).await;
-            // Nothing at once: all of it behind.
+            // Defer the fsync of the whole recovered tail to the background.
             let behind = || StoreConfig { settle_len_max: 0, ..small(FlushMode::Async) };
             let store = open_behind(&world, &node, behind()).await.unwrap();
             let (flushed, found) = (store.flushed().reached(), store.appended().reached());
@@ -195,7 +195,7 @@ fn a_store_whose_dispatch_stalls_keeps_its_abort_file_when_it_is_shut_down() {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         append(&store, &store.queue("Orders", 0), &[1; 100]).await.unwrap();
         store.dispatched().wait(store.appended().reached()).await.unwrap();
-        // A file where the directory of another queue would be.
+        // Block dispatch with a file at the path of another topic's directory.
         let disk = world.runtime(&node).disk;
         disk.write("store/consumequeue/Bills", b"in the way").await.unwrap();
         let appended = append(&store, &store.queue("Bills", 0), &[2; 100]).await.unwrap();

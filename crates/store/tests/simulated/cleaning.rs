@@ -1,4 +1,5 @@
-//! Old segments go: by age, by space, on demand; and what is left is served as before.
+//! Tests the deletion of old segments by age, by disk usage and on request, and that the remaining
+//! messages are still served.
 
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ use store::{
 
 use crate::ground::{append, open, read_all, small};
 
-/// So long is a record kept in these tests.
+/// The retention time in these tests.
 const KEPT: Duration = Duration::from_secs(600);
 
-/// A store whose messages expire at any hour.
+/// Returns a configuration that deletes expired segments at any hour.
 fn forgetful() -> StoreConfig {
     let retention = Retention {
         reserved_ms: KEPT.as_millis() as u64,
@@ -24,7 +25,7 @@ fn forgetful() -> StoreConfig {
     StoreConfig { retention, ..small(FlushMode::Sync) }
 }
 
-/// Appends so many messages of 4,000 bytes, some 16 to a segment.
+/// Appends `count` messages of 4,000 bytes. About 16 fit into a segment.
 async fn fill(store: &Store, queue: &QueueHandle, count: usize) {
     for _ in 0..count {
         let appended = append(store, queue, &[1; 4_000]).await.unwrap();
@@ -176,7 +177,7 @@ fn queues_follow_what_an_earlier_process_deleted() {
         fill(&store, &queue, 40).await;
         world.sleep(KEPT - Duration::from_secs(20)).await;
         let of_queue = |path: &&String| path.contains("consumequeue/Orders/0");
-        // In the pause behind the second and last removal.
+        // Stop during the delay after the second and last segment deletion.
         while store.min_offset().0 < 2 * (64 << 10) {
             world.sleep(Duration::from_millis(1)).await;
         }
@@ -191,8 +192,8 @@ fn queues_follow_what_an_earlier_process_deleted() {
     });
 }
 
-/// Found by `retention` with seed 60: the last file of a queue stays however stale it is, and when
-/// the queue went on in a next one after the pass, nobody came back for it before the log lost
+/// Regression test for scenario `retention`, seed 60. A queue's last file is kept even if it is
+/// stale. When the queue later started a new file, the stale one was not removed until the log lost
 /// another segment.
 #[test]
 fn a_file_that_was_stale_while_it_was_the_last_goes_once_it_is_not() {
@@ -219,8 +220,8 @@ fn a_file_that_was_stale_while_it_was_the_last_goes_once_it_is_not() {
     });
 }
 
-/// Found by `delay_power`: the stale file went while the next message was not flushed, and after a power loss
-/// the queue began at 0.
+/// Regression test for scenario `delay_power`. The stale file was removed before the next message
+/// was flushed, so after a power loss the queue restarted at offset 0.
 #[test]
 fn a_stale_file_stays_until_the_next_message_is_durable() {
     let world = World::new(7);

@@ -1,4 +1,4 @@
-//! Clocks that are wrong: a message is found by its time and by its key all the same.
+//! Tests that messages are found by time and by key even if the clock is wrong.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::ground::{append, message, open, small};
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Stores messages while the clock is set again and again, sometimes with a start in between; gives
-/// their store times by queue offset.
+/// Appends messages while the clock jumps repeatedly, with occasional restarts. Returns the store
+/// and the store times, indexed by queue offset.
 async fn with_a_jumping_clock(world: &World, node: &Node, rng: &Rng) -> (Store, Vec<u64>) {
     let mut store = open(world, node, small(FlushMode::Async)).await.unwrap();
     let mut times = Vec::new();
@@ -64,8 +64,8 @@ fn every_message_is_found_by_its_time_whatever_the_clock_did() {
     }
 }
 
-/// The clock was a year ahead for a while. Whoever asks for a time since then gets no message of
-/// that while, and whoever asks for now gets the end.
+/// The clock was a year ahead for a while. A search for a later time must not return a message from
+/// that period, and a search for the current time must return the end of the queue.
 #[test]
 fn a_time_after_a_correction_does_not_lead_back_before_it() {
     let world = World::new(1);
@@ -91,7 +91,7 @@ fn a_time_after_a_correction_does_not_lead_back_before_it() {
     });
 }
 
-/// A client looks from the time on that it reads out of the message's id, which is the producer's.
+/// A client takes the start time of its query from the message id, which uses the producer's clock.
 #[test]
 fn a_message_is_found_by_its_key_though_the_asking_clock_is_hours_ahead() {
     let world = World::new(2);
@@ -117,8 +117,8 @@ fn a_message_is_found_by_its_key_though_the_asking_clock_is_hours_ahead() {
     });
 }
 
-/// The disk stands still, so that no file of a new queue can be made. Its message is read all the
-/// same: it stands in the log, and its entry in memory.
+/// The disk is stalled, so the new queue's file cannot be created. The message is still readable,
+/// because its record is in the log and its entry is in memory.
 #[test]
 fn a_message_does_not_wait_for_the_file_of_its_queue() {
     let world = World::new(3);
@@ -145,8 +145,8 @@ fn a_message_does_not_wait_for_the_file_of_its_queue() {
     });
 }
 
-/// A start dispatches again what lies before the checkpoint, when the index of delayed messages is
-/// older. That is no clock that was set back.
+/// If the delay index is older than the checkpoint, startup dispatches earlier records again. This
+/// must not be mistaken for a backward clock step.
 #[test]
 fn what_is_dispatched_again_is_no_step_of_the_clock() {
     let world = World::new(1);
@@ -172,8 +172,8 @@ fn what_is_dispatched_again_is_no_step_of_the_clock() {
     });
 }
 
-/// The clock was half an hour behind for a while. An entry of that while is older than what is asked
-/// for, and those before it are not.
+/// The clock was half an hour behind for a while. The entry from that period is older than the
+/// queried range, but an earlier entry is inside it.
 #[test]
 fn a_key_is_found_on_both_sides_of_a_clock_that_was_behind() {
     let world = World::new(4);

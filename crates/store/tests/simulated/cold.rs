@@ -1,4 +1,5 @@
-//! Reads of what is not in memory: the smaller bounds, the budget, and what is left behind.
+//! Tests reads of data that is not in the page cache: the smaller size limits, the rate limit and
+//! read-ahead.
 
 use std::time::Duration;
 
@@ -9,19 +10,20 @@ use store::{FlushMode, GetRequest, GetResult, GetStatus, QueueHandle, Store, Sto
 
 use crate::ground::{append, open, small};
 
-/// The first segment of the log, as the operating system has it.
+/// Opens the first segment of the log directly, bypassing the store.
 async fn first_segment(world: &World, node: &Node) -> SegmentFile {
     let disk = world.runtime(node).disk;
     disk.open_segment("store/commitlog/00000000000000000000").await.unwrap()
 }
 
-/// Takes the segment out of memory, and waits until what the kernel said before no longer counts.
+/// Evicts the segment from the page cache and waits for the store's cached residency checks to
+/// expire.
 async fn evict(world: &World, segment: &SegmentFile) {
     segment.release(0..segment.len());
     world.control().sleep(Duration::from_millis(100)).await;
 }
 
-/// A store with `count` messages of `len` bytes that another process wrote.
+/// Returns a reopened store with `count` messages of `len` bytes that an earlier process wrote.
 async fn written(
     world: &World,
     node: &Node,
@@ -99,7 +101,7 @@ fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
-        // A segment in a minute.
+        // This rate allows about one segment per minute.
         let config = StoreConfig { cold_read_bytes_per_s_max: 1_000, ..small(FlushMode::Async) };
         let store = written(&world, &node, &config, (100, 1_000)).await;
         let queue = store.queue("Orders", 0);
@@ -115,7 +117,7 @@ fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
         evict(&world, &first).await;
         let paid = read(0).await;
         assert!(paid > Duration::from_secs(60), "the second pays for the first: {paid:?}");
-        // Whoever appends and reads at the end does not notice.
+        // Appending and reading at the tail are not affected by the rate limit.
         first.release(0..first.len());
         let end = append(&store, &queue, b"new").await.unwrap().end;
         store.dispatched().wait(end).await.unwrap();
@@ -158,7 +160,7 @@ fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
             queue_segment_entries: 1_000,
             ..small(FlushMode::Async)
         };
-        // Four of them fit into an answer, one into that of a read which waits for the device.
+        // Four messages fit into a response, but only one if the read has to wait for the device.
         let store = written(&world, &node, &config, (600, 60_000)).await;
         let (queue, disk) = (store.queue("Orders", 0), world.runtime(&node).disk);
         let mut segments = Vec::new();
@@ -167,7 +169,7 @@ fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
         }
         segments.iter().for_each(|segment| segment.release(0..segment.len()));
         let mut next = 0;
-        // To 21 MiB, across the end of a segment.
+        // Read up to 21 MiB, which crosses a segment boundary.
         while next < 370 {
             let read = get(&store, &queue, next).await;
             assert!(read.count == 4 || next < 70, "the read at {next} waited for the device");

@@ -1,4 +1,5 @@
-//! A log and its copy: the same bytes at the same offsets, whatever happens to either of the two.
+//! Tests that a replica has the same bytes at the same offsets as its master, despite crashes and
+//! divergence.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,7 @@ pub(crate) fn copy_of(config: &StoreConfig) -> StoreConfig {
     StoreConfig { copies: Copies::Followed, ..config.clone() }
 }
 
-/// Copies what the copy lacks, in parts of random lengths, and lets it be seen.
+/// Replicates the missing records in parts of random length and makes them visible.
 pub(crate) async fn catch_up(world: &World, master: &Store, copy: &Store) {
     let rng = world.stream(&format!("parts/{}", copy.copied_to()));
     while let Some(part) = master.part(copy.copied_to(), 1 + rng.below(100_000)).await.unwrap() {
@@ -44,11 +45,11 @@ async fn write(world: &World, node: &Node, store: &Store, for_ms: u64) {
     store.dispatched().wait(end).await.unwrap();
 }
 
-/// The bytes of the log, by segment.
+/// Returns the contents of the log, by segment path.
 fn log(world: &World, node: &Node) -> BTreeMap<String, bytes::Bytes> {
     let files = world.disk_image(node).cache;
     let segments = files.into_iter().filter(|(path, _)| path.starts_with("store/commitlog/"));
-    // One of the two may have prepared the next segment already.
+    // Ignore empty segments, because only one of the stores may have prepared its next segment.
     let used = segments.filter(|(_, bytes)| bytes.iter().any(|byte| *byte != 0));
     used.collect()
 }
@@ -81,7 +82,7 @@ fn a_copy_holds_the_same_bytes_and_shows_the_same_messages_after_any_end() {
                 }
                 world.restart(&two);
             }
-            // The copy goes on alone, and gives no place again.
+            // After its promotion, the replica must not reuse any queue offset.
             let copy = open(&world, &two, copy_of(&small(flush))).await.unwrap();
             catch_up(&world, &master, &copy).await;
             let queue = copy.queue("Orders", 0);
@@ -142,7 +143,7 @@ fn a_log_that_went_another_way_is_cut_there_and_what_is_cut_off_is_kept() {
             world.on(&two, async move { copy.shutdown().await }).await.unwrap().unwrap();
             world.kill(&two);
             world.restart(&two);
-            // Both take messages now.
+            // Both stores accept messages now, so their logs diverge.
             let other = open(&world, &two, config.clone()).await.unwrap();
             write(&world, &two, &other, 300).await;
             write(&world, &one, &master, 300).await;
@@ -153,7 +154,7 @@ fn a_log_that_went_another_way_is_cut_there_and_what_is_cut_off_is_kept() {
             planned.await.unwrap().unwrap();
             world.power_fail(&two);
             world.restart(&two);
-            // Power fails once more while it is cut, at any moment.
+            // The power fails again at a random moment during the truncation.
             let world_again = &world;
             let opening = open(world_again, &two, copy_of(&config));
             let moment = Duration::from_micros(world.stream("moment").below(3_000));
@@ -217,7 +218,7 @@ fn what_does_not_continue_a_copy_is_refused_and_changes_nothing() {
             panic!("there are records");
         };
         assert_eq!((from, next), (0, second));
-        // A bit of the second body turned on the way: the first record is good.
+        // Flip a bit in the second record's body. The first record stays valid.
         let mut turned = bytes.to_vec();
         turned[first as usize + 90] ^= 1;
         let part = Part::Records { from, bytes: turned.into(), next };

@@ -1,4 +1,5 @@
-//! Kills, power failures and restarts, some histories each; the simulator has thousands.
+//! Tests kills, power losses and restarts with a few random histories each. The simulator's
+//! scenarios run thousands more.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use store::{FlushMode, Store, StoreConfig};
 
 use crate::ground::{Ledger, open, pooled, small};
 
-/// How a life of the process ends.
+/// How a run of the process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Kill,
@@ -15,7 +16,8 @@ enum End {
     Shutdown,
 }
 
-/// One life: open, check what is owed, write and read for a while, end.
+/// Runs the process once: opens the store, checks the guaranteed messages, writes and reads for a
+/// while, and ends as `end` specifies.
 async fn live(world: &World, node: &Node, config: &StoreConfig, ledger: &Ledger, end: End) {
     let seed = world.seed();
     let store = open(world, node, config.clone()).await.expect("the store opens");
@@ -40,7 +42,7 @@ async fn live(world: &World, node: &Node, config: &StoreConfig, ledger: &Ledger,
             ledger.forget_from(committed);
         }
         End::Kill => {
-            // What was appended stands in the page cache: all of it is owed.
+            // All appended records are in the page cache, so all of them must survive.
             world.kill(node);
             let books = &mut *ledger.books();
             books.promised.clone_from(&books.taken);
@@ -66,7 +68,8 @@ async fn live(world: &World, node: &Node, config: &StoreConfig, ledger: &Ledger,
     world.restart(node);
 }
 
-/// Behind the end of the log nothing stands that could ever read as a record.
+/// Checks that the log contains only zeros after its end, so that nothing there can parse as a
+/// record.
 fn check_zeros(world: &World, node: &Node, store: &Store) {
     let images = world.disk_image(node);
     let end = store.appended().reached();

@@ -1,11 +1,12 @@
-//! Every crash, not the ones that a seed draws: each window below is run once while its disk is
-//! recorded, and then the store is started on *every* disk that a crash in the window may leave:
-//! after each operation, killed; after each operation, with each prefix of what was under way to
-//! the device; and with random parts of it, pages torn between sectors included.
+//! Enumerates crash points exhaustively instead of sampling them by seed. Each test runs a window
+//! of activity once while its disk operations are recorded. The store is then recovered from every
+//! disk image that a crash in the window could leave. After each operation, these are the image
+//! after a kill, each prefix of the writes in flight to the device, and random subsets of those
+//! writes, including pages torn between sectors.
 //!
-//! On each of them: the store opens; whatever had been flushed is there, byte for byte and at its
-//! place; whatever is there had been appended, and all before it is there, too; and a process that
-//! was only killed lost nothing it had appended.
+//! For each image, the store must open, and all flushed messages must be present, unchanged and at
+//! their offsets. The recovered messages must be a prefix of the appended ones. After a kill, no
+//! appended message may be lost.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -19,63 +20,65 @@ use crate::ground::{
     Place, QUEUES, Taken, append, open, place, pooled, query, read_everything, small, unique_key,
 };
 
-/// How many random parts are tried after each operation.
+/// The number of random subsets of in-flight writes tried after each operation.
 const SAMPLES: usize = 3;
 
-/// What the window did, by the number of disk operations that had ended then.
+/// The store's activity during the window, timestamped by the number of completed disk operations.
 #[derive(Default)]
 struct Deeds {
-    /// Appended messages, and after how many operations they were.
+    /// The appended messages, each with the operation count at the time of its append.
     taken: BTreeMap<Place, (usize, Taken)>,
-    /// The ends of what was flushed, and after how many operations that was known.
+    /// The values of the `flushed` watermark, each with the operation count when it was observed.
     flushed: Vec<(usize, u64)>,
-    /// The ends of what stood in the segments, likewise: with the pool less than what was appended.
+    /// The values of the `committed` watermark, with their operation counts. With the pool, it lags
+    /// behind `appended`.
     committed: Vec<(usize, u64)>,
-    /// The starts of what was not deleted, likewise.
+    /// The log's minimum offsets, with their operation counts.
     kept_from: Vec<(usize, u64)>,
 }
 
 impl Deeds {
-    /// The end of what survives power loss after operation `at`.
+    /// Returns the log offset up to which records survive a power loss after operation `at`.
     fn flushed_by(&self, at: usize) -> u64 {
         let known = self.flushed.iter().filter(|(when, _)| *when <= at);
         known.map(|(_, end)| *end).max().unwrap_or(0)
     }
 
-    /// The end of what stood in the segments after operation `at`.
+    /// Returns the log offset up to which records were written to the segments after operation
+    /// `at`.
     fn committed_by(&self, at: usize) -> u64 {
         let known = self.committed.iter().filter(|(when, _)| *when <= at);
         known.map(|(_, end)| *end).max().unwrap_or(0)
     }
 
-    /// Where the log may begin after a crash at operation `at`: what was surely deleted by then
-    /// stays so, and what nobody deleted is there.
+    /// Returns the valid start offsets of the log after a crash at operation `at`. Completed
+    /// deletions must persist, and segments that were never deleted must still exist.
     fn starts(&self, at: usize) -> RangeInclusive<u64> {
         let surely = self.kept_from.iter().filter(|(when, _)| *when <= at).map(|(_, from)| *from);
         let perhaps = self.kept_from.iter().map(|(_, from)| *from);
         surely.max().unwrap_or(0)..=perhaps.max().unwrap_or(0)
     }
 
-    /// The end of what was appended after operation `at`.
+    /// Returns the end offset of the appended records after operation `at`.
     fn appended_by(&self, at: usize) -> u64 {
         let taken = self.taken.values().filter(|(when, _)| *when <= at);
         taken.map(|(_, taken)| taken.end).max().unwrap_or(0)
     }
 }
 
-/// A world with a store in it, and what it has done.
+/// A simulated store and the history of its activity.
 struct Window<'a> {
     world: &'a World,
     node: Node,
     config: StoreConfig,
     deeds: Arc<Mutex<Deeds>>,
     images: usize,
-    /// The disks that were found sound, with where their log might begin, and what they owed. Crashes
-    /// one behind the other often leave the same disk.
+    /// The images that have passed, keyed by fingerprint and valid start offsets, with the offset
+    /// that had to survive. Consecutive crash points often produce the same image.
     seen: BTreeMap<(u64, u64, u64), u64>,
-    /// Where the log may begin after the crash at hand.
+    /// The valid start offsets of the log for the current crash point.
     starts: RangeInclusive<u64>,
-    /// Whether every message is looked up by its key, too.
+    /// Whether every message is also looked up by key.
     keys: bool,
 }
 
@@ -107,7 +110,7 @@ impl Window<'_> {
         store
     }
 
-    /// Appends so many messages of up to `len` bytes.
+    /// Appends `count` messages of up to `len` bytes.
     async fn append(&self, store: &Store, count: u64, len: u64) {
         let rng = self.world.stream("bodies");
         for number in 0..count {
@@ -127,13 +130,13 @@ impl Window<'_> {
         }
     }
 
-    /// Lets everything become durable, so that the window begins with a clean disk.
+    /// Waits until everything is durable, so that the window starts with a clean disk.
     async fn settle(&self, store: &Store) {
         self.world.sleep(Duration::from_secs(60)).await;
         store.flushed().wait(store.appended().reached()).await.expect("it flushes");
     }
 
-    /// What happened so far had happened before the first operation.
+    /// Starts recording, and dates all earlier activity to operation 0.
     fn begin(&self) {
         self.world.record_crashes(&self.node);
         let deeds = &mut *self.deeds.lock().unwrap();
@@ -142,7 +145,8 @@ impl Window<'_> {
         deeds.committed.iter_mut().for_each(|(when, _)| *when = 0);
     }
 
-    /// Deletes what is expired, and notes where the log begins, until so long has passed.
+    /// Requests the deletion of expired segments and records the log's minimum offset for `for_ms`
+    /// milliseconds.
     async fn clean(&self, store: &Store, for_ms: u64) {
         store.delete_expired();
         for _ in 0..for_ms {
@@ -152,7 +156,7 @@ impl Window<'_> {
         }
     }
 
-    /// Ends the window and starts the store on every disk that a crash in it may have left.
+    /// Ends the window and recovers the store from every image that a crash in it could have left.
     async fn crash_everywhere(&mut self, name: &str) {
         let crashes = self.world.recorded_crashes(&self.node);
         self.world.kill(&self.node);
@@ -185,7 +189,7 @@ impl Window<'_> {
         }
     }
 
-    /// The end of the log that recovery finds on the wreck.
+    /// Returns the end offset of the log that recovery finds in a crash image.
     async fn end_of(&self, wreck: &Wreck) -> u64 {
         let node = self.world.node("scout");
         self.world.restart_on(&node, wreck);
@@ -195,7 +199,8 @@ impl Window<'_> {
         end
     }
 
-    /// Starts the store on the wreck; everything below `owed` must be there.
+    /// Recovers the store from a crash image and checks that all records below `expected` are
+    /// present.
     async fn recover(&mut self, wreck: &Wreck, owed: u64, when: &str) {
         let seen = (wreck.fingerprint(), *self.starts.start(), *self.starts.end());
         if self.seen.get(&seen).is_some_and(|owing| *owing >= owed) {
@@ -241,7 +246,8 @@ impl Window<'_> {
             (topic.clone(), *queue_id, vec![0xAA; taken.body.len()])
         });
         if let Some((topic, queue_id, body)) = heir {
-            // As long as the first one that was lost: what stood behind that would follow it now.
+            // Append a record as long as the first lost one. If the tail was not zeroed, the stale
+            // records after it would now look like valid successors.
             let queue = store.queue(&topic, queue_id);
             let end = append(&store, &queue, &body).await.expect("it takes a message").end;
             if self.config.pool.is_some() {
@@ -252,7 +258,7 @@ impl Window<'_> {
         self.world.kill(&node);
     }
 
-    /// Kills the store on the node and starts it again: where its log ends.
+    /// Kills and restarts the store on `node`. Returns the end offset of its log.
     async fn end_of_killed(&self, node: &Node) -> u64 {
         self.world.kill(node);
         self.world.restart(node);
@@ -261,12 +267,13 @@ impl Window<'_> {
     }
 }
 
-/// Runs one window, which tells when it begins, and then every crash in it.
+/// Runs one window and then checks every crash point in it. `run` calls `begin` to start the
+/// window.
 fn window(name: &str, seed: u64, flush: FlushMode, run: impl AsyncFnOnce(&mut Window<'_>)) {
     window_of(name, seed, small(flush), run);
 }
 
-/// The same with other settings.
+/// Like [`window`], with a custom configuration.
 fn window_of(name: &str, seed: u64, config: StoreConfig, run: impl AsyncFnOnce(&mut Window<'_>)) {
     let world = World::new(seed);
     let node = world.node("broker");
@@ -318,7 +325,7 @@ fn while_it_rolls() {
             window.append(&store, 24, 4096).await;
             window.settle(&store).await;
             window.begin();
-            // Over the end of the first segment and of the first ConsumeQueue files.
+            // Cross the end of the first segment and of the first ConsumeQueue files.
             window.append(&store, 40, 2048).await;
             window.world.sleep(Duration::from_secs(1)).await;
         });
@@ -337,7 +344,7 @@ fn while_the_checkpoint_is_written() {
     });
 }
 
-/// Segments, then queue files, then IndexFiles go.
+/// Covers the deletion of segments, then queue files, then IndexFiles.
 #[test]
 fn while_it_cleans() {
     let retention =
@@ -355,14 +362,15 @@ fn while_it_cleans() {
     });
 }
 
-/// An IndexFile of three hundred entries is filled, synced and followed by another. Its header lies
-/// pages away from its last entries: of a file that fits into a sector no crash takes a part. And
-/// no sync of everything, for many queues or closed files, takes the place of the index's own.
+/// An IndexFile with 300 entries is filled, fsynced and followed by a new file. Its header is
+/// several pages from its last entries, because a crash cannot tear a file that fits into one
+/// sector. The queue limits are high enough that no sync of the whole file system masks a missing
+/// index fsync.
 ///
-/// Planted to see it fail: full files are not synced (keys are lost). Planted and healed, because
-/// recovery does not believe what it is told: the newest file's entries are not synced before the
-/// checkpoint counts them (their links say so, and it is made anew), nor the directory (the file
-/// that the checkpoint names is missing, and made anew).
+/// This test was validated with injected bugs. Skipping the fsync of full files makes it fail with
+/// lost keys. Recovery repairs two other bugs, because it validates the index. If the newest file's
+/// entries are not fsynced before the checkpoint, their chain links reveal it. If the directory is
+/// not fsynced, the checkpointed file is missing. The file is rebuilt in both cases.
 #[test]
 fn while_the_index_rolls() {
     let config = StoreConfig {
@@ -382,20 +390,20 @@ fn while_the_index_rolls() {
     });
 }
 
-/// Messages go from the private buffers into the segments, and then to the device.
+/// Covers messages moving from the pool's buffers to the segments and then to the device.
 ///
-/// Planted to see it fail: the flush goes to what is appended (what is owed is not there); the
-/// committed position rises before the write (dispatch meets bytes that are no record).
+/// This test was validated with two injected bugs. Flushing up to `appended` loses guaranteed
+/// messages, and advancing `committed` before the write makes dispatch read invalid bytes.
 #[test]
 fn while_the_pool_is_committed() {
-    // Flushed at its interval, and not just when a commit wakes the flush.
+    // Flush at the regular interval, not only when a commit wakes the flush task.
     let config = StoreConfig { flush_pages_least: 0, ..pooled() };
     window_of("pool commit", 14, config, async |window| {
         let store = window.open().await;
         window.append(&store, 10, 600).await;
         window.settle(&store).await;
         window.begin();
-        // Some of it is in the buffers whenever the rest is flushed.
+        // Pace the appends so that some records are still in the pool at every flush.
         for _ in 0..10 {
             window.append(&store, 3, 3000).await;
             window.world.sleep(Duration::from_millis(130)).await;
@@ -404,7 +412,7 @@ fn while_the_pool_is_committed() {
     });
 }
 
-/// The checkpoint falls due long before the log does: it must wait, or vouch for nothing.
+/// The checkpoint is due long before the log's flush, so it must wait for that flush.
 #[test]
 fn while_the_checkpoint_waits_for_a_late_flush() {
     let config = StoreConfig { flush_interval_ms: 4_000, ..small(FlushMode::Async) };
@@ -431,7 +439,7 @@ fn while_it_shuts_down() {
     });
 }
 
-/// A crash within the recovery from a crash that tore the log's tail.
+/// Covers a crash during the recovery from an earlier crash that tore the log's tail.
 #[test]
 fn while_it_recovers() {
     for seed in [8, 9, 10] {
@@ -444,7 +452,7 @@ fn while_it_recovers() {
             let crashes = window.world.recorded_crashes(&window.node);
             let wreck = crashes.sample(crashes.operations(), &window.world.stream("wreck"));
             let survivors = window.end_of(&wreck).await;
-            // What came back is owed from now on; what did not is gone.
+            // The recovered messages must survive from now on. The others are lost.
             {
                 let deeds = &mut *window.deeds.lock().unwrap();
                 deeds.taken.retain(|_, (_, taken)| taken.end <= survivors);

@@ -1,5 +1,5 @@
-//! Bit rot and lost files in what was durable: reported, skipped, kept, and never the end of the
-//! log.
+//! Tests bit rot and lost files in durable data. Corruption must be reported, skipped and
+//! preserved, and must never truncate the log.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ const COUNT: u64 = 300;
 /// The length of the segments in `small`.
 const SEGMENT: u64 = 64 << 10;
 
-/// A store of some segments, shut down.
+/// Fills a store with several segments of messages and shuts it down.
 async fn filled(world: &World, node: &Node) {
     let store = open(world, node, small(FlushMode::Async)).await.unwrap();
     for number in 0..COUNT {
@@ -29,7 +29,7 @@ async fn filled(world: &World, node: &Node) {
     world.restart(node);
 }
 
-/// Makes recovery read the log from its start.
+/// Deletes one queue's files, which makes recovery read the log from its start.
 async fn forget_queues(world: &World, node: &Node) {
     let disk = world.runtime(node).disk;
     for file in disk.list("store/consumequeue/Orders/1").await.unwrap() {
@@ -42,7 +42,7 @@ fn segment_path(number: u64) -> String {
     format!("store/commitlog/{:020}", number * SEGMENT)
 }
 
-/// Every message, read as a consumer reads, over whatever is skipped; and how many were skipped.
+/// Reads all queues like a consumer. Returns the messages found and the number skipped.
 async fn read_over(store: &Store) -> (BTreeSet<(String, u32, u64)>, u64) {
     let (mut found, skipped) = (BTreeSet::new(), store.skipped_count());
     for queue in store.queues() {
@@ -73,7 +73,8 @@ fn a_flipped_bit_in_what_is_durable_costs_one_message_and_is_on_record() {
         let node = world.node("broker");
         world.block_on(async {
             filled(&world, &node).await;
-            // The size's neighbour, the place, the body of the second segment's first record.
+            // `at` is in the magic, the queue offset or the body of the second segment's first
+            // record.
             assert!(fault::bit_rot::flip(&world, &node, &segment_path(1), (at, 3)));
             forget_queues(&world, &node).await;
             let rotten = world.disk_image(&node).durable[&segment_path(1)].clone();
@@ -85,12 +86,12 @@ fn a_flipped_bit_in_what_is_durable_costs_one_message_and_is_on_record() {
             assert!(ranges[0].to - ranges[0].from < 1_000, "one record: {ranges:?}");
             let (found, skips) = read_over(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT - 1, 1));
-            // What dispatch finds reaches the file before the next checkpoint.
+            // Corruption found by dispatch is written to the file before the next checkpoint.
             world.sleep(std::time::Duration::from_secs(3)).await;
             let image = world.disk_image(&node).durable;
             assert_eq!(image[&segment_path(1)], rotten, "its bytes are kept");
             assert!(image.contains_key("store/quarantine.json"), "it is on record");
-            // The place is not given again.
+            // The corrupt message's queue offset is not reused.
             for (topic, queue_id) in QUEUES {
                 let queue = store.queue(topic, queue_id);
                 let appended = append(&store, &queue, b"new").await.unwrap();
@@ -112,7 +113,7 @@ fn the_place_of_a_damaged_message_is_not_given_again_also_when_it_was_the_last()
     let node = world.node("broker");
     world.block_on(async {
         filled(&world, &node).await;
-        // The body of the last message of its queue.
+        // Corrupt the body of the last message in its queue.
         let (number, body) = (COUNT - 2, [(COUNT - 2) as u8; 700]);
         let log = world.disk_image(&node).durable;
         let found = log.iter().find_map(|(path, bytes)| {
@@ -124,7 +125,7 @@ fn the_place_of_a_damaged_message_is_not_given_again_also_when_it_was_the_last()
         forget_queues(&world, &node).await;
         let (topic, queue_id) = QUEUES[(number % 4) as usize];
         for _ in 0..2 {
-            // Also not after another start.
+            // The offset stays reserved across a second restart.
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
             assert_eq!(store.quarantined().len(), 1);
@@ -138,7 +139,7 @@ fn the_place_of_a_damaged_message_is_not_given_again_also_when_it_was_the_last()
     });
 }
 
-/// A filled store, open, of which one bit turns over then: at `at` of a file.
+/// Fills and reopens a store, then flips one bit in byte `at` of the file at `path`.
 async fn struck(world: &World, node: &Node, path: &str, at: u64) -> Store {
     filled(world, node).await;
     let store = open(world, node, small(FlushMode::Async)).await.unwrap();
@@ -167,7 +168,7 @@ fn a_quarantined_record_is_repaired_once_a_copy_answers_also_if_its_queue_was_re
             sound[300] ^= 1 << 3;
             let mut damages = store.damages();
             world.spawn_on(&node, async move {
-                // The copy is away at first.
+                // The replica is unreachable for the first report.
                 drop(damages.recv().await);
                 let damage = damages.recv().await.unwrap();
                 sound.truncate((damage.range().end - SEGMENT) as usize);
@@ -189,7 +190,7 @@ fn a_quarantined_record_is_repaired_once_a_copy_answers_also_if_its_queue_was_re
 
 #[test]
 fn a_record_that_rots_while_the_store_is_open_is_never_served_and_on_record() {
-    // Magic, place in the queue, place in the log, length of the body, body, topic.
+    // The bytes are in the magic, queue offset, log offset, body length, body and topic.
     for at in [5, 23, 30, 86, 300, 790] {
         let world = World::new(8);
         let node = world.node("broker");
@@ -206,7 +207,8 @@ fn a_record_that_rots_while_the_store_is_open_is_never_served_and_on_record() {
             let (found, skips) = read_over(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT - 1, 1), "at {at}");
             if matches!(at, 23 | 790) {
-                // The format has no checksum over them: the record stands, as another queue's.
+                // No checksum covers these fields, so the record looks valid but does not match its
+                // entry.
                 assert_eq!(store.quarantined(), []);
                 return;
             }
@@ -240,14 +242,15 @@ fn damage_that_only_a_look_up_meets_is_refused_by_name_too() {
         let refused = store.message_at(PhysicalOffset(SEGMENT)).await.map(|_| ());
         assert!(refused.unwrap_err().to_string().contains("restore the segment"));
         assert_eq!(store.quarantined().len(), 1);
-        // One that is no record's says nothing of the kind.
+        // An offset that is not the start of a record is not reported as corrupt.
         assert_eq!(store.message_at(PhysicalOffset(2 * SEGMENT + 9)).await.unwrap(), None);
     });
 }
 
 #[test]
 fn the_time_of_a_damaged_message_is_neither_old_nor_young() {
-    // Of its body, and of its place in the queue, which no checksum covers: it is another's then.
+    // Corrupt the body, or the queue offset. No checksum covers the latter, so the record then
+    // appears to belong to another entry.
     for bit in [300, 27] {
         let world = World::new(10);
         let node = world.node("broker");
@@ -261,14 +264,15 @@ fn the_time_of_a_damaged_message_is_neither_old_nor_young() {
                 found.push(time.expect("it is there"));
             }
             let before: Vec<_> = search_all(&store, &queue, &found).await;
-            // The middle that a search looks at first.
+            // Corrupt the message that a binary search probes first.
             let file = "store/consumequeue/Orders/1/00000000000000000400";
             let entry = world.disk_image(&node).cache[file].slice(17 * 20..17 * 20 + 8);
             let at = u64::from_be_bytes(entry[..].try_into().unwrap());
             let path = segment_path(at / SEGMENT);
             assert!(fault::bit_rot::flip(&world, &node, &path, (at % SEGMENT + bit, 1)));
             let after = search_all(&store, &queue, &found).await;
-            // Who asks for the message behind it may get the damaged one first: it is passed over.
+            // A search for the next message may return the corrupt one, which the consumer then
+            // skips.
             let is_same = |(before, after): (&QueueOffset, &QueueOffset)| {
                 after == before || (before.0, after.0) == (38, 37)
             };
@@ -288,8 +292,8 @@ async fn search_all(store: &Store, queue: &QueueHandle, times: &[u64]) -> Vec<Qu
 
 #[test]
 fn an_entry_that_leads_astray_is_made_anew_by_who_reads_it() {
-    // Within its first sector: the place in the log, high and low, and the length; also of the
-    // first entry and of the last one of its file.
+    // The bytes are in the high and low parts of the log offset and in the length. They include the
+    // first and last entry of the file.
     for at in [0, 7, 60, 66, 67, 68, 71, 386, 391] {
         let world = World::new(11);
         let node = world.node("broker");
@@ -305,8 +309,8 @@ fn an_entry_that_leads_astray_is_made_anew_by_who_reads_it() {
     }
 }
 
-/// Found by `bit_rot` with seed 91: a length that had turned sent the search for the next record
-/// behind it.
+/// Regression test for scenario `bit_rot`, seed 91. A corrupt length made the search for the next
+/// record start past that record.
 #[test]
 fn neighbours_that_lead_astray_are_made_anew_too() {
     let world = World::new(14);
@@ -314,7 +318,8 @@ fn neighbours_that_lead_astray_are_made_anew_too() {
     world.block_on(async {
         filled(&world, &node).await;
         let file = "store/consumequeue/Orders/1/00000000000000000000";
-        // Of the third entry a length of 2^14 more, of the next one the place.
+        // Add 2^14 to the third entry's length, and corrupt the log offsets of the next two
+        // entries.
         for at in [(2 * 20 + 10, 6), (3 * 20, 0), (4 * 20 + 6, 1)] {
             assert!(fault::bit_rot::flip(&world, &node, file, at));
         }
@@ -338,7 +343,8 @@ fn a_search_by_time_goes_by_the_log_where_an_entry_leads_astray() {
             found.push(time.expect("it is there"));
         }
         let before: Vec<_> = search_all(&store, &queue, &found).await;
-        // The middle that a search looks at first; behind the log, and another's record.
+        // Point the entry that a binary search probes first beyond the log, and then at another
+        // entry's record.
         for target in [1 << 40, 0] {
             lead_astray(&world, &node, 37, target);
             assert_eq!(search_all(&store, &queue, &found).await, before, "{target}");
@@ -346,9 +352,9 @@ fn a_search_by_time_goes_by_the_log_where_an_entry_leads_astray() {
     });
 }
 
-/// Turns bits over until the entry of the first queue at `at` leads to `target`.
+/// Flips bits until the entry at offset `at` of queue `Orders/1` points to `target`.
 fn lead_astray(world: &World, node: &Node, at: u64, target: u64) {
-    // Small stores have twenty entries of twenty bytes a file.
+    // In the `small` configuration, a file has 20 entries of 20 bytes.
     let file = format!("store/consumequeue/Orders/1/{:020}", at / 20 * 400);
     let from = (at % 20) as usize * 20;
     let entry = world.disk_image(node).durable[&file].slice(from..from + 8);
@@ -359,10 +365,11 @@ fn lead_astray(world: &World, node: &Node, at: u64, target: u64) {
     }
 }
 
-/// Found by `bit_rot` with seed 669027: the entry was believed, and its sound message passed over.
+/// Regression test for scenario `bit_rot`, seed 669027. The corrupt entry was trusted, so its valid
+/// message was skipped.
 #[test]
 fn an_entry_that_leads_into_damage_by_mistake_is_made_anew() {
-    // Of the first, the middle and the last entry of a file; before and behind the damage.
+    // Use the first, middle and last entry of a file, both before and after the corrupt range.
     for at in [20, 29, 39, 45] {
         let world = World::new(15);
         let node = world.node("broker");
@@ -394,7 +401,7 @@ fn a_failed_store_does_not_pass_over_an_entry_that_leads_into_damage_by_mistake(
         let (from, count_max, bytes_max) = (QueueOffset(20), 1, 1);
         let filter = &|_| true;
         let request = GetRequest { queue: &queue, from, count_max, bytes_max, filter };
-        // What it does not know it does not call gone, and it makes nothing anew.
+        // A failed store cannot classify the entry, so it neither skips nor rebuilds it.
         let result = store.get(&request).await;
         assert_eq!((result.status, result.next_begin), (GetStatus::ReadFailed, from));
     });
@@ -402,7 +409,7 @@ fn a_failed_store_does_not_pass_over_an_entry_that_leads_into_damage_by_mistake(
 
 #[test]
 fn an_entry_that_leads_beyond_the_checkpoint_is_made_anew() {
-    // Into a record that no checkpoint vouches for, behind the log, and behind all there can be.
+    // The targets are inside a record after the checkpoint, beyond the log, and near `u64::MAX`.
     for target in [None, Some(1 << 20), Some(u64::MAX - 3)] {
         let world = World::new(13);
         let node = world.node("broker");
@@ -412,11 +419,11 @@ fn an_entry_that_leads_beyond_the_checkpoint_is_made_anew() {
             for number in 0..COUNT {
                 append(&store, &queue, &[number as u8; 700]).await.unwrap();
             }
-            // A checkpoint vouches for these, and not for the next.
+            // Wait for a checkpoint that covers these messages but not the next one.
             world.sleep(std::time::Duration::from_secs(5)).await;
             let last = append(&store, &queue, &[7; 700]).await.unwrap();
             store.promised().wait(last.end).await.unwrap();
-            // Halving for the end does not meet this one.
+            // The binary search for the queue's end does not probe this entry.
             lead_astray(&world, &node, COUNT - 4, target.unwrap_or(last.physical.0 + 8));
             world.power_fail(&node);
             world.restart(&node);
@@ -428,11 +435,12 @@ fn an_entry_that_leads_beyond_the_checkpoint_is_made_anew() {
     }
 }
 
-/// Found by `misdirected_write` with seed 115: the entries of the damaged records were cut, and
-/// their places given to messages that groups which had consumed the old ones never asked for.
+/// Regression test for scenario `misdirected_write`, seed 115. The entries of corrupt records were
+/// truncated and their offsets reused, so groups that had consumed the old messages skipped the new
+/// ones.
 #[test]
 fn a_start_gives_no_place_again_whose_durable_record_is_damaged() {
-    // The magic, the body.
+    // Corrupt the magic, then the body.
     for at in [4, 300] {
         let world = World::new(12);
         let node = world.node("broker");
@@ -444,7 +452,7 @@ fn a_start_gives_no_place_again_whose_durable_record_is_damaged() {
                 let queue = store.queue(topic, queue_id);
                 last.push(append(&store, &queue, &[number as u8; 700]).await.unwrap());
             }
-            // A checkpoint vouches for all of it.
+            // Wait for a checkpoint that covers all messages.
             world.sleep(std::time::Duration::from_secs(5)).await;
             for lost in last.iter().rev().take(8) {
                 let (segment, from) = (lost.physical.0 / SEGMENT, lost.physical.0 % SEGMENT);
@@ -559,7 +567,7 @@ fn recovering_twice_leaves_the_same_bytes_as_recovering_once() {
                     held
                 };
                 let mut files = world.disk_image(&node).cache;
-                // A segment that is prepared ahead may be there or not.
+                // Ignore empty files, because the next segment may or may not have been prepared.
                 files.retain(|path, bytes| {
                     let derived = path.contains("/commitlog/") || path.contains("/consumequeue/");
                     derived && bytes.iter().any(|byte| *byte != 0)
@@ -593,7 +601,7 @@ fn a_copy_of_a_damaged_log_holds_all_the_rest() {
             let (found, _) = read_over(&copy).await;
             assert_eq!(found.len() as u64, COUNT - 1, "bit 3 of byte {at}");
             assert_eq!(found, read_over(&store).await.0);
-            // It is on record there, too, and outlives a start.
+            // The replica also quarantines the range, and the quarantine survives a restart.
             copy.shutdown().await.unwrap();
             world.restart(&slave);
             let copy = open(&world, &slave, copy_of(&small(FlushMode::Async))).await.unwrap();

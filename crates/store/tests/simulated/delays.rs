@@ -1,5 +1,5 @@
-//! Delayed messages in a store: each comes at its time and stands in the log once, whatever ends the
-//! store in between.
+//! Tests that each delayed message is delivered exactly once and never early, despite crashes and
+//! shutdowns.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn config() -> StoreConfig {
     StoreConfig { delays_in_memory_max: 256, ..small(FlushMode::Sync) }
 }
 
-/// Opens the store and lets it deliver.
+/// Opens the store and starts its delivery task.
 async fn start(world: &World, node: &Node, config: StoreConfig) -> Store {
     let store = open(world, node, config).await.expect("it opens");
     let delivering = store.clone();
@@ -31,8 +31,8 @@ async fn start(world: &World, node: &Node, config: StoreConfig) -> Store {
     store
 }
 
-/// Parks a message for topic `Real`, due at `due_ms`, with its number as its body. Gives the offset
-/// at which it waits.
+/// Appends a delayed message for topic `Real` that is due at `due_ms` and has `number` as its body.
+/// Returns its log offset.
 async fn park(store: &Store, number: u32, due_ms: u64) -> PhysicalOffset {
     let queue = store.queue("rmq_sys_wheel_timer", 0);
     let properties =
@@ -52,7 +52,7 @@ async fn park(store: &Store, number: u32, due_ms: u64) -> PhysicalOffset {
     }
 }
 
-/// Everything in queue 0 of `Real`.
+/// Returns all records in queue 0 of `Real`.
 async fn delivered(store: &Store) -> Vec<Bytes> {
     let (queue, mut all) = (store.queue("Real", 0), Vec::new());
     let mut from = queue.min_offset();
@@ -66,7 +66,7 @@ async fn delivered(store: &Store) -> Vec<Bytes> {
         };
         let got = store.get(&request).await;
         from = got.next_begin;
-        // Records that are neighbours in the log come in one piece.
+        // Records that are adjacent in the log share one slice, so split it.
         for mut run in got.messages {
             while let Ok(view) = View::parse(&run) {
                 let len = view.store_size as usize;

@@ -1,4 +1,4 @@
-//! A topic is deleted: none of its messages is ever shown again, whatever happens meanwhile.
+//! Tests that the messages of a deleted topic are never served again, even after a crash.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -37,7 +37,7 @@ async fn bodies(store: &Store, topic: &str) -> Vec<String> {
     read.into_iter().map(|(_, taken)| text(&taken.body)).collect()
 }
 
-/// What `hotfire store check` finds wrong.
+/// Returns the warnings and errors that `hotfire store check` would report.
 async fn errors(world: &World, node: &Node) -> Vec<String> {
     let disk = world.runtime(node).disk;
     let found = world.on(node, async move {
@@ -110,7 +110,8 @@ fn a_deleted_topic_shows_nothing_and_goes_on_with_its_numbers_through_any_end() 
     }
 }
 
-/// A crash at any moment of a deletion leaves all messages or none, and none once it was answered.
+/// A crash during a deletion leaves either all messages or none, and none if the deletion had
+/// returned.
 #[test]
 fn a_deletion_that_a_crash_cuts_short_is_done_or_was_not_begun() {
     let (mut done, mut begun) = (0, 0);

@@ -1,11 +1,11 @@
-//! Parts of a store on other disks, and what a start does when one of them is missing.
+//! Tests stores with parts on separate disks, and startup when the CommitLog is missing.
 
 use sim::{Node, World};
 use store::{FlushMode, OpenError, StoreConfig, StorePaths};
 
 use crate::ground::{QUEUES, append, open, read_everything, small};
 
-/// A store of which everything that can be elsewhere is.
+/// Returns a configuration in which every relocatable part is outside the root.
 fn spread() -> StoreConfig {
     let path = |path: &str| Some(path.to_owned());
     let paths = StorePaths {
@@ -50,7 +50,8 @@ fn every_part_is_where_it_is_configured_to_be_and_survives_a_power_failure() {
     });
 }
 
-/// The disk with the log is not mounted: refused, and nothing is changed. Mounted again: as before.
+/// If the log's disk is not mounted, the store refuses to open and changes nothing. It opens
+/// normally once the log is back.
 #[test]
 fn a_store_without_its_log_is_refused_and_left_as_it_is() {
     let world = World::new(12);
@@ -78,7 +79,8 @@ fn a_store_without_its_log_is_refused_and_left_as_it_is() {
     });
 }
 
-/// The disk with the log is lost for good. What is left is moved away, as the refusal says.
+/// If the log is permanently lost, the store opens after the remaining files are moved away, as the
+/// error suggests.
 #[test]
 fn a_store_whose_log_is_lost_begins_anew_once_what_is_left_is_moved_away() {
     let world = World::new(13);

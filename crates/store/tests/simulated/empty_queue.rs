@@ -1,5 +1,5 @@
-//! Queues of which nothing is left, and queues whose head is gone: the first place is never above
-//! the end (RocketMQ #10417), and no damaged entry moves it.
+//! Tests queues that have lost some or all of their messages. The minimum offset must never exceed
+//! the end offset (RocketMQ #10417), and a corrupt entry must not move it.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use store::{FlushMode, Hours, QueueHandle, Retention, Store, StoreConfig};
 
 use crate::ground::{append, open, read_all, small};
 
-/// So long is a record kept in these tests.
+/// The retention time in these tests.
 const KEPT: Duration = Duration::from_secs(600);
-/// Where the only queue's files are.
+/// The directory of the only queue.
 const QUEUE: &str = "store/consumequeue/Orders/0";
 
-/// A store whose messages expire at any hour.
+/// Returns a configuration that deletes expired segments at any hour.
 fn forgetful() -> StoreConfig {
     let retention = Retention {
         reserved_ms: KEPT.as_millis() as u64,
@@ -23,7 +23,7 @@ fn forgetful() -> StoreConfig {
     StoreConfig { retention, ..small(FlushMode::Sync) }
 }
 
-/// Appends so many messages of 4,000 bytes, some 16 to a segment.
+/// Appends `count` messages of 4,000 bytes. About 16 fit into a segment.
 async fn fill(store: &Store, queue: &QueueHandle, count: usize) {
     for _ in 0..count {
         let appended = append(store, queue, &[1; 4_000]).await.unwrap();
@@ -32,7 +32,8 @@ async fn fill(store: &Store, queue: &QueueHandle, count: usize) {
     store.dispatched().wait(store.appended().reached()).await.unwrap();
 }
 
-/// A store of one queue whose first file is gone, with the bounds of the queue.
+/// Returns a store with one queue whose first file retention has deleted, and the queue's minimum
+/// and end offsets.
 async fn headless(world: &World, node: &Node) -> (Store, QueueHandle, (u64, u64)) {
     let store = open(world, node, forgetful()).await.unwrap();
     let queue = store.queue("Orders", 0);
@@ -60,7 +61,8 @@ fn a_queue_that_is_cut_to_nothing_has_no_first_place_above_its_end() {
         let _store = headless(&world, &node).await;
         world.kill(&node);
         world.restart(&node);
-        // The log has lost all its pages, and no checkpoint covers it: all entries lead nowhere.
+        // Replace the log with an empty one and remove the checkpoint, so that no entry has a
+        // record.
         remove_all(&world, &node, "store/commitlog").await;
         let disk = world.runtime(&node).disk;
         disk.create_segment("store/commitlog/00000000000000000000", 64 << 10).await.unwrap();
@@ -102,8 +104,8 @@ fn a_queue_whose_files_vanished_has_the_bounds_that_the_log_gives_it() {
     }
 }
 
-/// Found by reading: halving for the first place met an entry whose bits led before the log, and
-/// took everything before it for gone.
+/// Regression test. The binary search for the minimum offset hit a corrupt entry that pointed below
+/// the log, and treated all earlier messages as deleted.
 #[test]
 fn a_damaged_entry_takes_no_message_before_it_with_it() {
     for is_reopened in [false, true] {
@@ -116,7 +118,8 @@ fn a_damaged_entry_takes_no_message_before_it_with_it() {
                 world.kill(&node);
                 world.restart(&node);
             }
-            // In each file but the first one: lead them before the log, which is beyond 2^16.
+            // Make one entry per file point below the log, which starts beyond 2^16, by clearing
+            // its high bytes.
             for place in (min + 1..max).filter(|place| place % 20 == 7) {
                 let file = format!("{QUEUE}/{:020}", place / 20 * 400);
                 let at = place % 20 * 20;
@@ -138,7 +141,7 @@ fn a_damaged_entry_takes_no_message_before_it_with_it() {
                 let queue = store.queue("Orders", 0);
                 (store, queue)
             } else {
-                // Long enough for a look at what is to be cleaned.
+                // Wait long enough for a cleaning pass.
                 world.sleep(Duration::from_secs(30)).await;
                 (store, queue)
             };

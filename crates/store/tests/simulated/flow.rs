@@ -1,4 +1,4 @@
-//! Flow control: refusals by name, and their end.
+//! Tests that flow control rejects appends with the right cause and stops when the cause clears.
 
 use std::time::Duration;
 
@@ -22,12 +22,12 @@ fn an_append_that_stands_still_refuses_the_others_and_no_longer() {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         let held = store.appender();
         world.sleep(Duration::from_millis(999)).await;
-        // Waiting for the lock would end this test for ever; only the refusal can be looked at.
+        // Only the rejection can be tested, because waiting for the lock would deadlock this test.
         world.sleep(Duration::from_millis(2)).await;
         assert_eq!(cause(store.admit()), Some(Busy::PageCache));
         drop(held);
         assert!(store.admit().is_ok());
-        // It held the lock and appended nothing; that leaves no lock-start behind.
+        // Holding the lock without appending must also reset the lock's stopwatch.
         world.sleep(Duration::from_secs(60)).await;
         assert!(store.admit().is_ok());
         let queue = store.queue("Orders", 0);

@@ -1,4 +1,5 @@
-//! A disk without room: refusals with a name, and on again when there is room.
+//! Tests that a full disk rejects appends with cause `DISK`, and that appends resume when space is
+//! freed.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ fn a_full_disk_refuses_what_needs_a_segment_and_recovers_when_there_is_room() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
-        // The small IndexFiles of these tests are full in no time, and a new one needs room.
+        // Disable the index, because the small IndexFiles fill quickly and each new one needs
+        // space.
         let config = StoreConfig { index_enabled: false, ..small(FlushMode::Sync) };
         let store = open(&world, &node, config).await.unwrap();
         let queue = store.queue("Orders", 0);

@@ -1,7 +1,8 @@
-//! Bytes that RocketMQ 4.9.7 wrote (S12): read by this store, and written by it again.
+//! Tests that this store reads, and writes identically, bytes produced by RocketMQ 4.9.7 (invariant
+//! S12).
 //!
 //! The fixtures are the first records of a log that the official broker wrote for
-//! `ci/interop/store`, and the entries that it put into one ConsumeQueue for them.
+//! `ci/interop/store`, and the corresponding entries of one ConsumeQueue.
 
 use message::QueueOffset;
 use message::record::{Fields, View, views};
@@ -55,7 +56,7 @@ fn a_log_of_rocketmq_opens_and_its_queue_becomes_the_one_that_rocketmq_made() {
         let log = disk.create_segment(path, 64 << 10).await.unwrap();
         log.write_at(0, &[LOG]).unwrap();
         log.sync(0..log.len()).await.unwrap();
-        // A RocketMQ that was killed.
+        // Make the store look like that of a killed RocketMQ broker.
         disk.replace("store/abort", b"").await.unwrap();
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         let entries = QUEUE.len() as u64 / 20;

@@ -1,5 +1,5 @@
-//! The ground the store's tests stand on: a world with one node, a writer, and a ledger of what
-//! the store has promised.
+//! The shared test harness: helpers to open, write and read a store, and an oracle that tracks
+//! which messages the store must keep.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,14 +15,14 @@ use store::{
     QUERY_COUNT_MAX, QueryRequest, QueueHandle, Store, StoreConfig, StoreHandles,
 };
 
-/// Unique keys that a check asks for, about.
+/// The approximate number of unique keys that a check queries.
 const KEYS_CHECKED: usize = 20;
 
 /// The topics and queues that the writers use.
 pub(crate) const QUEUES: [(&str, u32); 4] =
     [("Orders", 0), ("Orders", 1), ("Bills", 0), ("%RETRY%g", 3)];
 
-/// Small files, so that every boundary is met often.
+/// Returns a configuration with small files, so that tests cross file boundaries often.
 pub(crate) fn small(flush: FlushMode) -> StoreConfig {
     StoreConfig {
         segment_size: 64 << 10,
@@ -36,13 +36,13 @@ pub(crate) fn small(flush: FlushMode) -> StoreConfig {
     }
 }
 
-/// The same with the off-heap pool.
+/// Returns the [`small`] configuration with the transient store pool.
 pub(crate) fn pooled() -> StoreConfig {
     StoreConfig { pool: Some(PoolConfig::default()), ..small(FlushMode::Async) }
 }
 
-/// Opens the store in a process of the node that runs now, and waits until everything that
-/// recovery found is visible.
+/// Opens the store in the node's current process and waits until all recovered messages are
+/// visible.
 pub(crate) async fn open(
     world: &World,
     node: &Node,
@@ -56,8 +56,8 @@ pub(crate) async fn open(
     Ok(store)
 }
 
-/// Opens the store in a process of the node that runs now; what recovery found is dispatched
-/// behind.
+/// Opens the store in the node's current process without waiting for recovered messages to be
+/// dispatched.
 pub(crate) async fn open_behind(
     world: &World,
     node: &Node,
@@ -69,7 +69,7 @@ pub(crate) async fn open_behind(
     opened.expect("the node lives while its store opens")
 }
 
-/// One message as it was handed to the store.
+/// Builds a message to append, with fixed flags and hosts.
 pub(crate) fn message<'a>(
     queue: &'a QueueHandle,
     body: &'a [u8],
@@ -91,7 +91,7 @@ pub(crate) fn message<'a>(
     }
 }
 
-/// Appends one message, waiting for a segment if it must.
+/// Appends one message with keys, waiting for the next segment if necessary.
 pub(crate) async fn append(
     store: &Store,
     queue: &QueueHandle,
@@ -101,7 +101,8 @@ pub(crate) async fn append(
     append_with(store, queue, body, &[b"TAGS\x01TagA", keys.as_bytes()]).await
 }
 
-/// The same without keys: a record as long as its body and what is fixed.
+/// Like [`append`], but without keys, so that the record's length depends only on the body and
+/// topic.
 pub(crate) async fn append_plain(
     store: &Store,
     queue: &QueueHandle,
@@ -127,7 +128,7 @@ async fn append_with(
     }
 }
 
-/// The unique key of a message with this body; equal bodies have equal ones.
+/// Derives a message's unique key from its body, so equal bodies have equal keys.
 pub(crate) fn unique_key(body: &[u8]) -> String {
     let hash = body.iter().fold(body.len() as u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3).rotate_left(5)
@@ -135,15 +136,15 @@ pub(crate) fn unique_key(body: &[u8]) -> String {
     format!("{hash:016X}")
 }
 
-/// A word of KEYS that messages share.
+/// Returns a key for the KEYS property that several messages share.
 fn word(body: &[u8]) -> String {
     format!("word{}", body.len() % 11)
 }
 
-/// Where a message stands: its topic, its queue, its place.
+/// Identifies a message by topic, queue id and queue offset.
 pub(crate) type Place = (String, u32, u64);
 
-/// A message that the store took.
+/// A message that the store accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Taken {
     pub(crate) physical: u64,
@@ -151,19 +152,19 @@ pub(crate) struct Taken {
     pub(crate) body: Bytes,
 }
 
-/// What the store owes. Clones are the same ledger.
+/// Tracks the messages that the store must keep. Clones share the same state.
 #[derive(Clone, Default)]
 pub(crate) struct Ledger(Arc<Mutex<Books>>);
 
 #[derive(Default)]
 pub(crate) struct Books {
-    /// Appended, whether promised or not.
+    /// All appended messages, acknowledged or not.
     pub(crate) taken: BTreeMap<Place, Taken>,
-    /// Appended and not known to be promised, in the order of the log.
+    /// The appended messages that are not known to be acknowledged, in log order.
     waiting: VecDeque<Place>,
-    /// Waited for at `promised`, with success.
+    /// The messages that the `promised` watermark has passed.
     pub(crate) promised: BTreeMap<Place, Taken>,
-    /// Read by somebody.
+    /// The messages that a reader has seen.
     pub(crate) seen: BTreeMap<Place, Bytes>,
 }
 
@@ -172,7 +173,8 @@ impl Ledger {
         self.0.lock().unwrap()
     }
 
-    /// Appends random messages to random queues in batches, with pauses, until the store refuses.
+    /// Appends batches of random messages to random queues, with pauses, until the store rejects an
+    /// append.
     pub(crate) async fn keep_writing(self, store: Store, clock: runtime::Clock, rng: Rng) {
         let queues = QUEUES.map(|(topic, queue_id)| store.queue(topic, queue_id));
         loop {
@@ -199,7 +201,7 @@ impl Ledger {
         }
     }
 
-    /// Reads all queues as they grow; whatever it sees must be promised at that moment.
+    /// Reads all queues as they grow, and checks that no message is beyond the `visible` watermark.
     pub(crate) async fn keep_reading(self, store: Store, clock: runtime::Clock, rng: Rng) {
         let mut ends = BTreeMap::new();
         loop {
@@ -220,7 +222,7 @@ impl Ledger {
         }
     }
 
-    /// Everything that was taken and lies below `promised` is promised.
+    /// Marks all appended messages below the `promised` watermark as acknowledged.
     pub(crate) fn note_promised(&self, store: &Store) {
         let limit = store.promised().reached();
         let books = &mut *self.books();
@@ -233,7 +235,7 @@ impl Ledger {
         }
     }
 
-    /// After a crash that may take everything from `limit` on: only what lies before is owed.
+    /// Drops the guarantees for messages after log offset `limit`, which a crash may have lost.
     pub(crate) fn forget_from(&self, limit: u64) {
         let books = &mut *self.books();
         books.promised.retain(|_, taken| taken.end <= limit);
@@ -243,18 +245,19 @@ impl Ledger {
         books.waiting.clear();
     }
 
-    /// After a crash: what was not promised may be there or not, and its place may be given again.
+    /// Forgets the unacknowledged messages after a crash. They may be lost, and their offsets may
+    /// be reused.
     pub(crate) fn forget_unpromised(&self) {
         let books = &mut *self.books();
         books.taken.clone_from(&books.promised);
         books.waiting.clear();
     }
 
-    /// Everything owed is there, at its place, byte for byte, and nothing contradicts the ledger.
-    /// What is there beyond that is owed from now on: it is visible.
+    /// Checks that every acknowledged or previously read message is present, unchanged and at its
+    /// offset. Any additional messages are visible, so they must be kept from now on as well.
     pub(crate) async fn check(&self, store: &Store, when: &str) {
         let there: BTreeMap<Place, Taken> = read_everything(store).await.into_iter().collect();
-        // Not held while the store is asked.
+        // Clone the map so that the lock is not held across an await.
         let promised = self.books().promised.clone();
         for (place, owed) in &promised {
             let found = there.get(place);
@@ -275,7 +278,7 @@ impl Ledger {
     }
 }
 
-/// The bodies found by a key, oldest first.
+/// Returns the bodies of the messages with `key`, oldest first.
 pub(crate) async fn query(store: &Store, topic: &str, key: &str) -> Vec<Bytes> {
     let whole = (0, u64::MAX);
     let request =
@@ -285,7 +288,7 @@ pub(crate) async fn query(store: &Store, topic: &str, key: &str) -> Vec<Bytes> {
     found.messages.iter().map(body).collect()
 }
 
-/// Every key that is asked for, of some, finds exactly the newest messages that have it.
+/// Checks for a sample of keys that a query returns exactly the newest messages with that key.
 async fn check_keys(store: &Store, there: &BTreeMap<Place, Taken>, when: &str) {
     let mut by_key: BTreeMap<(&str, String), Vec<&Taken>> = BTreeMap::new();
     for ((topic, ..), taken) in there {
@@ -308,17 +311,17 @@ async fn check_keys(store: &Store, there: &BTreeMap<Place, Taken>, when: &str) {
     assert_eq!(query(store, "Orders", "nobody").await, Vec::<Bytes>::new());
 }
 
-/// The place of a message.
+/// Returns the location of the message at `offset` in `queue`.
 pub(crate) fn place(queue: &QueueHandle, offset: QueueOffset) -> Place {
     (queue.topic().to_owned(), queue.queue_id(), offset.0)
 }
 
-/// Every message of a queue.
+/// Reads every message of a queue.
 pub(crate) async fn read_all(store: &Store, queue: &QueueHandle) -> Vec<(Place, Taken)> {
     read_from(store, queue, queue.min_offset()).await
 }
 
-/// Every message of every queue.
+/// Reads every message of every queue.
 pub(crate) async fn read_everything(store: &Store) -> Vec<(Place, Taken)> {
     let mut messages = Vec::new();
     for queue in store.queues() {
@@ -327,8 +330,8 @@ pub(crate) async fn read_everything(store: &Store) -> Vec<(Place, Taken)> {
     messages
 }
 
-/// The messages of a queue from a place on, as a consumer gets them, checked on the way: the
-/// places follow each other and the records stand where they say.
+/// Reads a queue from offset `from` like a consumer. Checks that the offsets are consecutive and
+/// that each record is valid and belongs to the queue.
 pub(crate) async fn read_from(
     store: &Store,
     queue: &QueueHandle,

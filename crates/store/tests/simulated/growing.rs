@@ -1,5 +1,5 @@
-//! Segments that are longer than what they have blocks for: an append that finds none waits for them,
-//! and for nothing else.
+//! Tests incremental block allocation. An append that lacks blocks waits for its own blocks and for
+//! nothing else.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use store::{AppendError, FlushMode, Store, StoreConfig};
 
 use crate::ground::{append_plain, message, open, read_all, small};
 
-/// Longer than what a new segment has blocks for.
+/// A body length that exceeds the initial allocation of a new segment.
 const LONG: usize = 3 << 20;
 
 fn config() -> StoreConfig {
     StoreConfig { segment_size: 8 << 20, ..small(FlushMode::Async) }
 }
 
-/// Appends a message in at most ten tries, as often as the store says that it is ready.
+/// Appends a message, retrying up to ten times after `segment_ready` returns.
 async fn append_soon(world: &World, node: &Node, store: &Store, len: usize) {
     let clock = world.runtime(node).clock;
     let (queue, body) = (store.queue("Orders", 0), vec![1; len]);
@@ -27,7 +27,7 @@ async fn append_soon(world: &World, node: &Node, store: &Store, len: usize) {
                 return;
             }
         }
-        // Whoever waits comes a little late: what he waits for may be there.
+        // Start waiting late, to cover the case in which the blocks are already allocated.
         world.sleep(Duration::from_secs(1)).await;
         let ready = clock.timeout(Duration::from_secs(60), store.segment_ready()).await;
         ready.expect("it says so when it is ready").expect("the store lives");
@@ -49,8 +49,8 @@ fn the_first_message_may_be_longer_than_the_blocks_that_are_there() {
     });
 }
 
-/// A long message finds no blocks in the next segment, and whoever sent it is gone. Short ones still
-/// go into this one.
+/// A long message lacks blocks in the next segment, and its producer does not retry. Short messages
+/// must still go into the current segment.
 #[test]
 fn short_messages_do_not_wait_for_the_blocks_of_a_long_one() {
     let world = World::new(2);
@@ -72,8 +72,8 @@ fn short_messages_do_not_wait_for_the_blocks_of_a_long_one() {
     });
 }
 
-/// What a batch asks before its first message holds for its last, also where it goes on in the next
-/// segment.
+/// If `has_room` succeeds for a batch, all its messages can be appended, even across a segment
+/// boundary.
 #[test]
 fn a_batch_that_has_room_goes_in_whole() {
     let world = World::new(3);
@@ -103,7 +103,7 @@ fn a_batch_that_has_room_goes_in_whole() {
     });
 }
 
-/// The first segment was made when segments were to be shorter.
+/// The first segment was created with a smaller configured size.
 #[test]
 fn a_message_that_is_longer_than_an_empty_segment_gets_the_next_one() {
     let world = World::new(4);
@@ -117,8 +117,8 @@ fn a_message_that_is_longer_than_an_empty_segment_gets_the_next_one() {
     });
 }
 
-/// A process ends while the disk is full. The segments it leaves do not have all their blocks, and to
-/// open them takes none.
+/// A process is killed and the disk is full. Its segments are only partly allocated, and opening
+/// them must not need more blocks.
 #[test]
 fn a_store_opens_on_a_full_disk() {
     let world = World::new(5);
@@ -134,7 +134,7 @@ fn a_store_opens_on_a_full_disk() {
         world.restart(&node);
         let store = open(&world, &node, config()).await.expect("it opens");
         let queue = store.queue("Orders", 0);
-        // The second goes on in the next segment, and leaves a blank that is not wholly filled.
+        // The second message rolls over to the next segment and leaves partly unallocated padding.
         for len in [500_000, 900_000] {
             append_plain(&store, &queue, &vec![1; len]).await.expect("there is room");
         }
@@ -142,7 +142,7 @@ fn a_store_opens_on_a_full_disk() {
         store.dispatched().wait(store.appended().reached()).await.expect("it is dispatched");
         let space = world.runtime(&node).disk.space().expect("it says");
         world.kill(&node);
-        // Others have taken also what a start gives back.
+        // Shrink the disk further, so that it stays full even if startup frees some space.
         let used = space.total - space.available;
         fault::full_disk::capacity(&world, &node, used - (4 << 20));
         world.restart(&node);

@@ -1,4 +1,5 @@
-//! Checking a store: nothing to say about a sound one, and every kind of damage by its name.
+//! Tests the offline tools. A check reports nothing for a valid store and classifies each kind of
+//! corruption correctly.
 
 use std::sync::atomic::AtomicU64;
 
@@ -19,12 +20,12 @@ async fn checked(disk: &Disk) -> Report {
     check(disk, &survey, CheckOptions { index_slots: Some(SLOTS as u64) }, &done).await.unwrap()
 }
 
-/// Every kind that was found, with its severity.
+/// Returns the severity and kind of each group of findings.
 fn kinds(report: &Report) -> Vec<(Severity, Kind)> {
     report.findings.groups().map(|(severity, kind, _)| (severity, kind)).collect()
 }
 
-/// A world whose node has RocketMQ's store, damaged by `harm`, and what a check finds.
+/// Builds a RocketMQ store, corrupts it with `harm`, and returns the result of checking it.
 fn found_in(harm: impl FnOnce(&mut Image)) -> Report {
     let world = World::new(3);
     let node = world.node("broker");
@@ -42,7 +43,7 @@ fn finds(expected: &[(Severity, Kind)], harm: impl FnOnce(&mut Image)) {
     assert_eq!(kinds(&report), expected, "{report:#?}");
 }
 
-/// A store of hotfire with some history, shut down, and the node's disk.
+/// Fills a hotfire store with `count` messages and shuts it down. Returns the node's disk.
 async fn hotfire(world: &World, node: &Node, count: u64) -> Disk {
     let store = open(world, node, small(FlushMode::Async)).await.unwrap();
     for number in 0..count {
@@ -154,7 +155,7 @@ fn damage_in_the_index_is_named() {
         image.files.get_mut(&path).unwrap()[at] ^= flip;
     };
     let entries = 40 + SLOTS * 4;
-    // The chain's link, the header's end, a slot.
+    // Corrupt a chain link, then the header's end offset, then a slot.
     finds(&[(Severity::Error, Kind::IndexChain)], |image| harm(image, entries + 5 * 20 + 19, 1));
     finds(&[(Severity::Error, Kind::IndexHeader)], |image| harm(image, 31, 1));
     let used = |image: &Image| {
@@ -165,7 +166,7 @@ fn damage_in_the_index_is_named() {
         let slot = used(image);
         harm(image, 40 + slot * 4 + 3, 1);
     });
-    // Another time, and a key that no record has in its place (a hash in the same slot).
+    // Corrupt an entry's time, then change its hash to a wrong one in the same slot.
     finds(&[(Severity::Error, Kind::IndexEntry)], |image| harm(image, entries + 5 * 20 + 15, 4));
     finds(
         &[(Severity::Error, Kind::IndexEntry), (Severity::Warning, Kind::IndexMissing)],
@@ -173,7 +174,7 @@ fn damage_in_the_index_is_named() {
             harm(image, entries + 5 * 20 + 2, 1);
         },
     );
-    // A file that is gone leaves keys without entries.
+    // A missing file leaves keys without entries.
     finds(&[(Severity::Warning, Kind::IndexMissing)], |image| {
         let path = path(image);
         image.files.remove(&path);
@@ -216,7 +217,7 @@ fn a_torn_tail_after_an_unclean_end_is_no_error() {
         image.files.insert("checkpoint".into(), vec![0; 4096]);
         let (at, len, ..) = *image.records.last().unwrap();
         *image.log_byte(at + len - 3) = 0;
-        // What the queues did not get any more.
+        // Clear the last queue entries, as if they had not been written before the crash.
         for record in image.records.clone().iter().rev().take(5) {
             image.entry(record.2, record.3).fill(0);
         }

@@ -1,4 +1,5 @@
-//! The index: its bytes, what it finds, and what it makes of files that are not what they were.
+//! Tests the key index: its file format, its query results, and its recovery from corrupt or
+//! missing files.
 
 use std::time::Duration;
 
@@ -105,7 +106,7 @@ fn a_key_is_a_word_of_its_topic_and_a_rollback_has_none() {
     let node = world.node("broker");
     world.block_on(async {
         let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
-        // "Aa" and "BB" have one hash.
+        // "Aa" and "BB" have the same Java hash.
         put(&store, "T", b"one", "KEYS\x01Aa two  words\x02UNIQ_KEY\x01u1").await;
         put(&store, "T", b"two", "KEYS\x01BB two two").await;
         put(&store, "U", b"other", "KEYS\x01Aa").await;
@@ -180,10 +181,10 @@ fn a_clock_that_steps_back_hides_nothing() {
     });
 }
 
-/// How many messages [`filled`] stores.
+/// The number of messages that [`filled`] stores.
 const COUNT: u16 = 120;
 
-/// Stores messages and ends the store well.
+/// Stores [`COUNT`] messages and shuts the store down gracefully.
 async fn filled(world: &World, node: &Node) {
     let store = open(world, node, small(FlushMode::Sync)).await.unwrap();
     for number in 0..COUNT {
@@ -194,7 +195,7 @@ async fn filled(world: &World, node: &Node) {
     world.restart(node);
 }
 
-/// Opens the store and checks that every message is found. Gives the store.
+/// Opens the store, checks that every message is found by key, and returns the store.
 async fn found_all(world: &World, node: &Node, config: StoreConfig, when: &str) -> Store {
     let store = open(world, node, config).await.unwrap();
     store.dispatched().wait(store.appended().reached()).await.unwrap();
@@ -239,7 +240,8 @@ fn files_that_are_missing_short_or_damaged_are_made_anew() {
                 5 => disk.write("store/index/99990101000000000", &bytes).await.unwrap(),
                 6 => disk.remove_file("store/checkpoint").await.unwrap(),
                 _ => {
-                    // As after a crash: the slots are not believed, and neither is this entry.
+                    // Simulate a crash, so that recovery rebuilds the slots and detects this
+                    // corrupt entry.
                     disk.write("store/abort", &[]).await.unwrap();
                     let (path, last) = &files[files.len() - 1];
                     bytes = last.to_vec();
@@ -294,7 +296,7 @@ fn a_store_that_had_no_index_for_a_while_is_indexed_as_a_whole() {
     }
 }
 
-/// Makes the checkpoint one of RocketMQ's, with this time for the index.
+/// Turns the checkpoint into a RocketMQ checkpoint with the given index timestamp.
 async fn forget_mark(world: &World, node: &Node, index_timestamp: u64) {
     let disk = world.runtime(node).disk;
     let mut page = disk.read("store/checkpoint").await.unwrap().to_vec();
@@ -341,7 +343,7 @@ fn of_a_rocketmq_that_was_killed_only_files_that_its_checkpoint_covers_are_belie
     });
 }
 
-/// Each message has some ten thousand keys. The store says itself when it holds too many in memory.
+/// Each message has 7,000 keys. An assertion in the store fails if it buffers too many of them.
 #[test]
 fn messages_with_thousands_of_keys_are_found_and_do_not_fill_the_memory() {
     let world = World::new(5);

@@ -1,4 +1,4 @@
-//! The store in the simulator: what it promises, against everything that may happen to it.
+//! Tests the store's guarantees in the simulator, under crashes, disk faults and clock faults.
 
 mod boundary;
 mod catch_up;

@@ -1,4 +1,5 @@
-//! Delayed messages and the deletion of the segments they wait in: none is lost, none comes twice.
+//! Tests that delayed messages are neither lost nor duplicated when retention deletes their
+//! segments.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use store::{
 
 use crate::ground::{message, open, small};
 
-/// Segments go when all of their messages are older than a minute.
+/// Returns a configuration that deletes a segment once all its messages are older than a minute.
 fn config() -> StoreConfig {
     let retention = Retention {
         reserved_ms: 60_000,
@@ -44,13 +45,13 @@ async fn put(store: &Store, topic: &str, body: &[u8], properties: &str) {
     store.promised().wait(end).await.expect("it is flushed");
 }
 
-/// A message for topic `Real` that is due at a time, with its number as its body.
+/// Appends a delayed message for topic `Real` that is due at `due_ms` and has `number` as its body.
 async fn park(store: &Store, number: u32, due_ms: u64) {
     let properties = format!("REAL_TOPIC\x01Real\x02REAL_QID\x010\x02TIMER_OUT_MS\x01{due_ms}");
     put(store, "rmq_sys_wheel_timer", number.to_string().as_bytes(), &properties).await;
 }
 
-/// Other messages for so many seconds, a third of a segment in each.
+/// Appends unrelated messages for `seconds` seconds, filling about a third of a segment per second.
 async fn go_on(world: &World, store: &Store, seconds: u32) {
     for _ in 0..seconds {
         put(store, "Other", &[7; 20_000], "A\x01b").await;
@@ -58,7 +59,7 @@ async fn go_on(world: &World, store: &Store, seconds: u32) {
     }
 }
 
-/// How often each number was delivered to `Real`, as far as that is still stored, added to `seen`.
+/// Adds the delivered messages that are still stored in `Real` to `seen`, keyed by queue offset.
 async fn note_delivered(store: &Store, seen: &mut BTreeMap<u64, u32>) {
     let queue = store.queue("Real", 0);
     let mut from = queue.min_offset();
@@ -75,8 +76,8 @@ async fn note_delivered(store: &Store, seen: &mut BTreeMap<u64, u32>) {
     }
 }
 
-/// An older hotfire has left delayed messages and no index of them. Segments may expire before
-/// anybody has looked for what waits in them.
+/// An older hotfire version left delayed messages without a delay index. Their segments may expire
+/// before the index is rebuilt, and must be kept until then.
 #[test]
 fn a_segment_stays_until_it_is_known_what_waits_in_it() {
     let world = World::new(1);
@@ -107,7 +108,7 @@ fn a_segment_stays_until_it_is_known_what_waits_in_it() {
     });
 }
 
-/// What cannot be read for a while is not lost.
+/// A temporary read error must not lose a delayed message.
 #[test]
 fn a_segment_stays_while_what_waits_in_it_cannot_be_read() {
     let world = World::new(2);
@@ -132,7 +133,7 @@ fn a_segment_stays_while_what_waits_in_it_cannot_be_read() {
     });
 }
 
-/// Messages become due while the segment they wait in is deleted.
+/// Messages become due while their segment is being deleted.
 #[test]
 fn what_is_delivered_while_its_segment_goes_comes_once() {
     for seed in 0..10 {

@@ -1,4 +1,4 @@
-//! A failed sync is final.
+//! Tests that a failed fsync permanently fails the store.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use store::{AppendError, FlushMode, GetRequest, GetStatus, ShutdownError};
 
 use crate::ground::{Ledger, append, open, read_all, small};
 
-/// The next sync fails after some messages were promised: nothing is acknowledged, appended or
-/// shown from there on, and a restart finds everything that was promised before.
+/// Fails an fsync after some messages were acknowledged. Checks that nothing is acknowledged,
+/// appended or made visible afterwards, and that a restart finds all acknowledged messages.
 fn a_sync_fails(seed: u64) {
     let world = World::new(seed);
     let node = world.node("broker");
@@ -34,7 +34,7 @@ fn a_sync_fails(seed: u64) {
         assert_eq!(store.poisoned(), Some(closed.clone()));
         assert_eq!(store.failed().await, closed);
 
-        // The disk is sound again, but no later success says anything about the range.
+        // The disk works again, but a later successful fsync proves nothing about the failed range.
         world.sleep(Duration::from_secs(20)).await;
         let refused = append(&store, &queue, b"refused").await;
         assert!(matches!(refused, Err(AppendError::Poisoned(_))), "seed {seed}");
@@ -49,7 +49,8 @@ fn a_sync_fails(seed: u64) {
         let there = read_all(&store, &queue).await;
         ledger.books().promised.extend(there);
 
-        // What the failed sync left undone must not become a hole under later promises.
+        // The range of the failed fsync must not become a hole before messages that are
+        // acknowledged later.
         let writes = small(FlushMode::Sync);
         world.restart(&node);
         let store = open(&world, &node, writes.clone()).await.unwrap();
@@ -86,7 +87,8 @@ fn syncs_that_fail_now_and_then_lose_nothing_that_was_promised() {
                 let store = loop {
                     match open(&world, &node, small(FlushMode::Sync)).await {
                         Ok(store) => break store,
-                        // A sync that fails during recovery: the process gives up, the next tries.
+                        // An fsync failed during recovery. The process exits, and the next one
+                        // retries.
                         Err(error) => {
                             assert!(!matches!(error, store::OpenError::Damaged { .. }), "{error}");
                             failures += 1;

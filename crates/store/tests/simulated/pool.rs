@@ -1,4 +1,5 @@
-//! The off-heap pool: what the end of a process may take, and what it may not.
+//! Tests the transient store pool, in particular which messages a process crash may and may not
+//! lose.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use store::{AppendError, Busy, FlushMode, PoolConfig, Store, StoreConfig};
 
 use crate::ground::{append, message, open, pooled, read_all};
 
-/// A store on a new node, with a queue's file there already.
+/// Opens a store on a new node and creates the file of one queue.
 async fn ready(world: &World, config: StoreConfig) -> (Node, Store) {
     let node = world.node("broker");
     let store = open(world, &node, config).await.unwrap();
@@ -18,7 +19,7 @@ async fn ready(world: &World, config: StoreConfig) -> (Node, Store) {
     (node, store)
 }
 
-/// How many messages the queue holds after a restart.
+/// Restarts the store and returns the number of messages in the queue.
 async fn left(world: &World, node: &Node, config: StoreConfig) -> usize {
     world.restart(node);
     let store = open(world, node, config).await.unwrap();
@@ -68,7 +69,7 @@ fn enough_pages_are_committed_at_once() {
     });
 }
 
-/// A pool that commits only now and then, so that its buffers fill.
+/// Returns a configuration whose pool commits rarely, so that its buffers fill up.
 fn lazy() -> StoreConfig {
     let pool = PoolConfig {
         buffers: 2,
@@ -104,11 +105,12 @@ fn an_exhausted_pool_refuses_by_name_and_takes_more_after_the_next_commit() {
     });
 }
 
-/// Asks for room for a batch and appends it under the same lock. Says how many messages went in.
+/// Checks for space and appends a batch under the same lock. Returns the number of messages
+/// appended.
 fn append_batch(store: &Store, bodies: &[&[u8]]) -> Result<usize, AppendError> {
     let queue = store.queue("Orders", 0);
     let mut appender = store.appender();
-    // More than its properties and what is fixed take.
+    // 150 bytes is an upper bound on the record's fixed fields and properties.
     appender.has_room(bodies.iter().map(|body| body.len() as u64 + 150).sum())?;
     for body in bodies {
         let appended = appender.append(&message(&queue, body, &[b"TAGS\x01TagA"]));
@@ -117,8 +119,8 @@ fn append_batch(store: &Store, bodies: &[&[u8]]) -> Result<usize, AppendError> {
     Ok(bodies.len())
 }
 
-/// A batch of which a part finds room in the last buffer used to be appended in part, and answered
-/// as unknown.
+/// Regression test. A batch that only partly fit into the last buffer was partly appended, and its
+/// outcome was reported as unknown.
 #[test]
 fn a_batch_that_the_pool_cannot_take_whole_is_refused_before_its_first_byte() {
     let world = World::new(9);
@@ -167,7 +169,7 @@ fn a_long_commit_lets_others_have_their_turn_and_shows_nothing_before_its_end() 
         let queue = store.queue("Orders", 0);
         let body = vec![5; 3 << 20];
         let appended = append(&store, &queue, &body).await.unwrap();
-        // Its 1,000 pages are too few, so the interval ends the wait.
+        // The record is below the threshold of 1,000 pages, so the interval triggers the commit.
         let before = store.visible().reached();
         store.visible().wait(before + 1).await.unwrap();
         assert_eq!(store.visible().reached(), appended.end, "all of it at once");

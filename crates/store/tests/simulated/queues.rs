@@ -1,4 +1,5 @@
-//! More queues than files may be open, on disks that fill up and that others have touched.
+//! Tests stores with more queues than open files, including full disks and externally modified
+//! directories.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use store::{FlushMode, QueueHandle, Store, StoreConfig};
 
 use crate::ground::{append, open, read_all, read_everything, small};
 
-/// Topics and queues of each: many more than the three files that `small` lets be open.
+/// The number of topics and of queues per topic, far more than the three open files that `small`
+/// allows.
 const TOPICS: u64 = 8;
 const QUEUES: u32 = 5;
 
@@ -31,7 +33,7 @@ async fn check(store: &Store, count: usize) {
     }
 }
 
-/// One life with all queues, ended by `end` and begun again.
+/// Writes to all queues, crashes the store with `end`, and checks the queues after each restart.
 async fn lives(world: &World, node: &Node, flush: FlushMode, end: impl Fn()) {
     let store = open(world, node, small(flush)).await.unwrap();
     append_to_each(&store, 25).await;
@@ -77,7 +79,7 @@ fn a_disk_that_is_full_for_entries_delays_them_and_loses_none() {
             let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
             append_to_each(&store, 1 + rng.below(25) as usize).await;
             let before = read_everything(&store).await.len() as u64;
-            // No room for a queue's next block; the log's segment has all of its own.
+            // Leave no space for new queue blocks. The log's segment is already fully allocated.
             fault::full_disk::capacity(&world, &node, 1);
             let mut taken = 0;
             let queues = handles(&store);
@@ -101,7 +103,7 @@ fn a_disk_that_is_full_for_entries_delays_them_and_loses_none() {
             fault::full_disk::capacity(&world, &node, 1 << 30);
             let store = match open(&world, &node, small(FlushMode::Sync)).await {
                 Ok(store) => store,
-                // It still runs.
+                // The original store is still running and holds the lock.
                 Err(_) => store,
             };
             store.dispatched().wait(store.appended().reached()).await.unwrap();
@@ -140,7 +142,8 @@ fn what_others_left_among_the_queues_is_named_and_harms_nobody() {
         store.shutdown().await.unwrap();
         let disk = world.runtime(&node).disk;
         let root = "store/consumequeue";
-        // Not a queue, not a file of one, a creation cut short, and one of a wrong length.
+        // Add directories and files that do not belong to a queue, an empty file, and a file of the
+        // wrong length.
         disk.create_dir(&format!("{root}/Topic0/+1")).await.unwrap();
         disk.create_dir(&format!("{root}/Topic0/x/y")).await.unwrap();
         disk.write(&format!("{root}/readme"), b"hello").await.unwrap();
@@ -168,7 +171,7 @@ fn after_a_clean_end_no_queue_file_is_opened_unless_the_list_of_ends_is_wrong() 
     world.block_on(async {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         append_to_each(&store, 25).await;
-        // Never written to: it has no directory.
+        // A queue that is never written has no directory.
         store.queue("Idle", 0);
         store.shutdown().await.unwrap();
         world.restart(&node);
@@ -188,7 +191,7 @@ fn after_a_clean_end_no_queue_file_is_opened_unless_the_list_of_ends_is_wrong() 
             check(&store, 25).await;
             store.shutdown().await.unwrap();
         }
-        // Somebody took a queue's last file away: the log fills it again.
+        // Remove a queue's last file. Recovery rebuilds it from the log.
         let disk = world.runtime(&node).disk;
         disk.remove_file(&format!("store/consumequeue/Topic3/2/{:020}", 20 * 20)).await.unwrap();
         world.restart(&node);

@@ -1,4 +1,4 @@
-//! What a consumer gets, and where it is told to go on.
+//! Tests the messages, statuses and next offsets that reads return.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +11,7 @@ use store::{
 
 use crate::ground::{append, append_plain, message, open, small};
 
-/// Which tags codes pass.
+/// A filter on tags codes.
 type Filter<'a> = &'a (dyn Fn(i64) -> bool + Sync);
 
 async fn get(store: &Store, queue: &QueueHandle, from: u64, filter: Filter<'_>) -> GetResult {
@@ -122,7 +122,7 @@ fn a_record_that_no_segment_holds_is_refused_and_uses_no_place() {
         assert!(matches!(refused, Err(AppendError::TooLarge { part: "properties", .. })));
         let refused = append(&store, &store.queue("../Orders", 0), b"").await;
         assert!(matches!(refused, Err(AppendError::Topic { .. })));
-        // The record with which the segment is full but for the blank.
+        // This record fills the segment exactly, except for the blank marker.
         let fits = (64 << 10) - 8 - 91 - "Orders".len() - "TAGS1TagA".len();
         let appended = append_plain(&store, &queue, &vec![1; fits]).await.unwrap();
         assert_eq!((appended.queue_offset, appended.end), (QueueOffset(0), (64 << 10) - 8));
@@ -159,7 +159,7 @@ fn times_are_found_from_both_sides() {
         assert_eq!(store.earliest_time(&queue).await.unwrap(), None);
         let mut times = Vec::new();
         for _ in 0..4 {
-            // Two at each time.
+            // Store two messages with each timestamp.
             for _ in 0..2 {
                 times.push(append(&store, &queue, b"x").await.unwrap().store_timestamp);
             }
@@ -191,7 +191,7 @@ fn a_queue_whose_first_messages_are_gone_starts_behind_fillers() {
             append(&store, &queue, &[1; 5_000]).await.unwrap();
         }
         store.shutdown().await.unwrap();
-        // Retention took the first segment, and somebody deleted the queues.
+        // Simulate retention deleting the first segment and an operator deleting the queue files.
         let disk = world.runtime(&node).disk;
         disk.remove_file("store/commitlog/00000000000000000000").await.unwrap();
         for file in disk.list("store/consumequeue/Orders/0").await.unwrap() {

@@ -1,4 +1,5 @@
-//! Recovery: idempotent wherever it is killed, cheap after a clean end, loud about damage.
+//! Tests that recovery is idempotent if it is killed, is cheap after a graceful shutdown, and
+//! rebuilds missing queues.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use store::{FlushMode, OpenError, Store};
 
 use crate::ground::{Ledger, Place, QUEUES, append, open, read_everything, small};
 
-/// A store with some history, at the moment after the power went.
+/// Writes to a store for a while, cuts the power and restarts the node.
 async fn broken(world: &World, node: &Node, ledger: &Ledger, rng: &Rng) {
     let store = open(world, node, small(FlushMode::Sync)).await.unwrap();
     ledger.check(&store, &format!("seed {}", world.seed())).await;
@@ -22,13 +23,13 @@ async fn broken(world: &World, node: &Node, ledger: &Ledger, rng: &Rng) {
     world.restart(node);
 }
 
-/// Starts to open the store and takes the process, or the power, after `patience`.
+/// Starts opening the store, then kills the process or cuts the power after `patience`.
 async fn interrupted(world: &World, node: &Node, patience: Duration, rng: &Rng) {
     let doors = world.runtime(node);
     let (disk, clock, tasks) = (doors.disk, doors.clock, doors.tasks);
     let handles = store::StoreHandles { disk, clock, tasks };
     world.spawn_on(node, async move {
-        // Kept until the node dies, if it came so far.
+        // If recovery finishes in time, keep the store open until the node dies.
         let opened = Store::open(handles, small(FlushMode::Sync)).await;
         let _held = opened.expect("recovery finds nothing that it cannot put right");
         std::future::pending::<()>().await;
@@ -63,7 +64,7 @@ fn recovery_that_is_killed_anywhere_can_be_run_again() {
     }
 }
 
-/// Fills a store and shuts it down; gives what each queue holds.
+/// Fills a store and shuts it down. Returns the contents of all queues.
 async fn filled(world: &World, node: &Node, count: u64) -> Vec<(Place, Bytes)> {
     let store = open(world, node, small(FlushMode::Async)).await.unwrap();
     for number in 0..count {

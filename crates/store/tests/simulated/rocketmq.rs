@@ -1,5 +1,6 @@
-//! A small store as RocketMQ 4.9 writes one, made byte by byte: no mark of hotfire's, a segment of
-//! zeros prepared ahead, cleaned segments, fillers, an index, integer keys without quotes.
+//! Builds a small store byte by byte, as RocketMQ 4.9 would write it. It has no hotfire mark, a
+//! preallocated empty segment, a deleted first segment, fillers, an index, and JSON with unquoted
+//! integer keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,9 +9,9 @@ use message::record::{Fields, MAGIC_BLANK, body_crc};
 use message::{PhysicalOffset, QueueOffset, SysFlag, java_hash, tags_code};
 use runtime::Disk;
 
-/// The length of a segment; the first one that is left starts here, too.
+/// The segment length, which is also the start offset of the first remaining segment.
 pub(crate) const SEGMENT: u64 = 16 << 10;
-/// The entries of a queue file, the slots and the entries of an IndexFile.
+/// The number of entries in a queue file, and the numbers of slots and entries in an IndexFile.
 const QUEUE_ENTRIES: usize = 20;
 pub(crate) const SLOTS: usize = 16;
 const INDEX_ENTRIES: usize = 20;
@@ -19,12 +20,12 @@ const QUEUES: [(&str, u32); 3] = [("Orders", 0), ("Orders", 1), ("Bills", 0)];
 /// The files of the store, by path.
 pub(crate) struct Image {
     pub(crate) files: BTreeMap<String, Vec<u8>>,
-    /// Where each record stands, its length, and its queue and place.
+    /// The log offset, length, queue and queue offset of each record.
     pub(crate) records: Vec<(u64, u64, (&'static str, u32), u64)>,
 }
 
 impl Image {
-    /// A store with so many messages, of which the first segment was cleaned away.
+    /// Builds a store with `count` messages whose first segment retention has deleted.
     pub(crate) fn new(count: u64) -> Self {
         let mut image = Self { files: BTreeMap::new(), records: Vec::new() };
         let mut log: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
@@ -32,7 +33,8 @@ impl Image {
         let (mut places, mut keys) = (BTreeMap::new(), Vec::new());
         for number in 0..count {
             let queue = QUEUES[(number % 3) as usize];
-            // Of the second queue the first messages were cleaned away with their file.
+            // The second queue starts at offset 25, because its first messages and file were
+            // deleted.
             let place = places.entry(queue).or_insert(if queue.1 == 1 { 25 } else { 0 });
             let mut record = record(number, queue, *place, 0);
             if at % SEGMENT + record.len() as u64 + 8 > SEGMENT {
@@ -134,14 +136,14 @@ impl Image {
         }
     }
 
-    /// The file of an offset of the log, and the byte in it.
+    /// Returns the byte at log offset `at`.
     pub(crate) fn log_byte(&mut self, at: u64) -> &mut u8 {
         let base = at / SEGMENT * SEGMENT;
         let file = self.files.get_mut(&format!("commitlog/{base:020}")).unwrap();
         &mut file[(at - base) as usize]
     }
 
-    /// The entry of a place.
+    /// Returns the bytes of the queue entry at `queue_offset`.
     pub(crate) fn entry(&mut self, (topic, queue_id): (&str, u32), place: u64) -> &mut [u8] {
         let byte = place as usize * 20;
         let base = byte / (QUEUE_ENTRIES * 20) * QUEUE_ENTRIES * 20;
