@@ -22,13 +22,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let messages = arguments.next().transpose()?.unwrap_or(2_000_000);
     let bytes = arguments.next().transpose()?.unwrap_or(1024);
     let root = tempfile::tempdir()?;
-    let doors = TokioRuntime::open(root.path())?;
+    let runtime = TokioRuntime::open(root.path())?;
     let handles = || StoreHandles {
-        disk: doors.disk.clone(),
-        clock: doors.clock.clone(),
-        tasks: doors.tasks.clone(),
+        disk: runtime.disk.clone(),
+        clock: runtime.clock.clone(),
+        tasks: runtime.tasks.clone(),
     };
-    let clock = &doors.clock;
+    let clock = &runtime.clock;
 
     // Disable flow control, which would make this benchmark measure the device instead of the
     // append.

@@ -46,27 +46,27 @@ async fn main() -> Result<(), Failure> {
         budgets = vec![0, 256, 64];
     }
     let root = tempfile::tempdir_in(directory)?;
-    let doors = TokioRuntime::open(root.path())?;
-    let store = open(&doors, 0).await?;
+    let runtime = TokioRuntime::open(root.path())?;
+    let store = open(&runtime, 0).await?;
     let messages = fill(&store, gib << 30).await?;
     end(store).await?;
 
-    let store = open(&doors, 0).await?;
-    let latencies = measure(&doors, &store, ALONE).await?;
-    say("alone", latencies, "")?;
+    let store = open(&runtime, 0).await?;
+    let latencies = measure(&runtime, &store, ALONE).await?;
+    report("alone", latencies, "")?;
     end(store).await?;
     for mib in budgets {
-        forget(&doors).await?;
-        let store = open(&doors, mib << 20).await?;
+        forget(&runtime).await?;
+        let store = open(&runtime, mib << 20).await?;
         let replayed = Arc::new(AtomicBool::new(false));
         let replay = tokio::spawn(replay(store.clone(), messages, replayed.clone()));
-        let begun = doors.clock.monotonic();
-        let latencies = measure_until(&doors, &store, &replayed).await?;
+        let begun = runtime.clock.monotonic();
+        let latencies = measure_until(&runtime, &store, &replayed).await?;
         replay.await??;
-        let took = doors.clock.monotonic().since(begun);
+        let took = runtime.clock.monotonic().since(begun);
         let rate = (gib << 10) as f64 / took.as_secs_f64();
         let name = if mib == 0 { "no budget".to_owned() } else { format!("{mib} MiB/s") };
-        say(&name, latencies, &format!("; {gib} GiB replayed in {took:.1?}, {rate:.0} MiB/s"))?;
+        report(&name, latencies, &format!("; {gib} GiB replayed in {took:.1?}, {rate:.0} MiB/s"))?;
         end(store).await?;
     }
     Ok(())
@@ -79,11 +79,11 @@ async fn end(store: Store) -> Result<(), Failure> {
 
 /// Opens the store. A `bytes_per_s` of 0 lifts both the rate and the concurrency limit on cold
 /// reads.
-async fn open(doors: &Runtime, bytes_per_s: u64) -> Result<Store, Failure> {
+async fn open(runtime: &Runtime, bytes_per_s: u64) -> Result<Store, Failure> {
     let handles = StoreHandles {
-        disk: doors.disk.clone(),
-        clock: doors.clock.clone(),
-        tasks: doors.tasks.clone(),
+        disk: runtime.disk.clone(),
+        clock: runtime.clock.clone(),
+        tasks: runtime.tasks.clone(),
     };
     let defaults = StoreConfig::default();
     let config = StoreConfig {
@@ -138,9 +138,9 @@ async fn fill(store: &Store, bytes: u64) -> Result<u64, Failure> {
 }
 
 /// Evicts the CommitLog from the page cache.
-async fn forget(doors: &Runtime) -> Result<(), Failure> {
-    for entry in doors.disk.list("store/commitlog").await? {
-        let segment = doors.disk.open_segment(&format!("store/commitlog/{}", entry.name)).await?;
+async fn forget(runtime: &Runtime) -> Result<(), Failure> {
+    for entry in runtime.disk.list("store/commitlog").await? {
+        let segment = runtime.disk.open_segment(&format!("store/commitlog/{}", entry.name)).await?;
         segment.release(0..segment.len());
         if segment.is_loaded(0..segment.len()) {
             return Err(format!("the kernel does not forget {}", entry.name).into());
@@ -187,40 +187,44 @@ async fn drain(store: Store, number: u32, messages: u64) -> Result<(), Failure> 
     Ok(())
 }
 
-async fn measure(doors: &Runtime, store: &Store, time: Duration) -> Result<Vec<Duration>, Failure> {
+async fn measure(
+    runtime: &Runtime,
+    store: &Store,
+    time: Duration,
+) -> Result<Vec<Duration>, Failure> {
     let done = Arc::new(AtomicBool::new(false));
-    let clock = doors.clock.clone();
-    let bell = tokio::spawn({
+    let clock = runtime.clock.clone();
+    let timer = tokio::spawn({
         let done = done.clone();
         async move {
             clock.sleep(time).await;
             done.store(true, Ordering::Release);
         }
     });
-    let latencies = measure_until(doors, store, &done).await;
-    bell.await?;
+    let latencies = measure_until(runtime, store, &done).await;
+    timer.await?;
     latencies
 }
 
 /// Sends one message at a time until `over` is set. Returns the latency of each acknowledgement.
 async fn measure_until(
-    doors: &Runtime,
+    runtime: &Runtime,
     store: &Store,
     over: &AtomicBool,
 ) -> Result<Vec<Duration>, Failure> {
     let queue = store.queue("Live", 0);
     let mut latencies = Vec::new();
     while !over.load(Ordering::Acquire) {
-        let begun = doors.clock.monotonic();
+        let begun = runtime.clock.monotonic();
         let end = append(store, &queue).await?;
         store.promised().wait(end).await?;
-        latencies.push(doors.clock.monotonic().since(begun));
-        doors.clock.sleep(PAUSE).await;
+        latencies.push(runtime.clock.monotonic().since(begun));
+        runtime.clock.sleep(PAUSE).await;
     }
     Ok(latencies)
 }
 
-fn say(what: &str, mut latencies: Vec<Duration>, more: &str) -> Result<(), Failure> {
+fn report(what: &str, mut latencies: Vec<Duration>, more: &str) -> Result<(), Failure> {
     latencies.sort_unstable();
     let at = |part: f64| {
         let last = latencies.len().saturating_sub(1);

@@ -50,16 +50,16 @@ async fn main() -> Result<(), Failure> {
 }
 
 /// The results of the run with one queue count.
-struct Figures {
+struct Results {
     queues: String,
     rows: Vec<(&'static str, String)>,
 }
 
-async fn measure(topics: u64, messages: u64) -> Result<Figures, Failure> {
+async fn measure(topics: u64, messages: u64) -> Result<Results, Failure> {
     let root = tempfile::tempdir()?;
     let mut rows = Vec::new();
-    let doors = TokioRuntime::open(root.path())?;
-    let clock = doors.clock.clone();
+    let runtime = TokioRuntime::open(root.path())?;
+    let clock = runtime.clock.clone();
     let since = |begun| clock.monotonic().since(begun);
     let each = |took: Duration| format!("{} ns", took.as_nanos() / u128::from(messages.max(1)));
 
@@ -103,7 +103,7 @@ async fn measure(topics: u64, messages: u64) -> Result<Figures, Failure> {
     rows.push(("… until all is visible", format!("{:.1?}", since(begun))));
     store.shutdown().await?;
     let queues = format!("{} queues", topics * QUEUES_PER_TOPIC);
-    Ok(Figures { queues, rows })
+    Ok(Results { queues, rows })
 }
 
 /// Appends one message to every queue and exits without shutting the store down.
@@ -131,35 +131,35 @@ async fn rounds(store: &Store, queues: &[QueueHandle], messages: u64) -> Result<
     let few = &queues[..5];
     for begin in (0..messages).step_by(ROUND as usize) {
         let numbers = begin..messages.min(begin + ROUND);
-        rounds.few += fill_on_processor(store, few, numbers.clone()).await?;
+        rounds.few += fill_and_time(store, few, numbers.clone()).await?;
         store.dispatched().wait(store.appended().reached()).await?;
-        rounds.all += fill_on_processor(store, queues, numbers.clone()).await?;
-        rounds.few_beside += fill_on_processor(store, few, numbers).await?;
+        rounds.all += fill_and_time(store, queues, numbers.clone()).await?;
+        rounds.few_beside += fill_and_time(store, few, numbers).await?;
         store.dispatched().wait(store.appended().reached()).await?;
     }
     Ok(rounds)
 }
 
-async fn fill_on_processor(
+async fn fill_and_time(
     store: &Store,
     queues: &[QueueHandle],
     numbers: Range<u64>,
 ) -> Result<Duration, Failure> {
-    let ran = on_processor()?;
+    let ran = thread_cpu_time()?;
     fill(store, queues, numbers).await?;
-    Ok(on_processor()?.saturating_sub(ran))
+    Ok(thread_cpu_time()?.saturating_sub(ran))
 }
 
 /// Returns the CPU time of this thread, which excludes the time it was preempted.
-fn on_processor() -> Result<Duration, Failure> {
+fn thread_cpu_time() -> Result<Duration, Failure> {
     let times = std::fs::read_to_string("/proc/thread-self/schedstat")?;
     let ran = times.split(' ').next().ok_or("no time in /proc/thread-self/schedstat")?;
     Ok(Duration::from_nanos(ran.parse()?))
 }
 
 async fn open(root: &Path) -> Result<Store, Failure> {
-    let doors = TokioRuntime::open(root)?;
-    let handles = StoreHandles { disk: doors.disk, clock: doors.clock, tasks: doors.tasks };
+    let runtime = TokioRuntime::open(root)?;
+    let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     Ok(Store::open(handles, StoreConfig::default()).await?)
 }
 

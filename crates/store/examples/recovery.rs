@@ -34,7 +34,7 @@ async fn main() -> Outcome {
     let number = |at: usize| arguments.get(at).map(|number| number.parse::<u64>()).transpose();
     let (gib, bytes) = (number(0)?.unwrap_or(10), number(1)?.unwrap_or(1024));
     if let Some(root) = arguments.get(2) {
-        return write_for_ever(Path::new(root), gib << 30, bytes as usize).await;
+        return write_until_killed(Path::new(root), gib << 30, bytes as usize).await;
     }
     let root = tempfile::tempdir()?;
     write_and_kill(root.path(), gib, bytes)?;
@@ -60,12 +60,12 @@ fn write_and_kill(root: &Path, gib: u64, bytes: u64) -> Outcome {
 }
 
 async fn open(root: &Path) -> Result<Store, Box<dyn Error>> {
-    let doors = TokioRuntime::open(root)?;
-    let handles = StoreHandles { disk: doors.disk, clock: doors.clock, tasks: doors.tasks };
+    let runtime = TokioRuntime::open(root)?;
+    let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     Ok(Store::open(handles, StoreConfig::default()).await?)
 }
 
-async fn write_for_ever(root: &Path, enough: u64, bytes: usize) -> Outcome {
+async fn write_until_killed(root: &Path, enough: u64, bytes: usize) -> Outcome {
     let clock = TokioRuntime::open(root)?.clock;
     let store = open(root).await?;
     let body = vec![7; bytes];
@@ -116,24 +116,24 @@ async fn append_batch(store: &Store, clock: &Clock, count: u64, body: &[u8]) -> 
 async fn recover(root: &Path, bytes: usize) -> Outcome {
     let clock = TokioRuntime::open(root)?.clock;
     let begun = clock.monotonic();
-    let say = |what: &str| {
+    let report = |what: &str| {
         let took = clock.monotonic().since(begun).as_secs_f64();
         writeln!(std::io::stdout(), "{took:8.3} s  {what}")
     };
     let store = open(root).await?;
     let found = store.appended().reached();
-    say(&format!("open: {:.2} GiB of log", found as f64 / f64::from(1 << 30)))?;
-    say(&format!(
+    report(&format!("open: {:.2} GiB of log", found as f64 / f64::from(1 << 30)))?;
+    report(&format!(
         "behind: dispatch {} MiB, flush {} MiB",
         (found - store.dispatched().reached()) >> 20,
         (found - store.flushed().reached()) >> 20,
     ))?;
     append_batch(&store, &clock, 1, &vec![7; bytes]).await?;
-    say("the first message is taken")?;
+    report("the first message is taken")?;
     store.caught_up().await?;
-    say("caught up: everything found is visible")?;
+    report("caught up: everything found is visible")?;
     store.flushed().wait(found).await?;
-    say("everything found is durable")?;
+    report("everything found is durable")?;
     store.shutdown().await?;
     Ok(())
 }

@@ -158,8 +158,8 @@ async fn round(
         Some(base) => tempfile::tempdir_in(base)?,
         None => tempfile::tempdir()?,
     };
-    let doors = TokioRuntime::open(root.path())?;
-    let (disk, clock, tasks) = (doors.disk.clone(), doors.clock.clone(), doors.tasks.clone());
+    let runtime = TokioRuntime::open(root.path())?;
+    let (disk, clock, tasks) = (runtime.disk.clone(), runtime.clock.clone(), runtime.tasks.clone());
     let handles = StoreHandles { disk: disk.clone(), clock: clock.clone(), tasks };
     let store = Store::open(handles, mode.config()).await?;
     // Give the background tasks time to prepare the pages ahead of the log tail.

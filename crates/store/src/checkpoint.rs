@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_reads_back() {
+    fn checkpoint_round_trips() {
         let page = checkpoint().encode();
         assert_eq!(page.len(), 4096);
         assert_eq!(Checkpoint::decode(&page), Some(checkpoint()));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_lies_where_the_format_says() {
+    fn mark_matches_the_documented_layout() {
         let page = checkpoint().encode();
         assert_eq!(&page[24..64], [0; 40], "what RocketMQ 5 writes here is its own");
         assert_eq!(&page[64..72], b"hotfire2");
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_from_before_the_index_still_vouches_for_the_rest() {
+    fn older_format_without_index_fields_is_accepted() {
         let mut page = vec![0; 4096];
         page[0..8].copy_from_slice(&5_u64.to_be_bytes());
         page[64..72].copy_from_slice(b"hotfire1");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_another_or_a_torn_one_vouches_for_nothing() {
+    fn foreign_or_torn_checkpoint_is_rejected() {
         assert_eq!(Checkpoint::decode(&[]), None);
         assert_eq!(Checkpoint::decode(&[0; 4096]), None);
         let mut page = checkpoint().encode();

@@ -61,7 +61,7 @@ impl ClockSteps {
     }
 
     /// Returns the steps after `first`, the start of the log.
-    pub(crate) fn behind(&self, first: u64) -> Vec<u64> {
+    pub(crate) fn after(&self, first: u64) -> Vec<u64> {
         let steps = self.steps();
         steps[steps.partition_point(|step| *step <= first)..].to_vec()
     }

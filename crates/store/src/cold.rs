@@ -62,7 +62,7 @@ pub(crate) struct ColdReads {
     /// Wakes the read-ahead task.
     wanted_ahead: Notify,
     /// Cached residency checks, oldest first, as (expiry time, range, whether it is in memory).
-    answers: Mutex<VecDeque<(Monotonic, Range<u64>, bool)>>,
+    residency_cache: Mutex<VecDeque<(Monotonic, Range<u64>, bool)>>,
 }
 
 /// The state of the rate limiter: the earliest time at which the next load may start.
@@ -72,12 +72,12 @@ struct Budget {
 }
 
 /// A load in flight. Dropping it unregisters the load, even if the reader was cancelled.
-struct Claim<'a> {
+struct PendingLoad<'a> {
     reads: &'a ColdReads,
     range: Range<u64>,
 }
 
-impl Drop for Claim<'_> {
+impl Drop for PendingLoad<'_> {
     fn drop(&mut self) {
         let mut loading = self.reads.loading.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(at) = loading.iter().position(|range| *range == self.range) {
@@ -119,7 +119,7 @@ impl ColdReads {
             finished: Notify::new(),
             readers: Mutex::default(),
             wanted_ahead: Notify::new(),
-            answers: Mutex::default(),
+            residency_cache: Mutex::default(),
         }
     }
 
@@ -134,14 +134,16 @@ impl ColdReads {
         let start = offset / RESIDENT_LEN * RESIDENT_LEN;
         let range = start.max(segment.base)..segment.end().min(start + RESIDENT_LEN);
         let now = self.clock.monotonic();
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = answers.iter().rfind(|(until, asked, _)| *asked == range && now < *until);
+        let mut residency_cache =
+            self.residency_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let known =
+            residency_cache.iter().rfind(|(until, asked, _)| *asked == range && now < *until);
         let is_resident = known.map(|(.., is_resident)| *is_resident).unwrap_or_else(|| {
-            if answers.len() == READERS_MAX {
-                answers.pop_front();
+            if residency_cache.len() == READERS_MAX {
+                residency_cache.pop_front();
             }
             let is_resident = segment.is_loaded(range.clone());
-            answers.push_back((now + RESIDENT_FOR, range.clone(), is_resident));
+            residency_cache.push_back((now + RESIDENT_FOR, range.clone(), is_resident));
             if is_resident {
                 self.note_read(offset);
             }
@@ -203,34 +205,34 @@ impl ColdReads {
         // The semaphore is never closed, and a load without a permit would still be correct.
         let _permit = self.permits.acquire().await;
         if end.saturating_sub(needed.start) >= self.unbudgeted_len {
-            self.pay(claim.range.end - claim.range.start).await;
+            self.throttle(claim.range.end - claim.range.start).await;
         }
         segment.load(claim.range.clone()).await;
-        self.forget_answers(&claim.range);
+        self.invalidate_residency(&claim.range);
         drop(claim);
         for segment in segments.within(release.clone()) {
             segment.release(release.clone());
         }
-        self.forget_answers(&release);
+        self.invalidate_residency(&release);
     }
 
     /// Registers a load for `needed` and returns it with the range to release. Returns `None` if
     /// another reader is already loading that offset.
-    fn claim(&self, needed: &Range<u64>, ahead_max: u64) -> Option<(Claim<'_>, Range<u64>)> {
+    fn claim(&self, needed: &Range<u64>, ahead_max: u64) -> Option<(PendingLoad<'_>, Range<u64>)> {
         let mut loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
         if loading.iter().any(|range| range.contains(&needed.start)) {
             return None;
         }
         let (range, release) = self.step(needed, ahead_max);
         loading.push(range.clone());
-        Some((Claim { reads: self, range }, release))
+        Some((PendingLoad { reads: self, range }, release))
     }
 
     /// Advances the reader that requests `needed`. Returns the range to load and the range to
     /// release.
     fn step(&self, needed: &Range<u64>, ahead_max: u64) -> (Range<u64>, Range<u64>) {
         let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = readers.iter().position(|reader| reader.is_asking(needed));
+        let known = readers.iter().position(|reader| reader.is_continued_by(needed));
         let mut reader = match known.and_then(|at| readers.remove(at)) {
             Some(reader) => {
                 Reader { step: (reader.step * 2).min(STEP_MAX), wants_next: false, ..reader }
@@ -241,12 +243,12 @@ impl ColdReads {
         let from =
             if reader.step == STEP_MAX { needed.end / HUGE_PAGE * HUGE_PAGE } else { needed.start };
         reader.at = (from + reader.step).min(ahead_max).max(needed.end);
-        let behind = reader.released..reader.at.saturating_sub(KEPT_BEHIND_MAX);
+        let passed = reader.released..reader.at.saturating_sub(KEPT_BEHIND_MAX);
         // Keep the range for a slower reader, but only up to a limit. A reader that finds
         // everything loaded never calls this again, so its recorded position may be stale.
-        let is_followed = behind.end <= behind.start + KEPT_BEHIND_MAX
-            && readers.iter().any(|other| behind.contains(&other.at));
-        let release = if behind.is_empty() || is_followed { 0..0 } else { behind };
+        let is_followed = passed.end <= passed.start + KEPT_BEHIND_MAX
+            && readers.iter().any(|other| passed.contains(&other.at));
+        let release = if passed.is_empty() || is_followed { 0..0 } else { passed };
         reader.released = reader.released.max(release.end);
         let load = from.min(needed.start)..reader.at;
         if readers.len() == READERS_MAX {
@@ -257,13 +259,15 @@ impl ColdReads {
     }
 
     /// Drops the cached residency checks that overlap `range`.
-    fn forget_answers(&self, range: &Range<u64>) {
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        answers.retain(|(_, asked, _)| asked.end <= range.start || range.end <= asked.start);
+    fn invalidate_residency(&self, range: &Range<u64>) {
+        let mut residency_cache =
+            self.residency_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        residency_cache
+            .retain(|(_, asked, _)| asked.end <= range.start || range.end <= asked.start);
     }
 
     /// Waits until the rate limit allows a load of `bytes` bytes.
-    async fn pay(&self, bytes: u64) {
+    async fn throttle(&self, bytes: u64) {
         if self.bytes_per_s_max == 0 {
             return;
         }
@@ -281,7 +285,7 @@ impl ColdReads {
 impl Reader {
     /// Returns true if `needed` continues this reader's scan, that is, it starts within one load
     /// size of the end of the last load.
-    fn is_asking(&self, needed: &Range<u64>) -> bool {
+    fn is_continued_by(&self, needed: &Range<u64>) -> bool {
         let expected = self.at.saturating_sub(self.step)..=self.at + self.step;
         expected.contains(&needed.start)
     }
@@ -292,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_that_is_not_seen_again_keeps_little_in_memory() {
+    fn inactive_reader_does_not_keep_pages_in_memory() {
         let world = sim::World::new(1);
         let clock = world.runtime(&world.node("broker")).clock;
         let reads = ColdReads::new(clock, &StoreConfig::default(), 0);

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_with_which_nothing_fits_are_refused() {
+    fn unusable_settings_are_rejected() {
         assert!(StoreConfig::default().check().is_ok());
         assert!(StoreConfig { segment_size: 1023, ..StoreConfig::default() }.check().is_err());
         assert!(

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use message::record::{View, body_crc};
 use message::{PhysicalOffset, SysFlag, property, topic};
-use runtime::sync::give_way;
+use runtime::sync::give_way as yield_now;
 
 use crate::commit_log::Append;
 use crate::delay::{DelayIndex, Entry, Hold, cause_field};
@@ -66,7 +66,7 @@ impl Store {
                 return Ok(false);
             }
             if read.is_multiple_of(READ_AT_ONCE) {
-                give_way().await;
+                yield_now().await;
             }
         }
         Ok(true)
@@ -150,7 +150,7 @@ struct Held<'a> {
 impl Drop for Held<'_> {
     fn drop(&mut self) {
         if !self.is_recalled {
-            self.index.let_go(&self.entry);
+            self.index.release(&self.entry);
         }
     }
 }

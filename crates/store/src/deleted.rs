@@ -85,15 +85,15 @@ pub(crate) struct Deleter {
     written: tokio::sync::Mutex<Deleted>,
     /// The current contents of the file as JSON.
     text: Mutex<Bytes>,
-    leaving: Leaving,
+    removals: PendingRemovals,
 }
 
 /// The queues whose files must be removed. Dispatch removes them, because it is their only writer.
 #[derive(Default)]
-pub(crate) struct Leaving {
+pub(crate) struct PendingRemovals {
     queues: Mutex<Vec<(Arc<Queue>, u64)>>,
     /// The number of removal requests so far, and the number that dispatch has completed.
-    pub(crate) asked: Watermark,
+    pub(crate) requested: Watermark,
     done: Watermark,
 }
 
@@ -102,7 +102,7 @@ impl Deleter {
     pub(crate) fn new(disk: Disk, path: String, written: Deleted) -> Self {
         let text = Mutex::new(written.encode().into());
         let written = tokio::sync::Mutex::new(written);
-        Self { disk, path, written, text, leaving: Leaving::default() }
+        Self { disk, path, written, text, removals: PendingRemovals::default() }
     }
 
     /// Returns the current contents of the file as JSON.
@@ -111,8 +111,8 @@ impl Deleter {
     }
 
     /// Returns the removals that dispatch must perform.
-    pub(crate) fn leaving(&self) -> &Leaving {
-        &self.leaving
+    pub(crate) fn removals(&self) -> &PendingRemovals {
+        &self.removals
     }
 
     /// Deletes the messages of each queue below the offset paired with it. After this returns, they
@@ -134,34 +134,34 @@ impl Deleter {
             *self.text.lock().unwrap_or_else(PoisonError::into_inner) = text;
         }
         queues.iter().for_each(|(queue, first)| queue.raise_min(*first));
-        Ok(self.leaving.ask(queues))
+        Ok(self.removals.request(queues))
     }
 }
 
-impl Leaving {
-    fn ask(&self, queues: Vec<(Arc<Queue>, u64)>) -> u64 {
+impl PendingRemovals {
+    fn request(&self, queues: Vec<(Arc<Queue>, u64)>) -> u64 {
         let mut waiting = self.locked();
         waiting.extend(queues);
-        let number = self.asked.reached() + 1;
-        self.asked.raise_to(number);
+        let number = self.requested.reached() + 1;
+        self.requested.raise_to(number);
         number
     }
 
     /// Returns the queues whose files must still be removed, and the number of the latest request.
     pub(crate) fn all(&self) -> (Vec<(Arc<Queue>, u64)>, u64) {
         let waiting = self.locked();
-        (waiting.clone(), self.asked.reached())
+        (waiting.clone(), self.requested.reached())
     }
 
     /// Records that the files of the first `count` queues are removed, which completes all requests
     /// up to `number`.
-    pub(crate) fn went(&self, count: usize, number: u64) {
+    pub(crate) fn complete(&self, count: usize, number: u64) {
         self.locked().drain(..count);
         self.done.raise_to(number);
     }
 
     /// Returns a watermark that advances to a request's number once its files are removed.
-    pub(crate) fn gone(&self) -> &Watermark {
+    pub(crate) fn completed(&self) -> &Watermark {
         &self.done
     }
 
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_only_rise_and_read_back() {
+    fn deleted_offsets_only_increase_and_round_trip() {
         let mut deleted = Deleted::default();
         for (topic, queue_id, first) in [("T", 0, 5), ("T", 0, 3), ("T", 10, 1), ("U", 0, 0)] {
             deleted.raise(topic, queue_id, first);

@@ -50,11 +50,11 @@ impl Store {
         // dispatched.
         let Either::Right(Ok(())) = race(stop.stopped(), self.caught_up()).await else { return };
         if !self.delays().index().is_complete() {
-            let found = self.left_by_rocketmq(&progress.levels).await;
+            let found = self.read_rocketmq_pending(&progress.levels).await;
             tracing::info!(found = found.len(), "delayed messages of RocketMQ wait here");
             self.delays().index().complete(found);
         }
-        let delivered = self.delivered_elsewhere(&progress.levels).await;
+        let delivered = self.delivered_by_rocketmq(&progress.levels).await;
         let timers_read_to = match progress.timers_ms {
             0 => 0,
             _ => self.first_unread(topic::TIMER, 0, progress.timers_read_to).await,
@@ -107,7 +107,7 @@ impl Store {
 
     /// Reads the pending messages from the schedule queues of a store taken over from RocketMQ, up
     /// to the log offset from which dispatch feeds the index.
-    async fn left_by_rocketmq(&self, progress: &BTreeMap<u32, QueueOffset>) -> Vec<Entry> {
+    async fn read_rocketmq_pending(&self, progress: &BTreeMap<u32, QueueOffset>) -> Vec<Entry> {
         let mut found = Vec::new();
         for queue in self.queues().into_iter().filter(|queue| queue.topic() == topic::SCHEDULE) {
             let level = queue.queue_id() + 1;
@@ -169,10 +169,10 @@ impl Store {
         let mut progress = known.clone();
         let queues = self.queues().into_iter().filter(|queue| queue.topic() == topic::SCHEDULE);
         for queue in queues {
-            let place = progress.entry(queue.queue_id() + 1).or_default();
-            *place = queue.min_offset().max(*place);
-            while let Some(entry) = queue.queue().entry(place.0).await?
-                && *place < queue.max_offset()
+            let queue_offset = progress.entry(queue.queue_id() + 1).or_default();
+            *queue_offset = queue.min_offset().max(*queue_offset);
+            while let Some(entry) = queue.queue().entry(queue_offset.0).await?
+                && *queue_offset < queue.max_offset()
                 && entry.physical < position
             {
                 // If RocketMQ rebuilt the queue, the entry contains a tags hash instead of the due
@@ -185,7 +185,7 @@ impl Store {
                 if first_due_ms.is_some_and(|first| due_ms >= first) {
                     break;
                 }
-                place.0 += 1;
+                queue_offset.0 += 1;
             }
         }
         Ok(Some(progress))
@@ -193,7 +193,7 @@ impl Store {
 
     /// Returns, for each delay level, the log offset below which RocketMQ has delivered all
     /// messages.
-    async fn delivered_elsewhere(
+    async fn delivered_by_rocketmq(
         &self,
         progress: &BTreeMap<u32, QueueOffset>,
     ) -> BTreeMap<u16, u64> {

@@ -13,17 +13,17 @@ use bytes::Bytes;
 use message::delay::Levels;
 use message::record::{RecordError, View};
 use message::{PhysicalOffset, TransactionType, delay, property, tags_code_of, topic};
-use runtime::sync::{Either, Stop, Watermark, give_way, race};
+use runtime::sync::{Either, Stop, Watermark, give_way as yield_now, race};
 use runtime::{Clock, Monotonic};
 
 use crate::checkpoint::IndexMark;
-use crate::commit_log::{CommitLog, next_sound, takes_place};
-use crate::consume_queue::{Entry, Known, Put, Queue, Queues};
-use crate::crowd::all_of;
+use crate::commit_log::{CommitLog, has_queue_offset, next_valid_offset};
+use crate::concurrent::run_all;
+use crate::consume_queue::{Entry, Put, Queue, QueueCache, Queues};
 use crate::delay::{self as delayed, DelayIndex};
 use crate::deleted::Deleter;
 use crate::disk_guard::Partition;
-use crate::index::{Gather, Index};
+use crate::index::{Index, KeyCollector};
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
 
@@ -32,12 +32,12 @@ const CHUNK_LEN_MAX: u64 = 1 << 20;
 /// Buffered entries are written once there are this many, even in the middle of a chunk.
 const ENTRIES_AT_ONCE: u64 = 64 << 10;
 /// The limit on buffered entries (20 MiB) when they belong to more than [`QUEUES_AT_ONCE`] queues.
-const ENTRIES_GATHERED_MAX: u64 = 1 << 20;
+const ENTRIES_BUFFERED_MAX: u64 = 1 << 20;
 /// The number of queues written before dispatch checks for new messages.
 const QUEUES_AT_ONCE: usize = 256;
 /// How long entries are buffered before a write when they belong to more than [`QUEUES_AT_ONCE`]
 /// queues.
-const GATHER_TIME: Duration = Duration::from_millis(500);
+const BUFFER_TIME: Duration = Duration::from_millis(500);
 /// The interval between writes of queue entries on a busy log. The entries are visible much
 /// earlier. Writing hundreds of entries costs about as much as writing one.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
@@ -111,7 +111,7 @@ pub(crate) struct Dispatcher {
     log: Arc<CommitLog>,
     queues: Arc<Queues>,
     deleter: Arc<Deleter>,
-    index: Gather,
+    index: KeyCollector,
     levels: Levels,
     delays: Arc<DelayIndex>,
     /// The effects of the buffered records on the delay index.
@@ -121,7 +121,7 @@ pub(crate) struct Dispatcher {
     /// The end offset of the recovered records. `None` once they are all dispatched.
     found_to: Option<u64>,
     /// Queues with entries that are not visible yet.
-    hidden: Vec<Arc<Queue>>,
+    unpublished: Vec<Arc<Queue>>,
     /// Queues with entries that are not written yet. Entries are buffered in log order and written
     /// in batches, because one write per entry would dominate the cost of dispatch.
     unwritten: Vec<Arc<Queue>>,
@@ -129,7 +129,7 @@ pub(crate) struct Dispatcher {
     is_writing: bool,
     /// The time of the last write of queue entries.
     written_at: Option<Monotonic>,
-    known: Known,
+    queue_cache: QueueCache,
 }
 
 impl Dispatcher {
@@ -145,17 +145,17 @@ impl Dispatcher {
         let found_to = Some(log.appended().reached());
         Self {
             log,
-            known: Known::new(queues.clone()),
+            queue_cache: QueueCache::new(queues.clone()),
             queues,
             deleter,
-            index: Gather::new(index),
+            index: KeyCollector::new(index),
             levels,
             delays,
             delay_events: Vec::new(),
             progress,
             at,
             found_to,
-            hidden: Vec::new(),
+            unpublished: Vec::new(),
             unwritten: Vec::new(),
             is_writing: false,
             written_at: None,
@@ -176,12 +176,13 @@ impl Dispatcher {
             // unwritten by a full disk are retried.
             let more = visible.wait(self.progress.position.reached() + 1);
             let deleter = self.deleter.clone();
-            let leaving = deleter.leaving().asked.wait(deleter.leaving().gone().reached() + 1);
-            match race(stop.stopped(), race(more, leaving)).await {
+            let removals =
+                deleter.removals().requested.wait(deleter.removals().completed().reached() + 1);
+            match race(stop.stopped(), race(more, removals)).await {
                 Either::Right(Either::Left(Ok(())) | Either::Right(Ok(()))) => {}
                 _ => return,
             }
-            let caught_up = match self.let_go().await {
+            let caught_up = match self.remove_deleted_queues().await {
                 Ok(()) => self.catch_up(&clock, &stop).await,
                 Err(error) => Err(error.into()),
             };
@@ -204,12 +205,12 @@ impl Dispatcher {
 
     /// Removes the files of deleted queues. Dispatch is their only writer, so no write can be in
     /// flight here.
-    async fn let_go(&mut self) -> io::Result<()> {
-        let (queues, number) = self.deleter.leaving().all();
+    async fn remove_deleted_queues(&mut self) -> io::Result<()> {
+        let (queues, number) = self.deleter.removals().all();
         for (queue, first) in &queues {
             self.at.queue_entries += queue.delete_before(*first).await?;
         }
-        self.deleter.leaving().went(queues.len(), number);
+        self.deleter.removals().complete(queues.len(), number);
         Ok(())
     }
 
@@ -229,45 +230,45 @@ impl Dispatcher {
     /// their files open, writing one entry to each takes about a second. A message that arrives for
     /// another queue meanwhile must not wait for that.
     async fn catch_up(&mut self, clock: &Clock, stop: &Stop) -> Result<(), DispatchError> {
-        let mut gathered = self.gather(stop).await;
+        let mut buffered = self.buffer_records(stop).await;
         let now = clock.monotonic();
         let next_write = match self.written_at {
-            _ if self.is_spread() => now + GATHER_TIME,
+            _ if self.is_spread() => now + BUFFER_TIME,
             Some(last) => last + WRITE_INTERVAL,
             None => now,
         };
-        if gathered.is_ok() && next_write > now {
-            gathered = self.gather_until(next_write, clock, stop).await;
+        if buffered.is_ok() && next_write > now {
+            buffered = self.buffer_until(next_write, clock, stop).await;
         }
         // Write even after an error, because the entries buffered before it are complete.
-        self.write_gathered(stop, &mut gathered).await?;
+        self.write_buffered(stop, &mut buffered).await?;
         self.written_at = Some(clock.monotonic());
-        gathered
+        buffered
     }
 
     /// Buffers and publishes the entries of all currently visible records. Stops early if the
     /// buffers are full.
-    async fn gather(&mut self, stop: &Stop) -> Result<(), DispatchError> {
+    async fn buffer_records(&mut self, stop: &Stop) -> Result<(), DispatchError> {
         let limit = self.log.visible().reached();
-        while self.at.position < limit && !stop.is_stopped() && !self.has_enough() {
-            let gathered = self.chunk(limit);
-            self.show();
-            match gathered {
+        while self.at.position < limit && !stop.is_stopped() && !self.is_buffer_full() {
+            let buffered = self.chunk(limit);
+            self.publish();
+            match buffered {
                 Err(DispatchError::Damaged { cause, .. }) if self.is_durable() => {
-                    self.step_over(&cause)?;
+                    self.skip_corrupt_range(&cause)?;
                 }
                 other => other?,
             }
             if self.at.position < limit {
                 // Yield between chunks, because after a restart there may be gigabytes to dispatch.
-                give_way().await;
+                yield_now().await;
             }
         }
         Ok(())
     }
 
     /// Keeps buffering entries until `end`, or until the buffers are full.
-    async fn gather_until(
+    async fn buffer_until(
         &mut self,
         end: Monotonic,
         clock: &Clock,
@@ -276,12 +277,12 @@ impl Dispatcher {
         let log = self.log.clone();
         // Reuse one timer for all iterations, because setting a timer wakes a thread.
         let mut time_is_up = clock.sleep_until(end);
-        while !self.has_enough() {
+        while !self.is_buffer_full() {
             let more = race(log.visible().wait(self.at.position + 1), &mut time_is_up);
             let Either::Right(Either::Left(Ok(()))) = race(stop.stopped(), more).await else {
                 break;
             };
-            self.gather(stop).await?;
+            self.buffer_records(stop).await?;
         }
         Ok(())
     }
@@ -292,19 +293,19 @@ impl Dispatcher {
     }
 
     /// Returns true if the buffers must be written before more entries are added.
-    fn has_enough(&self) -> bool {
-        let gathered = self.queues.gathered();
+    fn is_buffer_full(&self) -> bool {
+        let buffered = self.queues.buffered();
         let is_spread = self.is_writing || self.unwritten.len() > QUEUES_AT_ONCE;
-        self.index.has_enough()
-            || gathered >= if is_spread { ENTRIES_GATHERED_MAX } else { ENTRIES_AT_ONCE }
+        self.index.is_buffer_full()
+            || buffered >= if is_spread { ENTRIES_BUFFERED_MAX } else { ENTRIES_AT_ONCE }
     }
 
     /// Makes the buffered entries visible and wakes waiting consumers.
-    fn show(&mut self) {
-        self.hidden.drain(..).for_each(|queue| queue.show());
+    fn publish(&mut self) {
+        self.unpublished.drain(..).for_each(|queue| queue.publish());
         // Publish keys after the queue entries, so that a key is never found before its message is
         // visible.
-        self.index.show();
+        self.index.publish();
         self.delays.apply(&mut self.delay_events, self.at.position);
     }
 
@@ -315,9 +316,9 @@ impl Dispatcher {
     }
 
     /// Quarantines the corrupt range at the current position and skips it.
-    fn step_over(&mut self, cause: &str) -> io::Result<()> {
+    fn skip_corrupt_range(&mut self, cause: &str) -> io::Result<()> {
         let (from, durable_to) = (self.at.position, self.log.flushed().reached());
-        let to = next_sound(self.log.segments(), from + 1, durable_to)?;
+        let to = next_valid_offset(self.log.segments(), from + 1, durable_to)?;
         self.log.quarantine().add(from, to, cause);
         self.at.position = to;
         Ok(())
@@ -326,10 +327,10 @@ impl Dispatcher {
     /// Writes the currently buffered keys and entries. Between batches it buffers and publishes new
     /// records, unless `buffered` contains an error. The shared progress advances only after all
     /// the initial entries are written, so a concurrent checkpoint still records the old position.
-    async fn write_gathered(
+    async fn write_buffered(
         &mut self,
         stop: &Stop,
-        gathered: &mut Result<(), DispatchError>,
+        buffered: &mut Result<(), DispatchError>,
     ) -> io::Result<()> {
         let committed = self.index.commit().await;
         let mut reached = self.at;
@@ -345,15 +346,15 @@ impl Dispatcher {
                 queue.set_unwritten(false);
                 Ok(())
             };
-            written = all_of(left.iter().cloned().map(write)).await;
+            written = run_all(left.iter().cloned().map(write)).await;
             if written.is_err() {
                 left.retain(|queue| queue.is_unwritten());
                 left.extend(rest);
                 break;
             }
             left = rest;
-            if !left.is_empty() && gathered.is_ok() {
-                *gathered = self.gather(stop).await;
+            if !left.is_empty() && buffered.is_ok() {
+                *buffered = self.buffer_records(stop).await;
             }
         }
         self.is_writing = false;
@@ -382,7 +383,7 @@ impl Dispatcher {
         }
         let mut chunk = segment.slice(from..end.min(from + CHUNK_LEN_MAX))?;
         let mut at = 0;
-        while !self.has_enough() {
+        while !self.is_buffer_full() {
             if let Some(to) = self.log.quarantine().end_of(self.at.position) {
                 self.at.position = to.min(limit);
                 return Ok(());
@@ -409,7 +410,7 @@ impl Dispatcher {
                 }
                 Err(RecordError::Short { .. }) if at > 0 => return Ok(()),
                 Err(RecordError::Short { needed, .. }) => {
-                    chunk = self.longer(&segment, from..end, needed as u64)?;
+                    chunk = self.read_long_record(&segment, from..end, needed as u64)?;
                 }
                 Err(RecordError::Blank { .. }) => {
                     self.at.position = segment.end();
@@ -422,7 +423,7 @@ impl Dispatcher {
     }
 
     /// Returns the first `needed` bytes of `rest`, for a record that is longer than a chunk.
-    fn longer(
+    fn read_long_record(
         &self,
         segment: &Segment,
         rest: Range<u64>,
@@ -439,24 +440,24 @@ impl Dispatcher {
         if view.physical_offset.0 != self.at.position {
             return Err(self.damaged(&format!("it says it stands at {}", view.physical_offset)));
         }
-        if !takes_place(view.sys_flag) {
+        if !has_queue_offset(view.sys_flag) {
             return Ok(());
         }
         let tags_code = self.tags_code(view, tags);
-        let queue = self.known.get(view.topic, view.queue_id);
+        let queue = self.queue_cache.get(view.topic, view.queue_id);
         if !queue.is_storable() {
             tracing::error!(view.topic, "a record whose topic can be no directory; left out");
             return Ok(());
         }
         let entry = Entry { physical: self.at.position, len: view.store_size, tags_code };
-        let place = view.queue_offset.0;
-        match queue.put(place, &entry) {
+        let queue_offset = view.queue_offset.0;
+        match queue.put(queue_offset, &entry) {
             Put::Done(moved) => self.at.queue_entries += moved,
             Put::Already => {}
             Put::Gap => return Err(self.damaged("its place in the queue is far behind")),
         }
-        if !queue.hide() {
-            self.hidden.push(queue.clone());
+        if !queue.mark_unpublished() {
+            self.unpublished.push(queue.clone());
         }
         if !queue.set_unwritten(true) {
             self.unwritten.push(queue.clone());

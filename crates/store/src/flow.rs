@@ -48,9 +48,9 @@ impl fmt::Display for Busy {
 
 /// Measures how long an operation has been running. It can be read without a lock.
 #[derive(Default)]
-pub(crate) struct Since(AtomicU64);
+pub(crate) struct Stopwatch(AtomicU64);
 
-impl Since {
+impl Stopwatch {
     /// Starts or restarts the measurement.
     pub(crate) fn begin(&self, now: Monotonic) {
         self.0.store(now.0.as_micros() as u64 + 1, Ordering::Relaxed);
@@ -63,7 +63,7 @@ impl Since {
 
     /// Returns the elapsed time, or `None` if the stopwatch is stopped. Calls `now` only if it is
     /// running.
-    pub(crate) fn lasts(&self, now: impl FnOnce() -> Monotonic) -> Option<Duration> {
+    pub(crate) fn elapsed(&self, now: impl FnOnce() -> Monotonic) -> Option<Duration> {
         let micros = self.0.load(Ordering::Relaxed).checked_sub(1)?;
         Some(now().since(Monotonic(Duration::from_micros(micros))))
     }
@@ -74,15 +74,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_ended_lasts_no_more() {
-        let since = Since::default();
+    fn stopped_stopwatch_reports_no_elapsed_time() {
+        let since = Stopwatch::default();
         let at = |ms| Monotonic(Duration::from_millis(ms));
-        assert_eq!(since.lasts(|| at(7)), None);
+        assert_eq!(since.elapsed(|| at(7)), None);
         since.begin(at(0));
-        assert_eq!(since.lasts(|| at(7)), Some(Duration::from_millis(7)));
+        assert_eq!(since.elapsed(|| at(7)), Some(Duration::from_millis(7)));
         since.begin(at(5));
-        assert_eq!(since.lasts(|| at(7)), Some(Duration::from_millis(2)));
+        assert_eq!(since.elapsed(|| at(7)), Some(Duration::from_millis(2)));
         since.end();
-        assert_eq!(since.lasts(|| at(7)), None);
+        assert_eq!(since.elapsed(|| at(7)), None);
     }
 }

@@ -11,9 +11,9 @@ use crate::cold::STEP_MIN;
 use crate::commit_log::CommitLog;
 use crate::consume_queue::{Entry, Queue, QueueHandle};
 use crate::layout::ENTRY_LEN;
-use crate::mend::mend;
-use crate::proof::{Unproven, prove};
+use crate::rebuild_entry::rebuild_entry;
 use crate::segment_set::Segment;
+use crate::verify::{VerifyError, verify_records};
 
 /// The number of entries that one read scans when the filter rejects them all, unless `count_max`
 /// is larger.
@@ -113,7 +113,7 @@ pub(crate) async fn get(
             return scan(log, request, wants, (min, max)).await;
         }
     };
-    Gathered::new(log, request, wants).result(status, next_begin, min, max)
+    Batch::new(log, request, wants).result(status, next_begin, min, max)
 }
 
 /// Scans the entries of one queue file, starting at the requested offset. If it finds corruption,
@@ -126,87 +126,89 @@ async fn scan(
 ) -> GetResult {
     let (queue, from) = (request.queue.queue(), request.from.0);
     let budget = SCAN_MAX.max(request.count_max).min(max - from);
-    for _look in 0..=budget {
+    for _attempt in 0..=budget {
         let repairs = log.repairs();
-        let mut gathered = Gathered::new(log, request, wants);
-        let Some(scanned) = gathered.take_from(queue, budget).await.transpose() else {
-            return without_file(gathered, max);
+        let mut batch = Batch::new(log, request, wants);
+        let Some(scanned) = batch.take_from(queue, budget).await.transpose() else {
+            return without_file(batch, max);
         };
         let status = match scanned {
             // Retention has deleted these records, but the queue has not been cleaned yet. Report
             // that explicitly, because a consumer that received the later messages would not notice
             // the gap.
-            Ok(_) if gathered.gone_to > from => {
-                let next = gathered.gone_to;
+            Ok(_) if batch.gone_to > from => {
+                let next = batch.gone_to;
                 queue.raise_min(next);
-                return gathered.result(GetStatus::OffsetTooSmall, next, min.max(next), max);
+                return batch.result(GetStatus::OffsetTooSmall, next, min.max(next), max);
             }
-            Ok(_) if gathered.count > 0 => GetStatus::Found,
-            Ok(_) if gathered.removed > 0 => GetStatus::MessageWasRemoving,
+            Ok(_) if batch.count > 0 => GetStatus::Found,
+            Ok(_) if batch.removed > 0 => GetStatus::MessageWasRemoving,
             Ok(_) => GetStatus::NoMatchedMessage,
-            Err(unread) => match is_on_record(log, queue, &unread, repairs).await {
+            Err(scan_error) => match resolve_corruption(log, queue, &scan_error, repairs).await {
                 Ok(true) => continue,
                 known => {
                     let queue = request.queue;
-                    tracing::error!(?queue, from, %unread, ?known, "a message cannot be read");
-                    return gathered.result(GetStatus::ReadFailed, from, min, max);
+                    tracing::error!(?queue, from, %scan_error, ?known, "a message cannot be read");
+                    return batch.result(GetStatus::ReadFailed, from, min, max);
                 }
             },
         };
         let next = scanned.unwrap_or(from);
-        return gathered.result(status, next, min, max);
+        return batch.result(status, next, min, max);
     }
-    Gathered::new(log, request, wants).result(GetStatus::ReadFailed, from, min, max)
+    Batch::new(log, request, wants).result(GetStatus::ReadFailed, from, min, max)
 }
 
 /// Handles a failed scan by repairing or recording the corrupt record or queue entry. Returns true
 /// if the scan can be retried. Returns false if the cause cannot be determined, because the data is
 /// not durable or the store has failed and its page cache is unreliable. `repairs` is the repair
 /// count from before the scan.
-async fn is_on_record(
+async fn resolve_corruption(
     log: &CommitLog,
     queue: &Queue,
-    unread: &Unread,
+    scan_error: &ScanError,
     repairs: u64,
 ) -> io::Result<bool> {
-    let Unread::Record(Unproven { at, place, cause }) = unread else { return Ok(false) };
+    let ScanError::Record(VerifyError { at, queue_offset, cause }) = scan_error else {
+        return Ok(false);
+    };
     if log.examine(*at).await? || log.repairs() != repairs {
         return Ok(true);
     }
     // The log is valid at that offset or ends before it, so the queue entry must be corrupt.
-    let is_told = *at < log.flushed().reached() || *at >= log.appended().reached();
-    if !is_told || log.refusal().is_some() || !queue.is_durable(*place) {
+    let is_conclusive = *at < log.flushed().reached() || *at >= log.appended().reached();
+    if !is_conclusive || log.refusal().is_some() || !queue.is_durable(*queue_offset) {
         return Ok(false);
     }
-    if !mend(log, queue, *place).await? {
-        log.quarantine().note_stray(queue, *place, cause);
+    if !rebuild_entry(log, queue, *queue_offset).await? {
+        log.quarantine().note_corrupt_entry(queue, *queue_offset, cause);
     }
     Ok(true)
 }
 
 /// Builds the result for an offset that is within the queue's bounds but not in any file. Either
 /// retention has just removed the file, or a file in the middle was removed externally.
-fn without_file(gathered: Gathered<'_>, max: u64) -> GetResult {
-    let request = gathered.request;
+fn without_file(batch: Batch<'_>, max: u64) -> GetResult {
+    let request = batch.request;
     let (queue, from) = (request.queue.queue(), request.from.0);
     let min = queue.min_offset();
     if from < min {
-        return gathered.result(GetStatus::OffsetTooSmall, min, min, max);
+        return batch.result(GetStatus::OffsetTooSmall, min, min, max);
     }
     let next = queue.next_file_after(from).unwrap_or(max);
     tracing::error!(queue = ?request.queue, from, next, "a file of the queue is missing");
-    gathered.result(GetStatus::OffsetFoundNull, next.min(max), min, max)
+    batch.result(GetStatus::OffsetFoundNull, next.min(max), min, max)
 }
 
 /// The reason why a scan failed.
 #[derive(Debug, thiserror::Error)]
-enum Unread {
+enum ScanError {
     /// An I/O operation failed.
     #[error(transparent)]
     Disk(#[from] io::Error),
     /// A queue entry does not point to its valid record.
     #[error(transparent)]
-    Record(#[from] Unproven),
+    Record(#[from] VerifyError),
 }
 
 /// Returns true if the record passes the filter. A corrupt record passes, so that the later
@@ -234,13 +236,13 @@ struct Run {
     segment: Segment,
     range: Range<u64>,
     /// The queue offset of the first record.
-    place: u64,
+    queue_offset: u64,
     /// The number of records.
     count: usize,
 }
 
 /// The messages and counters that a scan has collected so far.
-struct Gathered<'a> {
+struct Batch<'a> {
     log: &'a CommitLog,
     request: &'a GetRequest<'a>,
     wants: Option<RecordFilter<'a>>,
@@ -264,7 +266,7 @@ struct Gathered<'a> {
     lens: Vec<u32>,
 }
 
-impl<'a> Gathered<'a> {
+impl<'a> Batch<'a> {
     fn new(
         log: &'a CommitLog,
         request: &'a GetRequest<'a>,
@@ -290,7 +292,7 @@ impl<'a> Gathered<'a> {
     /// Scans up to `budget` entries of one file. Returns the offset after the last scanned entry,
     /// or `None` if no file contains the start offset. Reads more than `count_max` entries only if
     /// the first read did not fill the batch.
-    async fn take_from(&mut self, queue: &Queue, budget: u64) -> Result<Option<u64>, Unread> {
+    async fn take_from(&mut self, queue: &Queue, budget: u64) -> Result<Option<u64>, ScanError> {
         let from = self.request.from.0;
         // Queue files in the simulator have fewer entries than a pull requests, so the second read
         // would never run without this.
@@ -303,11 +305,11 @@ impl<'a> Gathered<'a> {
         let count = entries.len() / ENTRY_LEN as usize;
         self.runs.reserve(count);
         self.lens.reserve(count);
-        let behind = from + count as u64;
+        let end_offset = from + count as u64;
         let mut next = self.take(from, &entries).await?;
-        let is_file_end = queue.span(from).is_none_or(|span| span.behind() == behind);
+        let is_file_end = queue.span(from).is_none_or(|span| span.end_offset() == end_offset);
         let has_room = first < budget && self.count < self.request.count_max;
-        if next == behind && !is_file_end && has_room {
+        if next == end_offset && !is_file_end && has_room {
             let entries = queue.entries(next, budget - first).await?;
             next = self.take(next, &entries).await?;
         }
@@ -317,12 +319,12 @@ impl<'a> Gathered<'a> {
 
     /// Collects the records of `entries`, which start at queue offset `next`. Returns the offset
     /// after the last scanned entry.
-    async fn take(&mut self, mut next: u64, entries: &[u8]) -> Result<u64, Unread> {
+    async fn take(&mut self, mut next: u64, entries: &[u8]) -> Result<u64, ScanError> {
         let queue = self.request.queue.queue();
         for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
             let entry = bytes.first_chunk().and_then(Entry::decode);
             let lost = entry.is_some_and(|entry| entry.is_filler());
-            if lost || self.log.quarantine().is_stray(queue, next) {
+            if lost || self.log.quarantine().is_corrupt_entry(queue, next) {
                 // The message at this offset is lost.
                 self.skip();
             } else if let Some(entry) = entry {
@@ -331,7 +333,7 @@ impl<'a> Gathered<'a> {
                 }
             } else {
                 let cause = "the entry was never written".into();
-                return Err(Unproven { at: u64::MAX, place: next, cause }.into());
+                return Err(VerifyError { at: u64::MAX, queue_offset: next, cause }.into());
             }
             next += 1;
         }
@@ -340,34 +342,34 @@ impl<'a> Gathered<'a> {
 
     /// Adds the record of `entry` to the batch if it passes the filter. Returns false if the scan
     /// must stop before this entry.
-    async fn offer(&mut self, entry: &Entry, place: u64) -> Result<bool, Unread> {
+    async fn offer(&mut self, entry: &Entry, queue_offset: u64) -> Result<bool, ScanError> {
         let mut entry = *entry;
         if self.log.quarantine().end_of(entry.physical).is_some() {
-            let Some(mended) = self.mended(&entry, place).await? else {
+            let Some(rebuilt_entry) = self.rebuilt_entry(&entry, queue_offset).await? else {
                 self.skip();
                 return Ok(true);
             };
-            entry = mended;
+            entry = rebuilt_entry;
         }
         let range = entry.physical..entry.end();
         let Some(segment) = self.segment_of(&entry) else {
-            if self.is_gone(&entry, place).await? {
+            if self.is_gone(&entry, queue_offset).await? {
                 self.removed += 1;
                 // All earlier records, including lost and filtered ones, have been deleted as well.
                 if self.count == 0 {
-                    self.gone_to = place + 1;
+                    self.gone_to = queue_offset + 1;
                 }
                 return Ok(true);
             }
             let cause = format!("no segment holds {range:?}");
-            return Err(Unproven { at: range.start, place, cause }.into());
+            return Err(VerifyError { at: range.start, queue_offset, cause }.into());
         };
         if self.gone_to > 0 {
             return Ok(false);
         }
         if range.end > segment.end() {
             let cause = format!("{range:?} ends behind its segment");
-            return Err(Unproven { at: range.start, place, cause }.into());
+            return Err(VerifyError { at: range.start, queue_offset, cause }.into());
         }
         let is_cold = self.is_cold(&segment, &range);
         self.on_disk |= is_cold;
@@ -382,7 +384,7 @@ impl<'a> Gathered<'a> {
             None => true,
         };
         if is_wanted {
-            self.add(segment, range, place);
+            self.add(segment, range, queue_offset);
         }
         Ok(true)
     }
@@ -391,47 +393,51 @@ impl<'a> Gathered<'a> {
     /// neighbours, the entry itself is corrupt, and this returns the rebuilt entry. Returns `None`
     /// if the message must be skipped, and an error if the entry cannot be rebuilt safely right
     /// now.
-    async fn mended(&self, entry: &Entry, place: u64) -> io::Result<Option<Entry>> {
+    async fn rebuilt_entry(&self, entry: &Entry, queue_offset: u64) -> io::Result<Option<Entry>> {
         let queue = self.request.queue.queue();
         let falls = |one: &Entry, next: &Entry| {
             !one.is_filler() && !next.is_filler() && one.physical >= next.physical
         };
-        let before = match place.checked_sub(1) {
+        let before = match queue_offset.checked_sub(1) {
             Some(before) => queue.entry(before).await?,
             None => None,
         };
-        let behind = if queue.is_durable(place + 1) { queue.entry(place + 1).await? } else { None };
-        let is_astray = before.is_some_and(|before| falls(&before, entry))
-            || behind.is_some_and(|behind| falls(entry, &behind));
-        if !is_astray {
+        let after = if queue.is_durable(queue_offset + 1) {
+            queue.entry(queue_offset + 1).await?
+        } else {
+            None
+        };
+        let is_out_of_order = before.is_some_and(|before| falls(&before, entry))
+            || after.is_some_and(|after| falls(entry, &after));
+        if !is_out_of_order {
             return Ok(None);
         }
-        if self.log.refusal().is_some() || !queue.is_durable(place) {
-            let cause = format!("the entry at {place} leads into damage, maybe by mistake");
+        if self.log.refusal().is_some() || !queue.is_durable(queue_offset) {
+            let cause = format!("the entry at {queue_offset} leads into damage, maybe by mistake");
             return Err(io::Error::other(cause));
         }
-        if mend(self.log, queue, place).await? {
-            return queue.entry(place).await;
+        if rebuild_entry(self.log, queue, queue_offset).await? {
+            return queue.entry(queue_offset).await;
         }
         let cause = "it leads into a damaged part of the log, and its neighbours do not agree";
-        self.log.quarantine().note_stray(queue, place, cause);
+        self.log.quarantine().note_corrupt_entry(queue, queue_offset, cause);
         Ok(None)
     }
 
     /// Returns true if retention has deleted the record of `entry`: it points below the start of
     /// the log, and the previous entry does not point into the log. If the previous entry does,
     /// this entry is out of order and therefore corrupt.
-    async fn is_gone(&self, entry: &Entry, place: u64) -> io::Result<bool> {
+    async fn is_gone(&self, entry: &Entry, queue_offset: u64) -> io::Result<bool> {
         let Some(first) = self.log.segments().first() else { return Ok(true) };
         if entry.physical >= first.base {
             return Ok(false);
         }
         let queue = self.request.queue.queue();
         // The previous message was deleted or never stored here.
-        if self.gone_to == place || place <= queue.min_offset() {
+        if self.gone_to == queue_offset || queue_offset <= queue.min_offset() {
             return Ok(true);
         }
-        let before = queue.entry(place - 1).await?.filter(|before| !before.is_filler());
+        let before = queue.entry(queue_offset - 1).await?.filter(|before| !before.is_filler());
         let within = first.base..self.log.visible().reached();
         Ok(before.is_none_or(|before| !within.contains(&before.physical)))
     }
@@ -480,26 +486,26 @@ impl<'a> Gathered<'a> {
     }
 
     /// Adds a record to the last run if it is adjacent to it, or starts a new run.
-    fn add(&mut self, segment: Segment, record: Range<u64>, place: u64) {
+    fn add(&mut self, segment: Segment, record: Range<u64>, queue_offset: u64) {
         // The cast is safe because the length comes from the entry's `u32` field.
         let len = (record.end - record.start) as u32;
         self.count += 1;
         self.bytes += u64::from(len);
         self.lens.push(len);
         match self.runs.last_mut() {
-            Some(Run { segment, range, place: first, count })
-                if (range.end, *first + *count as u64) == (record.start, place)
+            Some(Run { segment, range, queue_offset: first, count })
+                if (range.end, *first + *count as u64) == (record.start, queue_offset)
                     && record.end <= segment.end() =>
             {
                 range.end = record.end;
                 *count += 1;
             }
-            _ => self.runs.push(Run { segment, range: record, place, count: 1 }),
+            _ => self.runs.push(Run { segment, range: record, queue_offset, count: 1 }),
         }
     }
 
     /// Reads the runs from the log and verifies every record in them.
-    fn end_runs(&mut self) -> Result<(), Unread> {
+    fn end_runs(&mut self) -> Result<(), ScanError> {
         let mut slices = Vec::with_capacity(self.runs.len());
         for run in &self.runs {
             slices.push(run.segment.slice(run.range.clone())?);
@@ -508,7 +514,7 @@ impl<'a> Gathered<'a> {
         let (queue, mut lens) = (self.request.queue.queue(), &self.lens[..]);
         for (run, slice) in self.runs.iter().zip(&slices) {
             let (own, others) = lens.split_at(run.count);
-            prove(slice, run.range.start, queue, run.place, own)?;
+            verify_records(slice, run.range.start, queue, run.queue_offset, own)?;
             lens = others;
         }
         self.messages = slices;

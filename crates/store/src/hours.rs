@@ -69,7 +69,7 @@ mod tests {
     const HOUR_MS: u64 = 3_600_000;
 
     #[test]
-    fn a_list_of_hours_reads_back_and_others_are_refused() {
+    fn hours_round_trip_and_invalid_lists_are_rejected() {
         for (text, shown) in [("04", "04"), ("4", "04"), (" 16 ;04;", "04;16"), ("23;0", "00;23")] {
             let hours: Hours = text.parse().expect("it is one");
             assert_eq!(hours.to_string(), shown);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_hour_counts_and_it_is_the_local_one() {
+    fn matching_covers_the_whole_local_hour() {
         let four = Hours::default();
         let day = 20_000 * 24 * HOUR_MS;
         assert!(four.contains(day + 4 * HOUR_MS, 0));

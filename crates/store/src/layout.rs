@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_segment_name_reads_back_and_others_do_not() {
+    fn segment_name_round_trips_and_other_names_are_rejected() {
         assert_eq!(segment_name(1_073_741_824), "00000000001073741824");
         assert_eq!(segment_base("00000000001073741824"), Some(1_073_741_824));
         for foreign in ["1073741824", "0000000000107374182x", "+0000000000000000001", ""] {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_is_elsewhere_is_found_there_and_its_disk_is_known() {
+    fn configured_paths_override_the_defaults() {
         let paths = StorePaths {
             commit_log: Some("/fast/commitlog/".into()),
             abort: Some("/run/abort".into()),

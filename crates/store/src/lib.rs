@@ -20,13 +20,14 @@
 //! The file formats are documented in this crate's `FORMAT.md`.
 
 mod checkpoint;
+mod checkpointer;
 mod clean;
 mod clock_steps;
 mod cold;
 mod commit_log;
+mod concurrent;
 mod config;
 mod consume_queue;
-mod crowd;
 mod delay;
 mod delayed;
 mod deleted;
@@ -41,9 +42,8 @@ mod hours;
 mod index;
 pub mod inspect;
 mod layout;
-mod mend;
-mod proof;
 mod quarantine;
+mod rebuild_entry;
 mod recovery;
 mod recovery_watch;
 mod restore;
@@ -51,7 +51,7 @@ mod retention;
 mod search;
 mod segment_set;
 mod store;
-mod vouch;
+mod verify;
 
 pub use commit_log::{Append, Appended, Appender, Damage, Part};
 pub use config::{Copies, FlushMode, PoolConfig, StoreConfig};

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::consume_queue::Queue;
 
 /// The maximum number of corrupt queue entries that are remembered, to avoid examining them again.
-const STRAYS_MAX: usize = 4096;
+const CORRUPT_ENTRIES_MAX: usize = 4096;
 
 /// A corrupt range of the log that once contained valid records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ pub(crate) struct Quarantine {
     changes: Watermark,
     written: AtomicU64,
     /// The corrupt queue entries, as (topic, queue id, queue offset).
-    strays: RwLock<BTreeSet<(String, u32, u64)>>,
+    corrupt_entries: RwLock<BTreeSet<(String, u32, u64)>>,
     /// The number of messages that readers have skipped because they are unreadable.
     skipped: AtomicU64,
 }
@@ -76,7 +76,7 @@ impl Quarantine {
             ranges: RwLock::new(ranges),
             changes: Watermark::default(),
             written: AtomicU64::new(0),
-            strays: RwLock::default(),
+            corrupt_entries: RwLock::default(),
             skipped: AtomicU64::new(0),
         })
     }
@@ -99,31 +99,32 @@ impl Quarantine {
     }
 
     /// Returns true if the entry at `queue_offset` is known to be corrupt.
-    pub(crate) fn is_stray(&self, queue: &Queue, place: u64) -> bool {
+    pub(crate) fn is_corrupt_entry(&self, queue: &Queue, queue_offset: u64) -> bool {
         if !self.is_used.load(Ordering::Acquire) {
             return false;
         }
-        let key = (queue.topic().to_owned(), queue.queue_id(), place);
-        self.strays.read().unwrap_or_else(PoisonError::into_inner).contains(&key)
+        let key = (queue.topic().to_owned(), queue.queue_id(), queue_offset);
+        self.corrupt_entries.read().unwrap_or_else(PoisonError::into_inner).contains(&key)
     }
 
     /// Records and logs that the durable entry at `queue_offset` does not point to its message.
-    pub(crate) fn note_stray(&self, queue: &Queue, place: u64, cause: &str) {
+    pub(crate) fn note_corrupt_entry(&self, queue: &Queue, queue_offset: u64, cause: &str) {
         let (topic, queue_id) = (queue.topic(), queue.queue_id());
         tracing::error!(
             topic,
             queue_id,
-            place,
+            queue_offset,
             cause,
             "an entry of a ConsumeQueue is damaged; its message is skipped. Stop the broker, \
              remove the queue's directory and start again: it is filled from the CommitLog"
         );
-        let mut strays = self.strays.write().unwrap_or_else(PoisonError::into_inner);
-        if strays.len() >= STRAYS_MAX {
-            strays.pop_first();
+        let mut corrupt_entries =
+            self.corrupt_entries.write().unwrap_or_else(PoisonError::into_inner);
+        if corrupt_entries.len() >= CORRUPT_ENTRIES_MAX {
+            corrupt_entries.pop_first();
         }
-        strays.insert((topic.to_owned(), queue_id, place));
-        drop(strays);
+        corrupt_entries.insert((topic.to_owned(), queue_id, queue_offset));
+        drop(corrupt_entries);
         self.is_used.store(true, Ordering::Release);
     }
 
@@ -154,8 +155,9 @@ impl Quarantine {
     pub(crate) fn keep_within(&self, log: std::ops::Range<u64>) {
         let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
         ranges.retain(|_, range| range.from < log.end && log.start < range.to);
-        let has_strays = !self.strays.read().unwrap_or_else(PoisonError::into_inner).is_empty();
-        self.is_used.store(has_strays || !ranges.is_empty(), Ordering::Release);
+        let has_corrupt_entries =
+            !self.corrupt_entries.read().unwrap_or_else(PoisonError::into_inner).is_empty();
+        self.is_used.store(has_corrupt_entries || !ranges.is_empty(), Ordering::Release);
     }
 
     /// Adds `count` to the number of skipped messages.
@@ -196,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_that_is_found_while_the_file_is_written_is_written_next() {
+    fn range_added_during_a_write_is_persisted_by_the_next_write() {
         let world = sim::World::new(1);
         let runtime = world.runtime(&world.node("broker"));
         world.block_on(async {

@@ -41,7 +41,7 @@ impl RecoveryWatch {
     }
 
     /// Records that `read` of `total` bytes have been read.
-    pub(crate) fn tell(&self, read: u64, total: u64) {
+    pub(crate) fn report(&self, read: u64, total: u64) {
         self.0.read.store(read, Ordering::Relaxed);
         self.0.total.store(total, Ordering::Release);
     }
@@ -52,16 +52,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_seen_before_the_walk_and_never_more_than_all() {
+    fn progress_is_absent_before_the_scan_and_capped_at_the_total() {
         let watch = RecoveryWatch::watched();
         let shown = watch.clone();
         assert_eq!(shown.seen(), None);
-        watch.tell(0, 10);
+        watch.report(0, 10);
         assert_eq!(shown.seen(), Some((0, 10)));
-        watch.tell(11, 10);
+        watch.report(11, 10);
         assert_eq!(shown.seen(), Some((10, 10)));
         let nobody = RecoveryWatch::default();
-        nobody.tell(1, 2);
+        nobody.report(1, 2);
         assert_eq!((nobody.seen(), nobody.is_watched()), (None, false));
         assert_eq!(nobody.bytes_read(), 1);
     }

@@ -12,7 +12,7 @@ use std::io;
 use message::record::View;
 use runtime::Disk;
 
-use crate::commit_log::{CommitLog, takes_place};
+use crate::commit_log::{CommitLog, has_queue_offset};
 use crate::consume_queue::Queues;
 use crate::layout::Layout;
 
@@ -34,7 +34,7 @@ pub(crate) async fn restore(
             };
             let (mut rest, mut lacking) = (&bytes[..], Listed::new());
             while let Ok(record) = View::parse(rest) {
-                if takes_place(record.sys_flag) && !is_in_its_queue(queues, &record).await? {
+                if has_queue_offset(record.sys_flag) && !is_in_its_queue(queues, &record).await? {
                     lacking.insert((record.topic.to_owned(), record.queue_id));
                 }
                 rest = &rest[record.store_size as usize..];
@@ -68,11 +68,11 @@ pub(crate) async fn restore(
 
 async fn is_in_its_queue(queues: &Queues, record: &View<'_>) -> io::Result<bool> {
     let Some(queue) = queues.find(record.topic, record.queue_id) else { return Ok(false) };
-    let place = record.queue_offset.0;
-    if place >= queue.dispatched().reached() {
+    let queue_offset = record.queue_offset.0;
+    if queue_offset >= queue.dispatched().reached() {
         return Ok(false);
     }
-    let entry = queue.entry(place).await?;
+    let entry = queue.entry(queue_offset).await?;
     Ok(entry.is_some_and(|entry| !entry.is_filler() && entry.physical == record.physical_offset.0))
 }
 

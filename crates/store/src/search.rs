@@ -6,10 +6,10 @@ use bytes::Bytes;
 use message::record::View;
 use message::{PhysicalOffset, QueueOffset};
 
-use crate::commit_log::{Bad, CommitLog, sound_at};
+use crate::commit_log::{BadRecord, CommitLog, valid_record_at};
 use crate::consume_queue::{Entry, QueueHandle};
 use crate::error::ReadError;
-use crate::mend::{leads_to, mend};
+use crate::rebuild_entry::{belongs_to, rebuild_entry};
 
 /// The number of bytes loaded for a record that is looked up by offset, when its length is unknown.
 const HEAD_LEN: u64 = 4096;
@@ -80,15 +80,15 @@ pub(crate) async fn message_at(
     if !log.recent().contains(&offset.0) && !segment.is_loaded(head.clone()) {
         log.load(&segment, head).await;
     }
-    match sound_at(&segment, offset.0) {
+    match valid_record_at(&segment, offset.0) {
         Ok(record) => Ok(Some(record)),
-        Err(Bad::Disk(source)) => Err(ReadError::Disk { offset, source }),
+        Err(BadRecord::Disk(source)) => Err(ReadError::Disk { offset, source }),
         // The offset may be arbitrary client input, so scan for corruption only if the bytes look
         // like a record.
-        Err(Bad::Crc | Bad::TornProperties) => {
-            refuse_damaged(log, offset).await?;
+        Err(BadRecord::Crc | BadRecord::TornProperties) => {
+            check_corruption(log, offset).await?;
             // The scan may have repaired the record, so read it again.
-            Ok(sound_at(&segment, offset.0).ok())
+            Ok(valid_record_at(&segment, offset.0).ok())
         }
         Err(_) => Ok(None),
     }
@@ -101,7 +101,7 @@ pub(crate) fn recent_message_at(log: &CommitLog, offset: PhysicalOffset) -> Opti
     if !is_recent || log.quarantine().cause_at(offset.0).is_some() {
         return None;
     }
-    sound_at(&log.segments().find(offset.0)?, offset.0).ok()
+    valid_record_at(&log.segments().find(offset.0)?, offset.0).ok()
 }
 
 /// Returns the record at `offset`, to which a queue or index entry points. Returns `None` if the
@@ -109,14 +109,14 @@ pub(crate) fn recent_message_at(log: &CommitLog, offset: PhysicalOffset) -> Opti
 ///
 /// # Errors
 /// Returns a [`ReadError`] if the read fails or the record is corrupt.
-pub(crate) async fn meant_at(
+pub(crate) async fn referenced_record_at(
     log: &CommitLog,
     offset: PhysicalOffset,
 ) -> Result<Option<Bytes>, ReadError> {
     let repairs = log.repairs();
     let record = message_at(log, offset).await?;
     if record.is_none() && offset.0 < log.visible().reached() {
-        refuse_damaged(log, offset).await?;
+        check_corruption(log, offset).await?;
         if log.repairs() != repairs {
             return message_at(log, offset).await;
         }
@@ -125,7 +125,7 @@ pub(crate) async fn meant_at(
 }
 
 /// Scans for corruption at `offset` and returns an error if the record is corrupt.
-async fn refuse_damaged(log: &CommitLog, offset: PhysicalOffset) -> Result<(), ReadError> {
+async fn check_corruption(log: &CommitLog, offset: PhysicalOffset) -> Result<(), ReadError> {
     let examined = log.examine(offset.0).await;
     examined.map_err(|source| ReadError::Disk { offset, source })?;
     log.quarantine()
@@ -145,7 +145,7 @@ pub(crate) async fn store_time(
     // The log offset is unknown, because the entry that contains it could not be read.
     let failed = |source| ReadError::Disk { offset: PhysicalOffset(0), source };
     let mut entry = queue.queue().entry(at.0).await.map_err(failed)?;
-    let mut record = led_to(log, queue, at, entry).await?;
+    let mut record = record_of_entry(log, queue, at, entry).await?;
     let log_first = log.segments().first().map_or(0, |first| first.base);
     let is_gone = entry.is_some_and(|entry| entry.is_filler() || entry.physical < log_first);
     let is_durable = queue.queue().is_durable(at.0) && log.refusal().is_none();
@@ -153,10 +153,10 @@ pub(crate) async fn store_time(
     if record.is_none()
         && !is_gone
         && is_durable
-        && mend(log, queue.queue(), at.0).await.map_err(failed)?
+        && rebuild_entry(log, queue.queue(), at.0).await.map_err(failed)?
     {
         entry = queue.queue().entry(at.0).await.map_err(failed)?;
-        record = led_to(log, queue, at, entry).await?;
+        record = record_of_entry(log, queue, at, entry).await?;
     }
     if let Some(entry) = entry.filter(|_| record.is_none() && !is_gone) {
         // The message exists but its store time is unknown. `None` would make a search treat it as
@@ -169,15 +169,15 @@ pub(crate) async fn store_time(
 }
 
 /// Returns the record that `entry` points to, if that record belongs to queue offset `at`.
-async fn led_to(
+async fn record_of_entry(
     log: &CommitLog,
     queue: &QueueHandle,
     at: QueueOffset,
     entry: Option<Entry>,
 ) -> Result<Option<Bytes>, ReadError> {
     let Some(entry) = entry else { return Ok(None) };
-    let record = meant_at(log, PhysicalOffset(entry.physical)).await?;
-    Ok(record.filter(|record| leads_to(record, queue.queue(), at.0)))
+    let record = referenced_record_at(log, PhysicalOffset(entry.physical)).await?;
+    Ok(record.filter(|record| belongs_to(record, queue.queue(), at.0)))
 }
 
 /// Returns the first offset in `queue_offsets` whose message is not corrupt, and its store time.
@@ -185,9 +185,9 @@ async fn led_to(
 async fn readable_time(
     log: &CommitLog,
     queue: &QueueHandle,
-    places: Range<u64>,
+    queue_offsets: Range<u64>,
 ) -> Result<Option<(u64, Option<u64>)>, ReadError> {
-    for at in places {
+    for at in queue_offsets {
         match store_time(log, queue, QueueOffset(at)).await {
             Err(ReadError::Damaged { .. }) => {}
             stored => return Ok(Some((at, stored?))),
@@ -201,8 +201,8 @@ pub(crate) async fn earliest_time(
     log: &CommitLog,
     queue: &QueueHandle,
 ) -> Result<Option<u64>, ReadError> {
-    let places = queue.min_offset().0..queue.max_offset().0;
-    Ok(readable_time(log, queue, places).await?.and_then(|(_, stored)| stored))
+    let queue_offsets = queue.min_offset().0..queue.max_offset().0;
+    Ok(readable_time(log, queue, queue_offsets).await?.and_then(|(_, stored)| stored))
 }
 
 /// Returns the queue offset of the message stored at or nearest to `timestamp_ms`.
@@ -220,10 +220,10 @@ pub(crate) async fn search_offset(
 ) -> Result<QueueOffset, ReadError> {
     let mut runs = runs(log, queue).await?;
     if let [run] = &runs[..] {
-        let behind = first_behind(log, queue, timestamp_ms, boundary, run.clone()).await?;
+        let after = first_after(log, queue, timestamp_ms, boundary, run.clone()).await?;
         return Ok(QueueOffset(match boundary {
-            Boundary::Lower => behind,
-            Boundary::Upper => behind.saturating_sub(1).max(run.start),
+            Boundary::Lower => after,
+            Boundary::Upper => after.saturating_sub(1).max(run.start),
         }));
     }
     let (min, max) = (runs[0].start, runs[runs.len() - 1].end);
@@ -233,10 +233,10 @@ pub(crate) async fn search_offset(
     // The best candidate so far, as (time difference, queue offset).
     let mut nearest: Option<(u64, u64)> = None;
     for run in runs {
-        let behind = first_behind(log, queue, timestamp_ms, boundary, run.clone()).await?;
+        let after = first_after(log, queue, timestamp_ms, boundary, run.clone()).await?;
         let found = match boundary {
-            Boundary::Lower => Some(behind).filter(|at| *at < run.end),
-            Boundary::Upper => behind.checked_sub(1).filter(|at| *at >= run.start),
+            Boundary::Lower => Some(after).filter(|at| *at < run.end),
+            Boundary::Upper => after.checked_sub(1).filter(|at| *at >= run.start),
         };
         let Some(found) = found else {
             // The time is later than every message stored since the last clock step, and the
@@ -250,7 +250,7 @@ pub(crate) async fn search_offset(
             Some((_, Some(stored))) => stored.abs_diff(timestamp_ms),
             _ => u64::MAX,
         };
-        let is_within = run.start < behind && behind < run.end;
+        let is_within = run.start < after && after < run.end;
         if off_by == 0 || (is_within && off_by <= CLOSE_MS) {
             return Ok(QueueOffset(found));
         }
@@ -268,7 +268,7 @@ async fn runs(log: &CommitLog, queue: &QueueHandle) -> Result<Vec<Range<u64>>, R
     let (min, max) = (queue.min_offset().0, queue.max_offset().0);
     let (mut start, max) = (min, max.max(min));
     let mut runs = Vec::new();
-    for step in log.clock_steps().behind(log.min_offset()) {
+    for step in log.clock_steps().after(log.min_offset()) {
         let at = queue.queue().first_at(step, max).await;
         let at = at.map_err(|source| ReadError::Disk { offset: PhysicalOffset(step), source })?;
         if start < at && at < max {
@@ -282,14 +282,14 @@ async fn runs(log: &CommitLog, queue: &QueueHandle) -> Result<Vec<Range<u64>>, R
 
 /// Returns the first offset in `run` that was stored at or after `timestamp_ms` (lower boundary),
 /// or strictly after it (upper boundary).
-async fn first_behind(
+async fn first_after(
     log: &CommitLog,
     queue: &QueueHandle,
     timestamp_ms: u64,
     boundary: Boundary,
     run: Range<u64>,
 ) -> Result<u64, ReadError> {
-    let is_behind = |stored: u64| match boundary {
+    let is_after = |stored: u64| match boundary {
         Boundary::Lower => stored >= timestamp_ms,
         Boundary::Upper => stored > timestamp_ms,
     };
@@ -299,7 +299,7 @@ async fn first_behind(
         // A deleted message is treated as older than every stored message.
         match readable_time(log, queue, middle..high).await? {
             None => high = middle,
-            Some((at, stored)) if stored.is_none_or(|stored| !is_behind(stored)) => low = at + 1,
+            Some((at, stored)) if stored.is_none_or(|stored| !is_after(stored)) => low = at + 1,
             Some(_) => high = middle,
         }
     }

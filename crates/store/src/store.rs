@@ -13,13 +13,14 @@ use message::{PhysicalOffset, QueueOffset};
 use runtime::sync::{Closed, Either, Stop, Watermark, race};
 use runtime::{Clock, Disk, DiskLock, DiskSpace, Task, Tasks};
 
-use crate::clean::{Cleaner, Wishes};
+use crate::checkpointer::{CheckpointError, Checkpointer};
+use crate::clean::{Cleaner, CleanerState};
 use crate::commit_log::{
     Appender, CommitLog, Part, keep_allocated, keep_committing, keep_flushing, keep_prepared,
     keep_warm,
 };
 use crate::config::StoreConfig;
-use crate::consume_queue::{Known, Moment, QueueHandle, Queues, encode_ends};
+use crate::consume_queue::{EndsStamp, QueueCache, QueueHandle, Queues, encode_ends};
 use crate::delay::{SaveError, Saver};
 use crate::deleted::{Deleted, Deleter};
 use crate::disk_guard::Partition;
@@ -30,12 +31,11 @@ use crate::histogram::Timings;
 use crate::index::{Index, QueryRequest, QueryResult, query};
 use crate::layout::{Layout, join, parent};
 use crate::quarantine::Quarantined;
-use crate::recovery::{Ground, Plan, Recovered, recover, refuse_missing_log};
+use crate::recovery::{Plan, Recovered, RecoveryContext, recover, refuse_missing_log};
 use crate::search::{
     Boundary, QueueEntry, earliest_time, entries, message_at, recent_message_at, search_offset,
     store_time,
 };
-use crate::vouch::{VouchError, Voucher};
 
 /// How long a shutdown waits for dispatch, which may stall on a full disk.
 const DISPATCH_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -73,7 +73,7 @@ struct Shared {
     found_to: u64,
     /// Set once [`Store::cut_at_next_open`] has been called.
     truncation_pending: AtomicBool,
-    voucher: Arc<Voucher>,
+    checkpointer: Arc<Checkpointer>,
     cleaner: Arc<Cleaner>,
     running: Running,
     /// The ring, the store's lock and, if the log has its own path, the log's lock. A shutdown
@@ -91,7 +91,7 @@ struct Running {
     reading_ahead: (Stop, Task),
     warming: Option<(Stop, Task)>,
     dispatching: (Stop, Task),
-    vouching: (Stop, Task),
+    checkpointing: (Stop, Task),
     cleaning: (Stop, Task),
     saving_delays: (Stop, Task),
 }
@@ -127,13 +127,13 @@ impl Store {
         let ring = disk.open_ring(&layout.ring(), &layout.commit_log(), config.ring_len).await;
         // Put the ring first, so that it is closed before another process can open the store.
         locks.insert(0, ring.map_err(|error| OpenError::disk(&layout.ring(), error))?);
-        let ground = Ground { disk, clock, layout, config };
-        let recovered = recover(&ground).await?;
-        let Ground { disk, clock, layout, config } = ground;
-        let Recovered { log, queues, index, delays, deleter, dispatcher, vouched } = recovered;
+        let context = RecoveryContext { disk, clock, layout, config };
+        let recovered = recover(&context).await?;
+        let RecoveryContext { disk, clock, layout, config } = context;
+        let Recovered { log, queues, index, delays, deleter, dispatcher, checkpointed } = recovered;
         let progress = dispatcher.progress().clone();
         let found_to = log.appended().reached();
-        let voucher = Arc::new(Voucher {
+        let checkpointer = Arc::new(Checkpointer {
             disk: disk.clone(),
             clock: clock.clone(),
             layout: layout.clone(),
@@ -142,7 +142,7 @@ impl Store {
             index: index.clone(),
             progress: progress.clone(),
             interval: Duration::from_millis(config.queue_flush_interval_ms),
-            vouched: Watermark::new(vouched),
+            checkpointed: Watermark::new(checkpointed),
             failed: OnceLock::new(),
         });
         let cleaner = Arc::new(Cleaner {
@@ -154,9 +154,9 @@ impl Store {
             index: index.clone(),
             delays: delays.clone(),
             dispatched: progress.position.clone(),
-            voucher: voucher.clone(),
+            checkpointer: checkpointer.clone(),
             policy: config.retention.clone(),
-            wishes: Wishes::default(),
+            state: CleanerState::default(),
         });
         let running = Running {
             committing: commit(&tasks, &log, &config),
@@ -172,7 +172,9 @@ impl Store {
             dispatching: start(&tasks, "store.dispatch", |stop| {
                 dispatcher.keep_dispatching(clock.clone(), stop)
             }),
-            vouching: start(&tasks, "store.vouch", |stop| voucher.clone().keep_vouching(stop)),
+            checkpointing: start(&tasks, "store.vouch", |stop| {
+                checkpointer.clone().keep_checkpointing(stop)
+            }),
             saving_delays: start(&tasks, "store.delay", |stop| {
                 delays.clone().keep_saving(progress.position.clone(), stop)
             }),
@@ -191,7 +193,7 @@ impl Store {
             deleter,
             progress,
             found_to,
-            voucher,
+            checkpointer,
             cleaner,
             running,
             locks,
@@ -269,7 +271,7 @@ impl Store {
         let has_messages = queues.iter().any(|(queue, next)| *next > queue.min_offset());
         let number =
             self.0.deleter.delete(queues).await.map_err(|source| DeleteError::Disk { source })?;
-        match race(self.0.deleter.leaving().gone().wait(number), self.failed()).await {
+        match race(self.0.deleter.removals().completed().wait(number), self.failed()).await {
             Either::Left(Ok(())) => Ok(has_messages),
             Either::Left(Err(closed)) | Either::Right(closed) => Err(DeleteError::Closed(closed)),
         }
@@ -282,7 +284,7 @@ impl Store {
 
     /// Returns a counter that changes whenever [`Store::deletions`] changes.
     pub fn deletions_made(&self) -> u64 {
-        self.0.deleter.leaving().asked.reached()
+        self.0.deleter.removals().requested.reached()
     }
 
     /// Applies the master's list of deleted queues to this replica. After this returns, the deleted
@@ -502,16 +504,16 @@ impl Store {
     pub async fn append_copied(&self, part: &Part) -> Result<(), CopyError> {
         let log = &self.0.log;
         let (mut from, mut rest) = match part {
-            Part::Damaged { from, to } => return log.copy_damage(*from, *to).await,
+            Part::Damaged { from, to } => return log.skip_corrupt_range(*from, *to).await,
             Part::Records { from, bytes, .. } => (*from, &bytes[..]),
         };
-        let mut queues = Known::new(self.0.queues.clone());
+        let mut queues = QueueCache::new(self.0.queues.clone());
         while !rest.is_empty() {
             let taken = log.copy_some(&mut queues, from, rest)?;
             rest = &rest[taken.len..];
             from = log.copied_to();
             if let Some(len) = taken.damaged {
-                log.copy_damage(from, from + len).await?;
+                log.skip_corrupt_range(from, from + len).await?;
                 rest = &rest[len as usize..];
                 from = log.copied_to();
             } else if !rest.is_empty() {
@@ -668,7 +670,7 @@ impl Store {
     /// # Errors
     /// Returns [`Closed`] if a removal could not be made durable, which fails the store.
     pub async fn clean_queues(&self) -> Result<(), Closed> {
-        self.0.cleaner.follow().await
+        self.0.cleaner.clean_derived().await
     }
 
     /// Returns the store's latency histograms.
@@ -734,12 +736,12 @@ impl Store {
         if let Some(warming) = &running.warming {
             end(warming).await;
         }
-        let is_sound = &*closed.reason == reason;
+        let is_healthy = &*closed.reason == reason;
         let ended =
-            if is_sound { self.finish().await } else { Err(ShutdownError::Poisoned(closed)) };
+            if is_healthy { self.finish().await } else { Err(ShutdownError::Poisoned(closed)) };
         end(&running.saving_delays).await;
         end(&running.dispatching).await;
-        end(&running.vouching).await;
+        end(&running.checkpointing).await;
         log.close(reason);
         ended
     }
@@ -747,7 +749,8 @@ impl Store {
     /// Runs the final shutdown steps of a store that has not failed. Each step relies on the
     /// previous one being durable.
     async fn finish(&self) -> Result<(), ShutdownError> {
-        let Shared { disk, clock, layout, log, index, progress, voucher, running, .. } = &*self.0;
+        let Shared { disk, clock, layout, log, index, progress, checkpointer, running, .. } =
+            &*self.0;
         log.commit().await.map_err(ShutdownError::Poisoned)?;
         log.flush().await.map_err(ShutdownError::Poisoned)?;
         if log.config().shows_found {
@@ -760,7 +763,7 @@ impl Store {
             tracing::warn!("dispatch stalls; the next start makes up for it");
         }
         end(&running.dispatching).await;
-        end(&running.vouching).await;
+        end(&running.checkpointing).await;
         match self.0.delays.save().await {
             Ok(_) => {}
             Err(SaveError::Closed(closed)) => return Err(ShutdownError::Poisoned(closed)),
@@ -771,23 +774,23 @@ impl Store {
         if progress.position.reached() >= log.appended().reached() {
             index.write_back().map_err(|error| failed(&layout.index(), error))?;
         }
-        let vouched = voucher.vouch().await.map_err(|error| match error {
-            VouchError::Index(error) => failed(&layout.index(), error),
-            VouchError::Closed(closed) => ShutdownError::Poisoned(closed),
-            VouchError::Checkpoint(error) => failed(&layout.checkpoint(), error),
+        let checkpointed = checkpointer.write_checkpoint().await.map_err(|error| match error {
+            CheckpointError::Index(error) => failed(&layout.index(), error),
+            CheckpointError::Closed(closed) => ShutdownError::Poisoned(closed),
+            CheckpointError::Checkpoint(error) => failed(&layout.checkpoint(), error),
         })?;
-        if vouched < log.appended().reached() {
+        if checkpointed < log.appended().reached() {
             // Keep the abort file, because without it RocketMQ would assume that the queues are
             // complete.
-            tracing::warn!(vouched, "queues lack what the log holds; the next start recovers");
+            tracing::warn!(checkpointed, "queues lack what the log holds; the next start recovers");
             return Ok(());
         }
-        let moment = Moment {
-            durable_to: vouched,
+        let stamp = EndsStamp {
+            durable_to: checkpointed,
             queue_entries: progress.snapshot().queue_entries,
             log_first: log.min_offset(),
         };
-        let ends = encode_ends(&self.0.queues, &moment);
+        let ends = encode_ends(&self.0.queues, &stamp);
         if let Err(error) = disk.replace(&layout.queue_ends(), &ends).await {
             tracing::warn!(%error, "the next start looks into every ConsumeQueue");
         }

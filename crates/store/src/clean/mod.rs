@@ -7,8 +7,8 @@
 //!
 //! `policy` selects the segments without doing any I/O, and `task` deletes them.
 
-mod decide;
+mod delayed;
+mod policy;
 mod task;
-mod waiting;
 
-pub(crate) use task::{Cleaner, Wishes};
+pub(crate) use task::{Cleaner, CleanerState};

@@ -9,7 +9,8 @@ use message::record::View;
 use runtime::sync::{Closed, Either, Stop, Watermark, race};
 use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
-use super::decide::{BATCH_MAX, Candidate, Moment, decide, is_above, is_due};
+use super::policy::{BATCH_MAX, Candidate, Conditions, is_above, is_due, select_segments};
+use crate::checkpointer::Checkpointer;
 use crate::commit_log::{CommitLog, Found, next_at};
 use crate::consume_queue::Queues;
 use crate::delay::Saver;
@@ -18,13 +19,12 @@ use crate::index::Index;
 use crate::layout::Layout;
 use crate::retention::Retention;
 use crate::segment_set::{RemoveError, Segment};
-use crate::vouch::Voucher;
 
 /// The number of passes for which a manual deletion request stays active, as in RocketMQ.
 const MANUAL_PASSES: u32 = 20;
 /// How often disk usage is checked while appends are rejected. This bounds the delay until they are
 /// accepted again.
-const LOOK_WHILE_FULL: Duration = Duration::from_secs(1);
+const POLL_WHILE_FULL: Duration = Duration::from_secs(1);
 
 /// Enforces retention for one open store.
 pub(crate) struct Cleaner {
@@ -36,18 +36,18 @@ pub(crate) struct Cleaner {
     pub(crate) index: Arc<Index>,
     pub(crate) delays: Arc<Saver>,
     pub(crate) dispatched: Watermark,
-    pub(crate) voucher: Arc<Voucher>,
+    pub(crate) checkpointer: Arc<Checkpointer>,
     pub(crate) policy: Retention,
-    pub(crate) wishes: Wishes,
+    pub(crate) state: CleanerState,
 }
 
 /// The cleaner's mutable state, including manual deletion requests.
 #[derive(Default)]
-pub(crate) struct Wishes {
+pub(crate) struct CleanerState {
     /// The number of remaining passes that delete expired segments regardless of the hour.
     passes: AtomicU32,
     /// The number of manual deletion requests so far.
-    asked: Watermark,
+    requested: Watermark,
     /// When an unreadable delayed message first blocked the deletion of a segment, in ms of the
     /// node's monotonic clock. 0 if no deletion is blocked.
     pub(super) unreadable_since: AtomicU64,
@@ -59,8 +59,8 @@ pub(crate) struct Wishes {
 impl Cleaner {
     /// Makes the next passes delete expired segments regardless of the hour. Returns immediately.
     pub(crate) fn delete_expired(&self) {
-        self.wishes.passes.store(MANUAL_PASSES, Ordering::Relaxed);
-        self.wishes.asked.raise_to(self.wishes.asked.reached() + 1);
+        self.state.passes.store(MANUAL_PASSES, Ordering::Relaxed);
+        self.state.requested.raise_to(self.state.requested.reached() + 1);
     }
 
     /// Runs cleaning passes until `stop` is raised or the store fails. A pass with nothing to do
@@ -76,7 +76,7 @@ impl Cleaner {
             }
             // Run this even if the pass deleted nothing, to finish the work of an earlier process
             // or retry a failed removal.
-            if self.follow().await.is_err() {
+            if self.clean_derived().await.is_err() {
                 return;
             }
         }
@@ -86,21 +86,21 @@ impl Cleaner {
     /// Returns false if the task was stopped or the store has failed. The interval is measured from
     /// when the last pass `began`, because deleting its files may have taken the whole interval.
     async fn until_due(&self, began: Monotonic, stop: &Stop) -> bool {
-        let asked = self.wishes.asked.wait(self.wishes.asked.reached() + 1);
+        let requested = self.state.requested.wait(self.state.requested.reached() + 1);
         let is_full = self.log.guard().full().is_some();
         let interval = Duration::from_millis(self.policy.interval_ms);
-        let pause = if is_full { LOOK_WHILE_FULL.min(interval) } else { interval };
-        let mut due = pin!(race(asked, self.clock.sleep_until(began + pause)));
-        let outlived = self.queues.outlived();
-        let mut seen = outlived.reached();
+        let pause = if is_full { POLL_WHILE_FULL.min(interval) } else { interval };
+        let mut due = pin!(race(requested, self.clock.sleep_until(began + pause)));
+        let stale = self.queues.stale();
+        let mut seen = stale.reached();
         loop {
-            let outlived_more = outlived.wait(seen + 1);
-            match race(stop.stopped(), race(due.as_mut(), outlived_more)).await {
+            let more_stale = stale.wait(seen + 1);
+            match race(stop.stopped(), race(due.as_mut(), more_stale)).await {
                 Either::Left(()) => return false,
                 Either::Right(Either::Left(_)) => return true,
-                Either::Right(Either::Right(_)) => seen = outlived.reached(),
+                Either::Right(Either::Right(_)) => seen = stale.reached(),
             }
-            if self.log.refusal().is_some() || self.follow().await.is_err() {
+            if self.log.refusal().is_some() || self.clean_derived().await.is_err() {
                 return false;
             }
         }
@@ -111,18 +111,18 @@ impl Cleaner {
     /// # Errors
     /// Returns an error if the removal of a file could not be made durable, which fails the store.
     async fn pass(&self, stop: &Stop) -> Result<(), Closed> {
-        let moment = self.moment();
-        self.guard(moment.space);
+        let conditions = self.conditions();
+        self.guard(conditions.space);
         self.guard_elsewhere();
-        if !is_due(&moment, &self.policy) {
+        if !is_due(&conditions, &self.policy) {
             return Ok(());
         }
-        let going = decide(&self.candidates(), &moment, &self.policy);
+        let selected = select_segments(&self.candidates(), &conditions, &self.policy);
         let pause = Duration::from_millis(self.policy.delete_pause_ms);
         let mut removed = 0;
-        for reason in &going {
+        for reason in &selected {
             let Some(first) = self.log.segments().first() else { break };
-            if let Err(cause) = self.copy_waiting(first.base..first.end()).await {
+            if let Err(cause) = self.copy_pending_delayed(first.base..first.end()).await {
                 tracing::warn!(base = first.base, cause, "a segment of the log stays for now");
                 break;
             }
@@ -147,10 +147,10 @@ impl Cleaner {
     ///
     /// # Errors
     /// Returns an error if the store has failed.
-    pub(crate) async fn follow(&self) -> Result<(), Closed> {
-        let mut followed = self.wishes.followed.lock().await;
+    pub(crate) async fn clean_derived(&self) -> Result<(), Closed> {
+        let mut followed = self.state.followed.lock().await;
         let (min, durable_to) = (self.log.min_offset(), self.log.flushed().reached());
-        if let Err(error) = self.queues.clean_outlived(min, durable_to).await {
+        if let Err(error) = self.queues.clean_stale(min, durable_to).await {
             return self.failed("a file of a ConsumeQueue", error);
         }
         if *followed == min {
@@ -180,13 +180,13 @@ impl Cleaner {
         }
     }
 
-    fn moment(&self) -> Moment {
+    fn conditions(&self) -> Conditions {
         let now_ms = self.clock.now_ms();
-        let passes = &self.wishes.passes;
+        let passes = &self.state.passes;
         let left = passes.load(Ordering::Relaxed);
         passes.store(left.saturating_sub(1), Ordering::Relaxed);
         let utc_offset_ms = self.clock.utc_offset_ms(now_ms);
-        Moment { now_ms, utc_offset_ms, manual: left > 0, space: self.space() }
+        Conditions { now_ms, utc_offset_ms, manual: left > 0, space: self.space() }
     }
 
     /// Returns the space of the CommitLog's disk, or `None` if it cannot be determined.
@@ -235,7 +235,7 @@ impl Cleaner {
     /// Returns the oldest segments that are no longer written and are fully dispatched and
     /// checkpointed. Deleting any other segment would remove records that recovery needs.
     fn candidates(&self) -> Vec<Candidate> {
-        let end = self.log.active_base().min(self.voucher.vouched().reached());
+        let end = self.log.active_base().min(self.checkpointer.checkpointed().reached());
         let segments = self.log.segments().all();
         let closed = segments.iter().take_while(|segment| segment.end() <= end);
         let candidates = closed.take(BATCH_MAX).enumerate().map(|(at, segment)| Candidate {

@@ -26,7 +26,7 @@ pub(crate) async fn keep_allocated(log: Arc<CommitLog>, stop: Stop) {
         let wanted = log.wanted.reached();
         let (tail, ahead) = (log.appended.reached(), log.allocated_ahead());
         let Some((segment, from)) = log.without_blocks(tail, ahead / 2) else {
-            let nearer = log.appended.wait(log.looked_at_from(tail, ahead / 2));
+            let nearer = log.appended.wait(log.next_check_offset(tail, ahead / 2));
             let more = race(log.wanted.wait(wanted + 1), log.preparations.wait(preparations + 1));
             match race(stop.stopped(), race(nearer, more)).await {
                 Either::Right(
@@ -77,13 +77,13 @@ impl CommitLog {
 
     /// Returns the lowest tail offset at which [`CommitLog::without_blocks`] may return a segment,
     /// given that it returned `None` for `tail`.
-    fn looked_at_from(&self, tail: u64, len: u64) -> u64 {
+    fn next_check_offset(&self, tail: u64, len: u64) -> u64 {
         let allocated_to = self.segments.find(tail).map_or(tail, |segment| segment.allocated_to());
         if tail + len <= allocated_to { allocated_to - len + 1 } else { allocated_to + 1 }
     }
 
     /// Returns true if the largest append that ever lacked blocks or a next segment would now fit.
-    pub(super) fn has_what_is_wanted(&self) -> bool {
+    pub(super) fn has_requested_space(&self) -> bool {
         let (tail, end) = {
             let tail = self.locked();
             (tail.end, tail.segment.end())

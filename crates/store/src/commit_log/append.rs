@@ -83,7 +83,7 @@ impl CommitLog {
     /// Returns [`AppendError::Busy`] with cause [`Busy::PageCache`] in that case.
     pub(crate) fn admit(&self) -> Result<Appender<'_>, AppendError> {
         let max = Duration::from_millis(self.config.lock_held_ms_max);
-        match self.lock_held.lasts(|| self.clock.monotonic()) {
+        match self.lock_held.elapsed(|| self.clock.monotonic()) {
             Some(held) if held > max => Err(AppendError::Busy {
                 cause: Busy::PageCache,
                 why: format!("an append has been under way for {} ms", held.as_millis()),
@@ -94,7 +94,7 @@ impl CommitLog {
 
     /// Returns how long the append lock has been held, or zero if it is free.
     pub(crate) fn held(&self) -> Duration {
-        self.lock_held.lasts(|| self.clock.monotonic()).unwrap_or_default()
+        self.lock_held.elapsed(|| self.clock.monotonic()).unwrap_or_default()
     }
 
     /// Acquires the append lock.
@@ -126,12 +126,12 @@ impl CommitLog {
         }
         // Exclude the recovered tail that is still being flushed, so that it does not block
         // producers.
-        let found_to = self.unsettled.as_ref().map_or(0, |unsettled| unsettled.to);
+        let found_to = self.unsynced_tail.as_ref().map_or(0, |unsynced_tail| unsynced_tail.to);
         let unflushed = tail.end - self.flushed.reached().max(found_to);
         let stuck_max = Duration::from_millis(self.config.flush_stuck_ms_max);
-        let why = match self.syncing.lasts(|| self.clock.monotonic()) {
-            Some(lasts) if lasts > stuck_max => {
-                format!("a sync has been under way for {} ms", lasts.as_millis())
+        let why = match self.syncing.elapsed(|| self.clock.monotonic()) {
+            Some(elapsed) if elapsed > stuck_max => {
+                format!("a sync has been under way for {} ms", elapsed.as_millis())
             }
             _ if unflushed > self.config.unflushed_bytes_max => {
                 format!("{unflushed} bytes wait for their flush")
@@ -187,11 +187,11 @@ impl Appender<'_> {
         }
         let queue = message.queue.queue();
         // Half messages and rolled back messages do not get a queue offset.
-        let takes_place = takes_place(message.sys_flag);
+        let has_queue_offset = has_queue_offset(message.sys_flag);
         let mut fields = Fields {
             queue_id: queue.queue_id(),
             flag: message.flag,
-            queue_offset: QueueOffset(if takes_place { queue.next_offset() } else { 0 }),
+            queue_offset: QueueOffset(if has_queue_offset { queue.next_offset() } else { 0 }),
             physical_offset: PhysicalOffset(0),
             sys_flag: message.sys_flag,
             born_timestamp: message.born_timestamp,
@@ -209,11 +209,11 @@ impl Appender<'_> {
         if !queue.is_storable() {
             return Err(AppendError::Topic { topic: queue.topic().into() });
         }
-        let behind = self.tail.end + len + BLANK_HEAD_LEN;
-        if behind > self.tail.segment.end() {
+        let required_end = self.tail.end + len + BLANK_HEAD_LEN;
+        if required_end > self.tail.segment.end() {
             self.roll(len)?;
         } else {
-            if behind > self.tail.allocated {
+            if required_end > self.tail.allocated {
                 self.check_blocks(&self.tail.segment, self.tail.end, len)?;
                 self.tail.allocated = self.tail.segment.allocated_to();
             }
@@ -227,7 +227,7 @@ impl Appender<'_> {
         fields.with_parts(|parts| self.write(parts))?;
         self.tail.end += len;
         // Advance the queue offset last, so that a rejected message does not consume one.
-        if takes_place {
+        if has_queue_offset {
             queue.assign_from(fields.queue_offset.0 + 1);
         }
         queue.appended_bytes.fetch_add(len, Ordering::Relaxed);
@@ -394,6 +394,6 @@ impl Drop for Appender<'_> {
 
 /// Returns true if a record with these flags gets a queue offset. Half messages and rolled back
 /// messages do not.
-pub(crate) fn takes_place(flag: SysFlag) -> bool {
+pub(crate) fn has_queue_offset(flag: SysFlag) -> bool {
     matches!(flag.transaction(), TransactionType::None | TransactionType::Commit)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::sync::{Closed, Either, Stop, give_way, race};
+use runtime::sync::{Closed, Either, Stop, give_way as yield_now, race};
 
 use super::log::CommitLog;
 use super::pool::Filled;
@@ -56,7 +56,7 @@ impl CommitLog {
         for Filled { segment, start, bytes } in filled {
             for (at, part) in (start..).step_by(COMMIT_LEN).zip(bytes.chunks(COMMIT_LEN)) {
                 if at > start {
-                    give_way().await;
+                    yield_now().await;
                 }
                 if let Err(error) = segment.write(at, &[part]) {
                     let what = format!("the CommitLog could not be written at {at}: {error}");

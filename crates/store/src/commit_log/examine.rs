@@ -7,8 +7,8 @@
 use std::io;
 
 use super::log::CommitLog;
-use super::read::Bad;
-use super::sound::next_sound;
+use super::read::BadRecord;
+use super::scan::next_valid_offset;
 use super::walk::Walk;
 
 impl CommitLog {
@@ -37,10 +37,13 @@ impl CommitLog {
             match walk.next_loaded(self).await {
                 Ok(Some(_)) => {}
                 Ok(None) => break,
-                Err(Bad::Disk(error)) => return Err(error),
+                Err(BadRecord::Disk(error)) => return Err(error),
                 Err(bad) => {
-                    let to =
-                        next_sound(&self.segments, walk.at + 1, durable_to.min(segment.end()))?;
+                    let to = next_valid_offset(
+                        &self.segments,
+                        walk.at + 1,
+                        durable_to.min(segment.end()),
+                    )?;
                     // Try each repair only once, because a faulty disk may not retain the rewritten
                     // bytes.
                     let is_first = tried_at.replace(walk.at) != Some(walk.at);

@@ -18,7 +18,7 @@ const FLUSHED_AT_ONCE: u64 = 4 << 20;
 /// Flushes appended records according to the flush mode until `stop` is raised or an fsync fails.
 /// An fsync in flight is always awaited, so that its result is never lost.
 pub(crate) async fn keep_flushing(log: Arc<CommitLog>, stop: Stop) {
-    if log.settle().await.is_err() {
+    if log.sync_recovered_tail().await.is_err() {
         return;
     }
     loop {
@@ -35,14 +35,14 @@ impl CommitLog {
     ///
     /// # Errors
     /// Returns [`Closed`] if a write or fsync fails, which fails the store permanently.
-    pub(crate) async fn settle(&self) -> Result<(), Closed> {
-        let Some(unsettled) = &self.unsettled else { return Ok(()) };
-        let settled = unsettled.settle(&self.segments).await;
-        settled.map_err(|error| {
+    pub(crate) async fn sync_recovered_tail(&self) -> Result<(), Closed> {
+        let Some(unsynced_tail) = &self.unsynced_tail else { return Ok(()) };
+        let synced = unsynced_tail.make_durable(&self.segments).await;
+        synced.map_err(|error| {
             self.poison(&format!("what recovery found could not be made durable: {error}"))
         })?;
-        tracing::info!(to = unsettled.to, "what recovery found is durable");
-        self.flushed.raise_to(unsettled.to);
+        tracing::info!(to = unsynced_tail.to, "what recovery found is durable");
+        self.flushed.raise_to(unsynced_tail.to);
         Ok(())
     }
 

@@ -11,15 +11,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use runtime::sync::{Closed, Stop, Watermark, race};
 use runtime::{Clock, Disk};
 
-use super::damage::Repairs;
+use super::corruption::Repairs;
 use super::pool::Pool;
-use super::settle::Unsettled;
 use super::staged::Staged;
+use super::unsynced_tail::UnsyncedTail;
 use crate::clock_steps::ClockSteps;
 use crate::cold::ColdReads;
 use crate::config::{Copies, FlushMode, StoreConfig};
 use crate::disk_guard::Guard;
-use crate::flow::Since;
+use crate::flow::Stopwatch;
 use crate::histogram::Timings;
 use crate::quarantine::Quarantine;
 use crate::segment_set::{RemoveError, Segment, SegmentSet};
@@ -45,7 +45,7 @@ pub(crate) struct CommitLog {
     /// The highest offset for which an immediate flush was requested.
     flush_wanted: Watermark,
     /// The recovered log tail, if recovery deferred making it durable.
-    pub(super) unsettled: Option<Unsettled>,
+    pub(super) unsynced_tail: Option<UnsyncedTail>,
     quarantine: Quarantine,
     clock_steps: ClockSteps,
     /// Serializes the scans for corruption.
@@ -62,9 +62,9 @@ pub(crate) struct CommitLog {
     /// Schedules reads of data that is not in the page cache.
     cold: ColdReads,
     /// Measures how long the append lock has been held.
-    pub(super) lock_held: Since,
+    pub(super) lock_held: Stopwatch,
     /// Measures how long the current fsync has been running.
-    pub(super) syncing: Since,
+    pub(super) syncing: Stopwatch,
     /// The first offset that is still stored.
     min: AtomicU64,
     /// Tracks which disks are too full for appends.
@@ -106,7 +106,7 @@ pub(crate) struct Opened {
     /// The offset up to which records are known to have been visible before the restart.
     pub(crate) shown: u64,
     /// The range between `flushed` and `end`, if it still has to be made durable.
-    pub(crate) unsettled: Option<Unsettled>,
+    pub(crate) unsynced_tail: Option<UnsyncedTail>,
     /// The known corrupt ranges.
     pub(crate) quarantine: Quarantine,
     /// The offsets at which store times decrease.
@@ -116,7 +116,7 @@ pub(crate) struct Opened {
 impl CommitLog {
     /// Creates the log from the recovered state.
     pub(crate) fn new(disk: Disk, clock: Clock, config: Arc<StoreConfig>, opened: Opened) -> Self {
-        let Opened { segments, segment, end, flushed, shown, unsettled, .. } = opened;
+        let Opened { segments, segment, end, flushed, shown, unsynced_tail, .. } = opened;
         let Opened { quarantine, clock_steps, .. } = opened;
         assert!(segment.base <= end && end <= segment.end(), "the tail lies in its segment");
         let pool = Pool::of(&config, &disk);
@@ -151,7 +151,7 @@ impl CommitLog {
             flushed: Watermark::new(flushed),
             agreed,
             flush_wanted: Watermark::default(),
-            unsettled,
+            unsynced_tail,
             quarantine,
             clock_steps,
             examining: tokio::sync::Mutex::default(),
@@ -160,8 +160,8 @@ impl CommitLog {
             wanted: Watermark::default(),
             preparations: Watermark::default(),
             preparation_failure: Mutex::default(),
-            lock_held: Since::default(),
-            syncing: Since::default(),
+            lock_held: Stopwatch::default(),
+            syncing: Stopwatch::default(),
             min: AtomicU64::new(first),
             guard: Guard::default(),
             timings: Timings::default(),

@@ -4,9 +4,9 @@ use std::io;
 
 use message::record::View;
 
-use super::copy::Part;
 use super::log::CommitLog;
-use super::sound::next_sound;
+use super::replicate::Part;
+use super::scan::next_valid_offset;
 
 /// The size of the first backward step and of each read, in bytes.
 const STEP_LEN: u64 = 256 << 10;
@@ -38,7 +38,7 @@ impl CommitLog {
         let mut back = STEP_LEN;
         loop {
             let from = end.saturating_sub(back).max(lowest);
-            let at = next_sound(&self.segments, from, end)?;
+            let at = next_valid_offset(&self.segments, from, end)?;
             let is_older = |part| records(&part).any(|record| record.store_timestamp < since_ms);
             if from == lowest || self.part(at, 0).await?.is_some_and(is_older) {
                 return Ok(at);

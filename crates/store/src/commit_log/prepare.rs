@@ -53,7 +53,7 @@ impl CommitLog {
         // Read the counter before checking, so that an attempt that finishes in between is not
         // missed.
         let ended = self.preparations.reached();
-        if self.has_what_is_wanted() {
+        if self.has_requested_space() {
             return Ok(());
         }
         self.preparations.wait(ended + 1).await

@@ -19,7 +19,7 @@ pub(crate) enum Found {
 
 /// The reason why there is no valid record at an offset.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Bad {
+pub(crate) enum BadRecord {
     /// The bytes do not parse as a record.
     #[error(transparent)]
     Record(#[from] RecordError),
@@ -45,7 +45,7 @@ pub(crate) enum Bad {
 
 /// Reads the record or end-of-segment marker at log offset `offset` in `segment`. Validates the
 /// record's lengths, offset field and body checksum, as recovery requires.
-pub(crate) fn next_at(segment: &Segment, offset: u64) -> Result<Found, Bad> {
+pub(crate) fn next_at(segment: &Segment, offset: u64) -> Result<Found, BadRecord> {
     if segment.end() - offset < BLANK_HEAD_LEN {
         return Ok(Found::SegmentEnd);
     }
@@ -54,37 +54,37 @@ pub(crate) fn next_at(segment: &Segment, offset: u64) -> Result<Found, Bad> {
     if magic == MAGIC_BLANK.to_be_bytes() {
         let len = u32::from_be_bytes([len[0], len[1], len[2], len[3]]);
         let fills = u64::from(len) == segment.end() - offset;
-        return if fills { Ok(Found::SegmentEnd) } else { Err(Bad::Blank { len }) };
+        return if fills { Ok(Found::SegmentEnd) } else { Err(BadRecord::Blank { len }) };
     }
-    sound_at(segment, offset).map(Found::Record)
+    valid_record_at(segment, offset).map(Found::Record)
 }
 
 /// Reads and fully validates the record at `offset`.
-pub(crate) fn sound_at(segment: &Segment, offset: u64) -> Result<Bytes, Bad> {
+pub(crate) fn valid_record_at(segment: &Segment, offset: u64) -> Result<Bytes, BadRecord> {
     let record = record_at(segment, offset)?;
     check(&View::parse(&record)?, offset)?;
     Ok(record)
 }
 
 /// Validates the offset field, body checksum and properties of a record parsed at `offset`.
-pub(crate) fn check(view: &View<'_>, offset: u64) -> Result<(), Bad> {
+pub(crate) fn check(view: &View<'_>, offset: u64) -> Result<(), BadRecord> {
     if view.physical_offset.0 != offset {
-        return Err(Bad::Position(view.physical_offset));
+        return Err(BadRecord::Position(view.physical_offset));
     }
     if !view.crc_holds() {
-        return Err(Bad::Crc);
+        return Err(BadRecord::Crc);
     }
     // The checksum only covers the body, so torn properties are detected by their zero bytes. An
     // unwritten sector is zero because the tail is zeroed and fsynced before use, and appends
     // reject properties that contain a zero byte.
     if property::has_zero(view.properties) {
-        return Err(Bad::TornProperties);
+        return Err(BadRecord::TornProperties);
     }
     Ok(())
 }
 
 /// Reads the record at `offset` and validates its lengths and offset field, but not its body.
-pub(crate) fn record_at(segment: &Segment, offset: u64) -> Result<Bytes, Bad> {
+pub(crate) fn record_at(segment: &Segment, offset: u64) -> Result<Bytes, BadRecord> {
     let left = segment.end() - offset;
     let head = segment.slice(offset..offset + left.min(BLANK_HEAD_LEN))?;
     let needed = match View::parse(&head) {
@@ -98,7 +98,7 @@ pub(crate) fn record_at(segment: &Segment, offset: u64) -> Result<Bytes, Bad> {
     let record = segment.slice(offset..offset + needed)?;
     let view = View::parse(&record)?;
     if view.physical_offset.0 != offset {
-        return Err(Bad::Position(view.physical_offset));
+        return Err(BadRecord::Position(view.physical_offset));
     }
     Ok(record)
 }

@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use super::damage::Damage;
+use super::corruption::Damage;
 use super::log::CommitLog;
-use super::read::{Bad, next_at};
+use super::read::{BadRecord, next_at};
 use crate::segment_set::Segment;
 
 /// The maximum length of a repaired range, because the range is held in memory.
@@ -45,7 +45,7 @@ impl CommitLog {
         let Some(segment) = self.segments.find(range.start).filter(holds) else { return Ok(None) };
         self.load(&segment, range.clone()).await;
         let is_damaged = match next_at(&segment, range.start) {
-            Err(Bad::Disk(error)) => return Err(error),
+            Err(BadRecord::Disk(error)) => return Err(error),
             found => found.is_err(),
         };
         if is_damaged && !self.repair(&segment, range.clone()).await {

@@ -9,7 +9,7 @@ use crate::segment_set::Segment;
 
 /// The maximum number of buffered bytes. A longer record is written directly from the receive
 /// buffer.
-const GATHERED_MAX: usize = 256 << 10;
+const BUFFERED_MAX: usize = 256 << 10;
 
 /// Records that have not been written to their segment yet.
 #[derive(Default)]
@@ -27,9 +27,9 @@ impl Staged {
     /// Returns an error if a write fails. The buffered records may then be partly written.
     pub(super) fn put(&mut self, segment: &Segment, at: u64, parts: &[&[u8]]) -> io::Result<()> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
-        if self.bytes.len() + len > GATHERED_MAX {
+        if self.bytes.len() + len > BUFFERED_MAX {
             self.write(segment)?;
-            if len > GATHERED_MAX {
+            if len > BUFFERED_MAX {
                 return segment.append(at, parts);
             }
         }

@@ -3,11 +3,11 @@
 use std::io;
 
 use bytes::Bytes;
-use runtime::sync::give_way;
+use runtime::sync::give_way as yield_now;
 
 use super::log::CommitLog;
-use super::read::{Bad, Found, next_at};
-use super::sound::next_sound;
+use super::read::{BadRecord, Found, next_at};
+use super::scan::next_valid_offset;
 use crate::quarantine::Quarantine;
 use crate::segment_set::SegmentSet;
 
@@ -37,7 +37,7 @@ impl<'a> Walk<'a> {
 
     /// Returns the next record, or `None` after the last segment or the end of the range. An error
     /// describes the invalid data at `at` and does not advance the iterator.
-    pub(crate) fn next(&mut self) -> Result<Option<Bytes>, Bad> {
+    pub(crate) fn next(&mut self) -> Result<Option<Bytes>, BadRecord> {
         loop {
             if let Some(to) = self.quarantine.end_of(self.at) {
                 self.at = to;
@@ -59,7 +59,10 @@ impl<'a> Walk<'a> {
 
     /// Like [`Walk::next`], but does not block the thread. Loads the upcoming data and yields once
     /// every [`LOOK_LEN`] bytes.
-    pub(crate) async fn next_loaded(&mut self, log: &CommitLog) -> Result<Option<Bytes>, Bad> {
+    pub(crate) async fn next_loaded(
+        &mut self,
+        log: &CommitLog,
+    ) -> Result<Option<Bytes>, BadRecord> {
         if self.at >= self.loaded_to
             && let Some(segment) = self.segments.find(self.at)
         {
@@ -67,15 +70,15 @@ impl<'a> Walk<'a> {
             if !segment.is_loaded(self.at..self.loaded_to) {
                 log.load(&segment, self.at..self.loaded_to).await;
             }
-            give_way().await;
+            yield_now().await;
         }
         self.next()
     }
 
     /// Quarantines the corrupt range at `at` and advances to the next valid record, or to `limit`
     /// if there is none before it.
-    pub(crate) fn pass(&mut self, bad: &Bad, limit: u64) -> io::Result<()> {
-        let to = next_sound(self.segments, self.at + 1, limit)?;
+    pub(crate) fn pass(&mut self, bad: &BadRecord, limit: u64) -> io::Result<()> {
+        let to = next_valid_offset(self.segments, self.at + 1, limit)?;
         self.quarantine.add(self.at, to, &bad.to_string());
         self.at = to;
         Ok(())

@@ -38,10 +38,10 @@ impl Queue {
         loop {
             let spans = self.spans();
             let Some(first) = spans.first().filter(|_| spans.len() > 1) else { break };
-            if self.min_offset() < first.behind() {
+            if self.min_offset() < first.end_offset() {
                 break;
             }
-            let is_needed = self.is_all_it_has(first.behind(), durable_to).await;
+            let is_needed = self.is_only_record_of_end(first.end_offset(), durable_to).await;
             if is_needed.map_err(RemoveError::Remove)? {
                 self.clean_again();
                 break;
@@ -59,7 +59,7 @@ impl Queue {
     /// 2. The next message starts a new file, and the old file is removed.
     /// 3. The power fails before that message is flushed.
     /// 4. Recovery finds neither a message nor an entry, and the queue restarts at offset 0.
-    async fn is_all_it_has(&self, end: u64, durable_to: u64) -> io::Result<bool> {
+    async fn is_only_record_of_end(&self, end: u64, durable_to: u64) -> io::Result<bool> {
         if self.min_offset() > end {
             return Ok(false);
         }
@@ -79,9 +79,9 @@ impl Queue {
         // A corrupt entry is out of order and can make the search overshoot. If entries shortly
         // before the result still point into the log, repeat the search below them.
         loop {
-            found = self.halve(min_physical, from, found).await?;
+            found = self.binary_search(min_physical, from, found).await?;
             match self.in_log_before(min_physical, from, found).await? {
-                Some(place) => found = place,
+                Some(queue_offset) => found = queue_offset,
                 None => return Ok(found),
             }
         }
@@ -115,7 +115,7 @@ impl Queue {
 
     /// Performs the binary search of [`Queue::first_at`] over `first..end`, assuming that the
     /// entries are in order. Returns `end` if no entry qualifies.
-    async fn halve(&self, min_physical: u64, first: u64, end: u64) -> io::Result<u64> {
+    async fn binary_search(&self, min_physical: u64, first: u64, end: u64) -> io::Result<u64> {
         let (mut low, mut high) = (first, end);
         let mut found = end;
         while low < high {
@@ -123,8 +123,8 @@ impl Queue {
             // deleted.
             let middle = if low == first { low } else { low.midpoint(high) };
             match self.message_from(middle, high).await? {
-                Some((place, entry)) if entry.physical >= min_physical => {
-                    (high, found) = (middle, place);
+                Some((queue_offset, entry)) if entry.physical >= min_physical => {
+                    (high, found) = (middle, queue_offset);
                 }
                 // There are only fillers from here to `high`.
                 None if high - middle <= HOLE_LEN_MAX => high = middle,

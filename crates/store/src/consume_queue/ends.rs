@@ -22,7 +22,7 @@ const CRC_LEN: usize = 4;
 
 /// Identifies the store state that the file describes. The file is ignored in any other state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Moment {
+pub(crate) struct EndsStamp {
     /// The checkpoint's durable offset.
     pub(crate) durable_to: u64,
     /// The checkpoint's sum of all queues' end offsets.
@@ -32,12 +32,12 @@ pub(crate) struct Moment {
 }
 
 /// Encodes the contents of the file.
-pub(crate) fn encode(queues: &Queues, moment: &Moment) -> Vec<u8> {
+pub(crate) fn encode(queues: &Queues, stamp: &EndsStamp) -> Vec<u8> {
     let stored = stored(queues);
     let count = stored.len() as u64;
     let mut bytes = Vec::with_capacity(HEAD_LEN + stored.len() * (QUEUE_LEN + 16) + CRC_LEN);
     bytes.extend_from_slice(&MAGIC);
-    for number in [moment.durable_to, moment.queue_entries, moment.log_first, count] {
+    for number in [stamp.durable_to, stamp.queue_entries, stamp.log_first, count] {
         bytes.extend_from_slice(&number.to_be_bytes());
     }
     for queue in stored {
@@ -55,14 +55,18 @@ pub(crate) fn encode(queues: &Queues, moment: &Moment) -> Vec<u8> {
 
 /// Restores the queues' offsets from the file if it matches `stamp` and exactly these queues and
 /// their files. Returns false, and changes nothing, if it does not match.
-pub(crate) fn take_over(bytes: &[u8], queues: &Queues, moment: &Moment) -> bool {
+pub(crate) fn restore_offsets(bytes: &[u8], queues: &Queues, stamp: &EndsStamp) -> bool {
     let stored = stored(queues);
-    let Some(ends) = decode(bytes, &stored, moment) else { return false };
+    let Some(ends) = decode(bytes, &stored, stamp) else { return false };
     let fit = stored.iter().zip(&ends).all(|(queue, (min, end))| fits(&queue.spans(), *min, *end));
     // Deleted queues have no files, but their end offsets still count towards the sum.
-    let bare =
-        queues.all().iter().filter(|queue| queue.is_bare()).map(|queue| queue.end()).sum::<u64>();
-    if !fit || ends.iter().map(|(_, end)| end).sum::<u64>() + bare != moment.queue_entries {
+    let bare = queues
+        .all()
+        .iter()
+        .filter(|queue| queue.has_no_files())
+        .map(|queue| queue.end())
+        .sum::<u64>();
+    if !fit || ends.iter().map(|(_, end)| end).sum::<u64>() + bare != stamp.queue_entries {
         return false;
     }
     for (queue, (min, end)) in stored.iter().zip(ends) {
@@ -72,16 +76,16 @@ pub(crate) fn take_over(bytes: &[u8], queues: &Queues, moment: &Moment) -> bool 
 }
 
 /// Decodes the minimum and end offset of each queue in `stored`. Returns `None` on any mismatch.
-fn decode(bytes: &[u8], stored: &[Arc<Queue>], moment: &Moment) -> Option<Vec<(u64, u64)>> {
+fn decode(bytes: &[u8], stored: &[Arc<Queue>], stamp: &EndsStamp) -> Option<Vec<(u64, u64)>> {
     let (content, crc) = bytes.split_at_checked(bytes.len().checked_sub(CRC_LEN)?)?;
     if crc != crc32fast::hash(content).to_be_bytes() {
         return None;
     }
     let mut rest = Rest(content);
     let is_ours = rest.take::<8>()? == MAGIC
-        && rest.number()? == moment.durable_to
-        && rest.number()? == moment.queue_entries
-        && rest.number()? == moment.log_first
+        && rest.number()? == stamp.durable_to
+        && rest.number()? == stamp.queue_entries
+        && rest.number()? == stamp.log_first
         && rest.number()? == stored.len() as u64;
     if !is_ours {
         return None;
@@ -89,8 +93,8 @@ fn decode(bytes: &[u8], stored: &[Arc<Queue>], moment: &Moment) -> Option<Vec<(u
     let mut ends = Vec::with_capacity(stored.len());
     for queue in stored {
         let len = u16::from_be_bytes(rest.take()?);
-        let (topic, behind) = rest.0.split_at_checked(usize::from(len))?;
-        rest.0 = behind;
+        let (topic, tail) = rest.0.split_at_checked(usize::from(len))?;
+        rest.0 = tail;
         let queue_id = u32::from_be_bytes(rest.take()?);
         if topic != queue.topic().as_bytes() || queue_id != queue.queue_id() {
             return None;
@@ -114,7 +118,7 @@ fn fits(spans: &[Span], min: u64, end: u64) -> bool {
         .iter()
         .all(|span| span.base.is_multiple_of(ENTRY_LEN) && span.len.is_multiple_of(ENTRY_LEN));
     let follow = spans.windows(2).all(|pair| pair[0].end() == pair[1].base);
-    let ends = spans.last().is_some_and(|last| last.first() <= end && end <= last.behind());
+    let ends = spans.last().is_some_and(|last| last.first() <= end && end <= last.end_offset());
     whole && follow && ends && min <= end
 }
 

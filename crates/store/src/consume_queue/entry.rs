@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_reads_back_and_zeros_are_none() {
+    fn entry_round_trips_and_zeros_decode_to_none() {
         let entry = Entry { physical: 0x0102_0304_0506, len: 219, tags_code: -5 };
         let bytes = entry.encode();
         assert_eq!(bytes[..8], [0, 0, 1, 2, 3, 4, 5, 6]);
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filler_is_one() {
+    fn filler_is_recognized() {
         let filler = Entry::decode(&Entry::FILLER.encode()).expect("a filler is written");
         assert!(filler.is_filler());
         assert!(!Entry { physical: 0, len: 100, tags_code: 0 }.is_filler());

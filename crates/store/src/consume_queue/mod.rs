@@ -12,21 +12,21 @@
 //! | the list of queues with a stale file | `stale` | one per queue |
 //! | buffered entries that are not written yet | `writer` | `ENTRIES_BUFFERED_MAX` across all queues |
 
+mod cache;
 mod clean;
 mod ends;
 mod entry;
 mod handle;
-mod known;
-mod outlived;
+mod open_files;
 mod queue;
-mod shelf;
+mod stale;
 mod table;
 mod writer;
 
-pub(crate) use ends::{Moment, encode as encode_ends, take_over as take_over_ends};
+pub(crate) use cache::QueueCache;
+pub(crate) use ends::{EndsStamp, encode as encode_ends, restore_offsets as restore_ends};
 pub(crate) use entry::Entry;
 pub use handle::QueueHandle;
-pub(crate) use known::Known;
 pub(crate) use queue::{Queue, Span};
 pub(crate) use table::Queues;
 pub(crate) use writer::Put;

@@ -16,8 +16,8 @@ use runtime::SegmentFile;
 use runtime::sync::Watermark;
 
 use super::entry::Entry;
-use super::outlived::Outlived;
-use super::shelf::Shelf;
+use super::open_files::OpenFiles;
+use super::stale::StaleQueues;
 use super::writer::{GAP_MAX, InMemory, Put, ToSync, Writer};
 use crate::layout::{ENTRY_LEN, Layout, is_directory_name, join, segment_name};
 use crate::segment_set::RemoveError;
@@ -27,14 +27,14 @@ const FILLERS_AT_ONCE: u64 = 512;
 
 /// The state shared by all queues of a store.
 pub(super) struct Common {
-    pub(super) shelf: Shelf,
+    pub(super) open_files: OpenFiles,
     pub(super) layout: Layout,
     /// The number of entries in a new file.
     pub(super) file_entries: u64,
     /// The number of entries that are buffered but not written, across all queues.
-    pub(super) gathered: AtomicU64,
+    pub(super) buffered: AtomicU64,
     /// Queues that started a new file after all messages in the previous file were deleted.
-    pub(super) outlived: Outlived,
+    pub(super) stale: StaleQueues,
 }
 
 /// The byte range of one queue file. Byte offsets continue from one file to the next.
@@ -58,7 +58,7 @@ impl Span {
     }
 
     /// Returns the queue offset after the file's last entry.
-    pub(crate) fn behind(&self) -> u64 {
+    pub(crate) fn end_offset(&self) -> u64 {
         self.end() / ENTRY_LEN
     }
 }
@@ -78,7 +78,7 @@ pub(crate) struct Queue {
     /// Whether the topic is a valid directory name.
     storable: bool,
     /// Whether the queue has buffered entries that are not visible yet. Only dispatch uses this.
-    hidden: AtomicBool,
+    unpublished: AtomicBool,
     /// Whether the queue has buffered entries that are not written yet. Only dispatch uses this.
     unwritten: AtomicBool,
     /// Whether the queue is in the list of queues to fsync.
@@ -100,12 +100,12 @@ impl Queue {
     /// Creates an empty queue without files.
     pub(super) fn new(common: Arc<Common>, topic: Arc<str>, queue_id: u32) -> Self {
         Self {
-            number: common.shelf.number(),
+            number: common.open_files.number(),
             common,
             queue_id,
             storable: is_directory_name(&topic),
             topic,
-            hidden: AtomicBool::new(false),
+            unpublished: AtomicBool::new(false),
             unwritten: AtomicBool::new(false),
             listed: AtomicBool::new(false),
             next: AtomicU64::new(0),
@@ -149,7 +149,7 @@ impl Queue {
 
     /// Returns true if `at` is so far beyond the next queue offset that it must be corrupt. The
     /// first message of a queue may have any offset.
-    pub(crate) fn is_far(&self, at: u64) -> bool {
+    pub(crate) fn is_implausible_offset(&self, at: u64) -> bool {
         let next = self.next_offset();
         let is_first = next == 0 && self.read_spans().is_empty();
         !is_first && at > next + GAP_MAX
@@ -159,7 +159,7 @@ impl Queue {
     /// offset, and readers can see that more messages exist than are visible. An implausibly high
     /// offset is ignored here, and dispatch reports it as corruption.
     pub(crate) fn found(&self, at: u64) {
-        if at >= self.next_offset() && !self.is_far(at) {
+        if at >= self.next_offset() && !self.is_implausible_offset(at) {
             self.assign_from(at + 1);
             self.found.store(at + 1, Ordering::Release);
         }
@@ -214,9 +214,9 @@ impl Queue {
     /// Returns the file that contains the entry at `at`.
     pub(crate) fn span(&self, at: u64) -> Option<Span> {
         let spans = self.read_spans();
-        let behind = spans.partition_point(|span| span.first() <= at);
-        let span = spans.get(behind.checked_sub(1)?)?;
-        (at < span.behind()).then_some(*span)
+        let after = spans.partition_point(|span| span.first() <= at);
+        let span = spans.get(after.checked_sub(1)?)?;
+        (at < span.end_offset()).then_some(*span)
     }
 
     /// Reads up to `count` encoded entries starting at `at`, from at most one file plus the write
@@ -229,16 +229,16 @@ impl Queue {
         }
         // On a busy log, the newest entries are still in the write buffer.
         match self.writer().in_memory(at + taken, count - taken) {
-            InMemory::Here(more) => Ok([first, more].concat().into()),
-            InMemory::Behind(_) => Ok(first),
+            InMemory::Buffered(more) => Ok([first, more].concat().into()),
+            InMemory::OnDisk(_) => Ok(first),
         }
     }
 
     /// Like [`Queue::entries`], but reads from either one file or the write buffer.
     async fn entries_together(&self, at: u64, count: u64) -> io::Result<Bytes> {
         let count = match self.writer().in_memory(at, count) {
-            InMemory::Here(bytes) => return Ok(bytes),
-            InMemory::Behind(written) => count.min(written),
+            InMemory::Buffered(bytes) => return Ok(bytes),
+            InMemory::OnDisk(written) => count.min(written),
         };
         let Some(span) = self.span(at) else { return Ok(Bytes::new()) };
         let file = match self.file(span).await {
@@ -248,7 +248,7 @@ impl Queue {
             }
             file => file?,
         };
-        file.slice(at * ENTRY_LEN - span.base, count.min(span.behind() - at) * ENTRY_LEN)
+        file.slice(at * ENTRY_LEN - span.base, count.min(span.end_offset() - at) * ENTRY_LEN)
     }
 
     /// Returns the first queue offset of the next file after `at`, if there is one.
@@ -266,9 +266,9 @@ impl Queue {
     ///
     /// # Errors
     /// Returns an error if the file cannot be opened or queried.
-    pub(crate) async fn data_behind(&self, span: Span) -> io::Result<u64> {
+    pub(crate) async fn data_end_offset(&self, span: Span) -> io::Result<u64> {
         let data_end = self.file(span).await?.data_end()?;
-        Ok(span.behind().min(span.first() + data_end.div_ceil(ENTRY_LEN)))
+        Ok(span.end_offset().min(span.first() + data_end.div_ceil(ENTRY_LEN)))
     }
 
     /// Registers a file as the queue's newest.
@@ -293,7 +293,7 @@ impl Queue {
     /// Returns an error if a file cannot be removed. The call can be retried.
     pub(crate) async fn delete_before(&self, next: u64) -> io::Result<u64> {
         self.raise_min(next);
-        if self.writer().gathered_end() > next {
+        if self.writer().buffered_end() > next {
             return Ok(0);
         }
         // Unregister the files first, so that a reader that gets `NotFound` knows they were
@@ -308,11 +308,11 @@ impl Queue {
                 _ => {}
             }
         }
-        let (gathered, moved) = self.writer().strip(next);
-        self.common.gathered.fetch_sub(gathered, Ordering::Relaxed);
+        let (buffered, moved) = self.writer().strip(next);
+        self.common.buffered.fetch_sub(buffered, Ordering::Relaxed);
         self.dispatched.raise_to(next);
         if !spans.is_empty()
-            && let Err(error) = self.common.shelf.disk().remove_dir(&self.directory()).await
+            && let Err(error) = self.common.open_files.disk().remove_dir(&self.directory()).await
         {
             tracing::debug!(directory = self.directory(), %error, "the directory of a deleted queue stays");
         }
@@ -320,7 +320,7 @@ impl Queue {
     }
 
     /// Returns true if the queue has no files.
-    pub(crate) fn is_bare(&self) -> bool {
+    pub(crate) fn has_no_files(&self) -> bool {
         self.read_spans().is_empty()
     }
 
@@ -328,10 +328,10 @@ impl Queue {
     /// [`Queue::write`] writes it.
     pub(crate) fn put(&self, at: u64, entry: &Entry) -> Put {
         let mut writer = self.writer();
-        let before = writer.gathered_count();
+        let before = writer.buffered_count();
         let put = writer.put(at, entry, || !self.read_spans().is_empty());
-        let more = writer.gathered_count() - before;
-        self.common.gathered.fetch_add(more, Ordering::Relaxed);
+        let more = writer.buffered_count() - before;
+        self.common.buffered.fetch_add(more, Ordering::Relaxed);
         put
     }
 
@@ -356,20 +356,20 @@ impl Queue {
     fn write_into(&self, span: Span, file: &SegmentFile) -> io::Result<()> {
         // Copy the entries, so that readers do not wait for the lock during the write. No entries
         // are added meanwhile, because dispatch both buffers and writes them.
-        let (from, is_late, gathered) = {
+        let (from, is_late, buffered) = {
             let writer = self.writer();
             let Some(from) = writer.unwritten() else { return Ok(()) };
-            (from, writer.starts_late(), writer.gathered_to(span.behind()).to_vec())
+            (from, writer.starts_late(), writer.buffered_to(span.end_offset()).to_vec())
         };
         if is_late {
             // The earlier messages were deleted or never stored here, so pad the file with fillers.
             fill(file, span, from)?;
         }
-        let bytes = &gathered[..];
+        let bytes = &buffered[..];
         file.write_at(from * ENTRY_LEN - span.base, &[bytes])?;
-        self.common.shelf.wrote((self.number, span.base));
+        self.common.open_files.wrote((self.number, span.base));
         self.writer().wrote(bytes.len());
-        self.common.gathered.fetch_sub(bytes.len() as u64 / ENTRY_LEN, Ordering::Relaxed);
+        self.common.buffered.fetch_sub(bytes.len() as u64 / ENTRY_LEN, Ordering::Relaxed);
         if is_late {
             self.raise_min(from);
         }
@@ -384,7 +384,7 @@ impl Queue {
         let Some(span) = self.span(at) else { return Ok(()) };
         let file = self.file(span).await?;
         file.write_at(at * ENTRY_LEN - span.base, &[&entry.encode()])?;
-        self.common.shelf.wrote((self.number, span.base));
+        self.common.open_files.wrote((self.number, span.base));
         Ok(())
     }
 
@@ -396,38 +396,38 @@ impl Queue {
             Some(last) => last.end(),
             None => at / self.common.file_entries * len,
         };
-        let (disk, directory) = (self.common.shelf.disk(), self.directory());
+        let (disk, directory) = (self.common.open_files.disk(), self.directory());
         if last.is_none() {
             disk.create_dir(&directory).await?;
         }
         let file = disk.create_sparse(&join(&directory, &segment_name(base)), len).await?;
         let span = Span { base, len };
-        self.common.shelf.put((self.number, base), file);
+        self.common.open_files.put((self.number, base), file);
         self.writer().changed();
         self.add_span(span);
         if last.is_some() && self.min_offset() >= span.first() {
-            self.common.outlived.note(&self.topic, self.queue_id);
+            self.common.stale.note(&self.topic, self.queue_id);
         }
         Ok(span)
     }
 
     /// Schedules this queue for the cleaner's next pass.
     pub(super) fn clean_again(&self) {
-        self.common.outlived.keep(&self.topic, self.queue_id);
+        self.common.stale.keep(&self.topic, self.queue_id);
     }
 
     /// Marks the queue as having entries that are not visible yet. Returns the previous value.
-    pub(crate) fn hide(&self) -> bool {
-        replace(&self.hidden, true)
+    pub(crate) fn mark_unpublished(&self) -> bool {
+        replace(&self.unpublished, true)
     }
 
     /// Makes all buffered entries visible and wakes waiting consumers. Until the entries are
     /// written they are read from memory. After a crash they are dispatched from the log again.
-    pub(crate) fn show(&self) {
-        self.hidden.store(false, Ordering::Relaxed);
+    pub(crate) fn publish(&self) {
+        self.unpublished.store(false, Ordering::Relaxed);
         let (late_start, end) = {
             let writer = self.writer();
-            (writer.late_start(), writer.gathered_end())
+            (writer.late_start(), writer.buffered_end())
         };
         if let Some(first) = late_start {
             self.raise_min(first);
@@ -470,12 +470,12 @@ impl Queue {
                     Err(error) if self.is_deleted(&error) => continue,
                     file => file?,
                 };
-                self.common.shelf.syncing((self.number, span.base));
+                self.common.open_files.syncing((self.number, span.base));
                 file.sync(from - span.base..to - span.base).await?;
             }
         }
-        if begun.changed && !self.is_bare() {
-            match self.common.shelf.disk().sync_dir(&self.directory()).await {
+        if begun.changed && !self.has_no_files() {
+            match self.common.open_files.disk().sync_dir(&self.directory()).await {
                 Err(error) if self.is_deleted(&error) => {}
                 synced => synced?,
             }
@@ -486,7 +486,7 @@ impl Queue {
 
     /// Returns true if `error` reports a file that is missing because the queue was deleted.
     fn is_deleted(&self, error: &io::Error) -> bool {
-        error.kind() == io::ErrorKind::NotFound && self.is_bare()
+        error.kind() == io::ErrorKind::NotFound && self.has_no_files()
     }
 
     /// Returns the state that an fsync starting now would make durable. See [`Queue::synced`].
@@ -510,7 +510,7 @@ impl Queue {
             let bytes = file.slice(from, len)?;
             if bytes.iter().any(|byte| *byte != 0) {
                 file.write_at(from, &[&vec![0; len as usize]])?;
-                self.common.shelf.wrote((self.number, span.base));
+                self.common.open_files.wrote((self.number, span.base));
                 wrote = true;
             }
             from += len;
@@ -523,7 +523,7 @@ impl Queue {
     pub(crate) async fn remove_from(&self, base: u64) -> io::Result<()> {
         while let Some(last) = self.spans().last().filter(|last| last.base >= base) {
             self.unlink(last).await?;
-            self.common.shelf.disk().sync_dir(&self.directory()).await?;
+            self.common.open_files.disk().sync_dir(&self.directory()).await?;
             self.write_spans().pop();
         }
         Ok(())
@@ -537,24 +537,24 @@ impl Queue {
             self.write_spans().insert(0, first);
             return Err(RemoveError::Remove(error));
         }
-        let synced = self.common.shelf.disk().sync_dir(&self.directory()).await;
+        let synced = self.common.open_files.disk().sync_dir(&self.directory()).await;
         synced.map_err(RemoveError::Sync)
     }
 
     async fn unlink(&self, span: &Span) -> io::Result<()> {
-        self.common.shelf.forget((self.number, span.base));
+        self.common.open_files.forget((self.number, span.base));
         let path = join(&self.directory(), &segment_name(span.base));
-        self.common.shelf.disk().remove_file(&path).await
+        self.common.open_files.disk().remove_file(&path).await
     }
 
     /// Returns the file of `span`, opening it if necessary.
     async fn file(&self, span: Span) -> io::Result<SegmentFile> {
         let key = (self.number, span.base);
-        if let Some(file) = self.common.shelf.find(key) {
+        if let Some(file) = self.common.open_files.find(key) {
             return Ok(file);
         }
         let path = join(&self.directory(), &segment_name(span.base));
-        self.common.shelf.open_file(key, &path).await
+        self.common.open_files.open_file(key, &path).await
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {

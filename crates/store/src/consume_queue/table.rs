@@ -10,9 +10,9 @@ use indexmap::IndexMap;
 use runtime::Disk;
 use runtime::sync::Watermark;
 
-use super::outlived::Outlived;
+use super::open_files::OpenFiles;
 use super::queue::{Common, Queue};
-use super::shelf::Shelf;
+use super::stale::StaleQueues;
 use crate::config::StoreConfig;
 use crate::layout::Layout;
 use crate::segment_set::RemoveError;
@@ -36,15 +36,15 @@ pub(crate) struct Queues {
 impl Queues {
     /// Creates an empty table.
     pub(crate) fn new(disk: Disk, layout: Layout, config: &StoreConfig) -> Self {
-        let shelf = Shelf::new(disk, config.queue_files_open_max);
+        let open_files = OpenFiles::new(disk, config.queue_files_open_max);
         let file_entries = config.queue_segment_entries;
         Self {
             common: Arc::new(Common {
-                shelf,
+                open_files,
                 layout,
                 file_entries,
-                gathered: AtomicU64::new(0),
-                outlived: Outlived::default(),
+                buffered: AtomicU64::new(0),
+                stale: StaleQueues::default(),
             }),
             topics: RwLock::default(),
             dirty: Mutex::default(),
@@ -90,13 +90,13 @@ impl Queues {
     }
 
     /// Returns the number of entries that are buffered but not written yet.
-    pub(crate) fn gathered(&self) -> u64 {
-        self.common.gathered.load(Ordering::Relaxed)
+    pub(crate) fn buffered(&self) -> u64 {
+        self.common.buffered.load(Ordering::Relaxed)
     }
 
     /// Returns the number of open queue files.
     pub(crate) fn files_open(&self) -> usize {
-        self.common.shelf.len()
+        self.common.open_files.len()
     }
 
     /// Marks a queue as needing an fsync, because it was written or its files changed.
@@ -127,18 +127,18 @@ impl Queues {
     ///
     /// # Errors
     /// Returns the first [`RemoveError`]. The next call retries the remaining queues.
-    pub(crate) async fn clean_outlived(
+    pub(crate) async fn clean_stale(
         &self,
         min_physical: u64,
         durable_to: u64,
     ) -> Result<(), RemoveError> {
-        let outlived = &self.common.outlived;
-        let mut left = outlived.take();
+        let stale = &self.common.stale;
+        let mut left = stale.take();
         while let Some((topic, queue_id)) = left.pop_first() {
             let Some(queue) = self.find(&topic, queue_id) else { continue };
             if let Err(error) = queue.clean(min_physical, durable_to).await {
-                outlived.keep(&topic, queue_id);
-                left.iter().for_each(|(topic, queue_id)| outlived.keep(topic, *queue_id));
+                stale.keep(&topic, queue_id);
+                left.iter().for_each(|(topic, queue_id)| stale.keep(topic, *queue_id));
                 return Err(error);
             }
         }
@@ -146,8 +146,8 @@ impl Queues {
     }
 
     /// Returns a watermark that advances whenever a queue's stale file becomes removable.
-    pub(crate) fn outlived(&self) -> &Watermark {
-        self.common.outlived.noted()
+    pub(crate) fn stale(&self) -> &Watermark {
+        self.common.stale.noted()
     }
 
     /// Makes the next sync also cover the writes of earlier processes, to prevent this sequence:
@@ -156,8 +156,8 @@ impl Queues {
     /// 2. The next recovery reads the zeros from the page cache and writes nothing.
     /// 3. A checkpoint passes the lost record's offset.
     /// 4. The power fails, and the old entry reappears in the range that the checkpoint covers.
-    pub(crate) fn doubt_all(&self) {
-        self.common.shelf.doubt_all();
+    pub(crate) fn require_full_sync(&self) {
+        self.common.open_files.require_full_sync();
     }
 
     /// Makes all entries written before this call durable. Normally fsyncs only the dirty queues.
@@ -171,8 +171,8 @@ impl Queues {
         for queue in &dirty {
             queue.set_listed(false);
         }
-        let shelf = &self.common.shelf;
-        if dirty.len() as u64 <= self.syncs_max && !shelf.has_closed_dirty() {
+        let open_files = &self.common.open_files;
+        if dirty.len() as u64 <= self.syncs_max && !open_files.has_closed_dirty() {
             for queue in &dirty {
                 let synced = queue.sync().await;
                 let name = || format!("{}/{}", queue.topic(), queue.queue_id());
@@ -180,14 +180,14 @@ impl Queues {
             }
             // If a dirty file was closed before its fsync, the kernel may have forgotten a
             // writeback error.
-            if !shelf.has_closed_dirty() {
+            if !open_files.has_closed_dirty() {
                 return Ok(());
             }
         }
         runtime::sometimes!("all queues are synced at once");
         let confirmed: Vec<_> = dirty.iter().map(|queue| queue.to_sync()).collect();
-        shelf.syncing_all();
-        let synced = shelf.disk().sync_all().await;
+        open_files.syncing_all();
+        let synced = open_files.disk().sync_all().await;
         synced.map_err(|error| SyncError { queue: "all".into(), error })?;
         for (queue, confirmed) in dirty.iter().zip(&confirmed) {
             queue.synced(confirmed);

@@ -28,8 +28,8 @@ pub(super) struct Writer {
     pub(super) end: u64,
     /// The unwritten entries, and the queue offset of the first one. That offset equals `end`
     /// unless the queue starts at a later offset, in which case the offsets before it get fillers.
-    gathered: Vec<u8>,
-    gathered_from: u64,
+    buffered: Vec<u8>,
+    buffered_from: u64,
     /// Entries at or after this offset may not be durable.
     synced: u64,
     /// The number of file creations and zeroed tails so far, and how many of them are durable.
@@ -44,9 +44,9 @@ pub(super) struct Writer {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum InMemory {
     /// The entries are still buffered. Contains their bytes.
-    Here(Bytes),
+    Buffered(Bytes),
     /// Up to this many entries can be read from files. Any later ones may be buffered.
-    Behind(u64),
+    OnDisk(u64),
 }
 
 /// The state that an fsync starting now makes durable.
@@ -66,22 +66,22 @@ impl Writer {
     /// files have other changes that still need an fsync.
     pub(super) fn ending(end: u64, changed: bool) -> Self {
         let changes = u32::from(changed);
-        Self { end, gathered_from: end, synced: end, changes, ..Self::default() }
+        Self { end, buffered_from: end, synced: end, changes, ..Self::default() }
     }
 
     /// Resets a queue whose files were deleted, so that it continues at offset `next`. Returns the
     /// number of discarded buffered entries and how far the end offset advanced.
     pub(super) fn strip(&mut self, next: u64) -> (u64, u64) {
-        let (gathered, end) = (self.gathered_count(), self.gathered_end());
-        (self.end, self.gathered_from, self.synced) = (next, next, next);
-        self.gathered = Vec::new();
+        let (buffered, end) = (self.buffered_count(), self.buffered_end());
+        (self.end, self.buffered_from, self.synced) = (next, next, next);
+        self.buffered = Vec::new();
         self.bare = next > 0;
-        (gathered, next.saturating_sub(end))
+        (buffered, next.saturating_sub(end))
     }
 
     /// Returns true if the offsets before the next write need filler entries.
     pub(super) fn starts_late(&self) -> bool {
-        self.bare || self.end < self.gathered_from
+        self.bare || self.end < self.buffered_from
     }
 
     /// Records that a file was created or zeroed.
@@ -106,13 +106,13 @@ impl Writer {
     }
 
     /// Returns the offset after the last buffered entry.
-    pub(super) fn gathered_end(&self) -> u64 {
-        self.gathered_from + self.gathered_count()
+    pub(super) fn buffered_end(&self) -> u64 {
+        self.buffered_from + self.buffered_count()
     }
 
     /// Returns the number of buffered entries.
-    pub(super) fn gathered_count(&self) -> u64 {
-        self.gathered.len() as u64 / ENTRY_LEN
+    pub(super) fn buffered_count(&self) -> u64 {
+        self.buffered.len() as u64 / ENTRY_LEN
     }
 
     /// Returns the offset of the first message if the queue starts beyond `end` and has no file
@@ -123,56 +123,56 @@ impl Writer {
 
     /// Returns up to `count` entries starting at `at` if the first of them is still buffered.
     pub(super) fn in_memory(&self, at: u64, count: u64) -> InMemory {
-        let Some(from) = self.unwritten().filter(|_| at < self.gathered_end()) else {
-            return InMemory::Behind(u64::MAX);
+        let Some(from) = self.unwritten().filter(|_| at < self.buffered_end()) else {
+            return InMemory::OnDisk(u64::MAX);
         };
-        let Some(before) = at.checked_sub(from) else { return InMemory::Behind(from - at) };
-        let gathered = &self.gathered[(before * ENTRY_LEN) as usize..];
-        let len = gathered.len().min((count * ENTRY_LEN) as usize);
-        InMemory::Here(Bytes::copy_from_slice(&gathered[..len]))
+        let Some(before) = at.checked_sub(from) else { return InMemory::OnDisk(from - at) };
+        let buffered = &self.buffered[(before * ENTRY_LEN) as usize..];
+        let len = buffered.len().min((count * ENTRY_LEN) as usize);
+        InMemory::Buffered(Bytes::copy_from_slice(&buffered[..len]))
     }
 
     /// Returns the offset of the first buffered entry, if there is one.
     pub(super) fn unwritten(&self) -> Option<u64> {
-        (!self.gathered.is_empty()).then_some(self.gathered_from)
+        (!self.buffered.is_empty()).then_some(self.buffered_from)
     }
 
     /// Buffers the entry for queue offset `at`. A queue without files may start at any offset.
     pub(super) fn put(&mut self, at: u64, entry: &Entry, has_files: impl Fn() -> bool) -> Put {
-        let end = self.gathered_end();
+        let end = self.buffered_end();
         if at < end {
             return Put::Already;
         }
-        if self.gathered.is_empty() && !has_files() {
-            self.gathered_from = at;
+        if self.buffered.is_empty() && !has_files() {
+            self.buffered_from = at;
         } else if at - end > GAP_MAX {
             return Put::Gap;
         } else if at > end {
             // The records in between are lost, so their entries will never be dispatched.
             tracing::error!(end, at, "a hole in a queue; filled");
             let missing = (at - end) as usize;
-            self.gathered.extend_from_slice(&Entry::FILLER.encode().repeat(missing));
+            self.buffered.extend_from_slice(&Entry::FILLER.encode().repeat(missing));
         }
-        self.gathered.extend_from_slice(&entry.encode());
+        self.buffered.extend_from_slice(&entry.encode());
         Put::Done(at + 1 - end)
     }
 
     /// Returns the buffered entries before queue offset `to`.
-    pub(super) fn gathered_to(&self, to: u64) -> &[u8] {
-        let len = (to.saturating_sub(self.gathered_from) * ENTRY_LEN) as usize;
-        &self.gathered[..len.min(self.gathered.len())]
+    pub(super) fn buffered_to(&self, to: u64) -> &[u8] {
+        let len = (to.saturating_sub(self.buffered_from) * ENTRY_LEN) as usize;
+        &self.buffered[..len.min(self.buffered.len())]
     }
 
     /// Records that the first `len` buffered bytes have been written.
     pub(super) fn wrote(&mut self, len: usize) {
-        self.gathered_from += len as u64 / ENTRY_LEN;
-        self.end = self.gathered_from;
+        self.buffered_from += len as u64 / ENTRY_LEN;
+        self.end = self.buffered_from;
         self.bare = false;
-        if len == self.gathered.len() {
+        if len == self.buffered.len() {
             // Free the buffer, so that an idle queue uses no memory for it.
-            self.gathered = Vec::new();
+            self.buffered = Vec::new();
         } else {
-            self.gathered.drain(..len);
+            self.buffered.drain(..len);
         }
     }
 }
@@ -184,45 +184,45 @@ mod tests {
     const ENTRY: Entry = Entry { physical: 77, len: 100, tags_code: 1 };
 
     #[test]
-    fn an_entry_is_gathered_once_and_holes_are_filled() {
+    fn entry_is_buffered_once_and_gaps_are_filled() {
         let mut writer = Writer::ending(5, false);
         assert_eq!(writer.put(4, &ENTRY, || true), Put::Already);
         assert_eq!(writer.put(5, &ENTRY, || true), Put::Done(1));
         assert_eq!(writer.put(5, &ENTRY, || true), Put::Already);
         assert_eq!(writer.put(8, &ENTRY, || true), Put::Done(3));
         assert_eq!((writer.end, writer.unwritten()), (5, Some(5)));
-        assert_eq!(writer.gathered_to(7).len(), 40);
+        assert_eq!(writer.buffered_to(7).len(), 40);
         writer.wrote(40);
         assert_eq!((writer.end, writer.unwritten()), (7, Some(7)));
-        assert_eq!(writer.gathered_to(99)[..20], Entry::FILLER.encode());
+        assert_eq!(writer.buffered_to(99)[..20], Entry::FILLER.encode());
         assert_eq!(writer.put(9 + GAP_MAX + 1, &ENTRY, || true), Put::Gap);
         writer.wrote(40);
-        assert_eq!((writer.end, writer.unwritten(), writer.gathered.capacity()), (9, None, 0));
+        assert_eq!((writer.end, writer.unwritten(), writer.buffered.capacity()), (9, None, 0));
     }
 
     #[test]
     fn entries_that_are_not_written_are_read_from_memory() {
         let mut writer = Writer::ending(5, false);
-        assert_eq!(writer.in_memory(0, 9), InMemory::Behind(u64::MAX));
+        assert_eq!(writer.in_memory(0, 9), InMemory::OnDisk(u64::MAX));
         for at in 5..8 {
             writer.put(at, &Entry { physical: at, ..ENTRY }, || true);
         }
         let two = [6, 7].map(|physical| Entry { physical, ..ENTRY }.encode()).concat();
-        assert_eq!(writer.in_memory(3, 9), InMemory::Behind(2));
-        assert_eq!(writer.in_memory(6, 9), InMemory::Here(two.clone().into()));
-        assert_eq!(writer.in_memory(6, 1), InMemory::Here(Bytes::copy_from_slice(&two[..20])));
-        assert_eq!(writer.in_memory(8, 1), InMemory::Behind(u64::MAX));
+        assert_eq!(writer.in_memory(3, 9), InMemory::OnDisk(2));
+        assert_eq!(writer.in_memory(6, 9), InMemory::Buffered(two.clone().into()));
+        assert_eq!(writer.in_memory(6, 1), InMemory::Buffered(Bytes::copy_from_slice(&two[..20])));
+        assert_eq!(writer.in_memory(8, 1), InMemory::OnDisk(u64::MAX));
         writer.wrote(40);
-        assert_eq!(writer.in_memory(6, 9), InMemory::Behind(1));
-        assert_eq!((writer.late_start(), writer.gathered_end()), (None, 8));
+        assert_eq!(writer.in_memory(6, 9), InMemory::OnDisk(1));
+        assert_eq!((writer.late_start(), writer.buffered_end()), (None, 8));
     }
 
     #[test]
-    fn a_queue_that_was_deleted_goes_on_where_it_was() {
+    fn deleted_queue_continues_at_its_previous_offset() {
         let mut writer = Writer::ending(5, false);
         writer.put(5, &ENTRY, || true);
         assert_eq!(writer.strip(8), (1, 2));
-        assert_eq!((writer.end, writer.unwritten(), writer.gathered_end()), (8, None, 8));
+        assert_eq!((writer.end, writer.unwritten(), writer.buffered_end()), (8, None, 8));
         assert_eq!(writer.put(7, &ENTRY, || false), Put::Already, "it was deleted");
         assert_eq!(writer.put(8, &ENTRY, || false), Put::Done(1));
         assert!(writer.starts_late());

@@ -4,7 +4,7 @@ use message::delay::{self, Levels};
 use message::record::View;
 use message::{PhysicalOffset, TransactionType, property, topic};
 
-use crate::commit_log::takes_place;
+use crate::commit_log::has_queue_offset;
 
 /// The `kind` of a timer message, which has an explicit due time instead of a delay level.
 pub(crate) const KIND_TIMER: u16 = 0;
@@ -53,7 +53,7 @@ pub(crate) fn note(view: &View<'_>, levels: &Levels, events: &mut Vec<Event>) {
     if let Some(cause) = cause(view) {
         events.push(Event::Done(cause));
     }
-    if !takes_place(view.sys_flag) {
+    if !has_queue_offset(view.sys_flag) {
         return;
     }
     let physical = view.physical_offset.0;

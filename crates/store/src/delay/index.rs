@@ -36,7 +36,7 @@ pub(crate) struct DelayIndex {
     /// Advances when the earliest due time may have changed.
     changed: Watermark,
     /// Advances when there are more than `in_memory_max` entries in memory.
-    crowded: Watermark,
+    over_limit: Watermark,
     /// The maximum number of entries kept in memory before they are written to a run.
     in_memory_max: usize,
     /// The log offset from which dispatch must apply records to this index.
@@ -124,7 +124,7 @@ impl DelayIndex {
         Self {
             state: Mutex::new(state),
             changed: Watermark::default(),
-            crowded: Watermark::default(),
+            over_limit: Watermark::default(),
             in_memory_max: usize::try_from(in_memory_max).unwrap_or(usize::MAX),
             from: position,
             is_cut: false,
@@ -177,13 +177,13 @@ impl DelayIndex {
             }
         }
         let is_earlier = state.waiting.first().copied() != earliest;
-        let is_crowded = state.waiting.len() > self.in_memory_max;
+        let is_over_limit = state.waiting.len() > self.in_memory_max;
         drop(state);
         if is_earlier {
             self.changed.raise_to(self.changed.reached() + 1);
         }
-        if is_crowded {
-            self.crowded.raise_to(self.crowded.reached() + 1);
+        if is_over_limit {
+            self.over_limit.raise_to(self.over_limit.reached() + 1);
         }
     }
 
@@ -242,8 +242,8 @@ impl DelayIndex {
     }
 
     /// Returns a watermark that advances when there are too many entries in memory.
-    pub(super) fn crowded(&self) -> &Watermark {
-        &self.crowded
+    pub(super) fn over_limit(&self) -> &Watermark {
+        &self.over_limit
     }
 
     /// Takes up to `max` messages for delivery: first those whose retry is due at `now`, then those
@@ -343,7 +343,7 @@ impl DelayIndex {
     }
 
     /// Releases a hold, so that the message is delivered when it is due.
-    pub(crate) fn let_go(&self, entry: &Entry) {
+    pub(crate) fn release(&self, entry: &Entry) {
         let mut state = self.state();
         state.held.remove(&entry.physical);
         if state.taken.remove(&entry.physical).is_some() {
@@ -483,7 +483,7 @@ impl DelayIndex {
 
     /// Takes a snapshot of the index for saving, and moves the in-memory entries into a new run if
     /// there are enough. Returns `None` if the index is incomplete, corrupt or unreadable.
-    pub(super) fn freeze(&self) -> Option<Frozen> {
+    pub(super) fn freeze(&self) -> Option<IndexSnapshot> {
         let state = &mut *self.state();
         let first_due_ms = state.first().map(|first| first.entry.due_ms);
         if !state.is_known() {
@@ -514,7 +514,7 @@ impl DelayIndex {
         let failing = state.failing.values().map(|failing| &failing.entry);
         let unfinished = failing.chain(state.taken.values());
         let unfinished = unfinished.map(|entry| entry.due_ms).min();
-        Some(Frozen {
+        Some(IndexSnapshot {
             manifest,
             first_due_ms: [first_due_ms, unfinished].into_iter().flatten().min(),
             used_up: used_up.iter().map(|run| run.number).collect(),
@@ -523,7 +523,7 @@ impl DelayIndex {
 }
 
 /// A snapshot of the index for saving.
-pub(super) struct Frozen {
+pub(super) struct IndexSnapshot {
     pub(super) manifest: Manifest,
     /// All messages due before this time have been delivered. `None` if no message is pending.
     pub(super) first_due_ms: Option<u64>,

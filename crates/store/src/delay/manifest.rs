@@ -41,7 +41,7 @@ impl Manifest {
     /// Creates a manifest that makes the next startup rebuild the index from the log. `noted_to` is
     /// the log's end offset for which the external offset tables were valid, or `u64::MAX` if
     /// unknown. It is stored in `next_run`.
-    pub(super) fn to_compute(noted_to: u64) -> Self {
+    pub(super) fn for_rebuild(noted_to: u64) -> Self {
         Self { next_run: noted_to, ..Self::default() }
     }
 
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_reads_back_and_a_turned_bit_is_noticed() {
+    fn manifest_round_trips_and_corruption_is_detected() {
         let manifest = Manifest {
             position: 7 << 40,
             next_run: 3,

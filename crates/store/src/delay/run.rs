@@ -99,7 +99,7 @@ impl Run {
     /// Skips all entries before `first`, or all entries if it is `None`.
     pub(super) fn skip_to(&mut self, first: Option<Entry>) -> io::Result<()> {
         self.head = match first {
-            Some(first) => self.place(&first)?,
+            Some(first) => self.lower_bound(&first)?,
             None => self.len(),
         };
         Ok(())
@@ -107,12 +107,12 @@ impl Run {
 
     /// Returns true if `entry` is among the remaining entries.
     pub(super) fn holds(&mut self, entry: &Entry) -> io::Result<bool> {
-        self.reader.at = self.place(entry)?;
+        self.reader.at = self.lower_bound(entry)?;
         Ok(self.reader.peek()? == Some(*entry))
     }
 
     /// Returns the index of the first remaining entry that is not less than `first`.
-    fn place(&mut self, first: &Entry) -> io::Result<u64> {
+    fn lower_bound(&mut self, first: &Entry) -> io::Result<u64> {
         let (mut low, mut high) = (self.head, self.len());
         while low < high {
             let middle = low + (high - low) / 2;

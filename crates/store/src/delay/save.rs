@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use runtime::Disk;
-use runtime::sync::{Closed, Either, Stop, Watermark, give_way, race};
+use runtime::sync::{Closed, Either, Stop, Watermark, give_way as yield_now, race};
 
 use super::entry::Entry;
 use super::index::{DelayIndex, Scan};
@@ -127,7 +127,7 @@ pub(crate) async fn open(
     // RocketMQ store and redeliver messages. The manifest also records the truncation for later
     // startups, until the next save.
     let noted_to = if is_cut { u64::MAX } else { log.end };
-    write(disk, directory, &Manifest::to_compute(noted_to)).await?;
+    write(disk, directory, &Manifest::for_rebuild(noted_to)).await?;
     for file in files.iter().filter(|file| file.name.ends_with(RUN_SUFFIX)) {
         disk.remove_file(&join(directory, &file.name)).await?;
     }
@@ -213,8 +213,10 @@ impl Saver {
     pub(crate) async fn keep_saving(self: Arc<Self>, dispatched: Watermark, stop: Stop) {
         loop {
             let grown = dispatched.wait(dispatched.reached().saturating_add(SAVE_LEN));
-            let crowded = self.index.crowded().wait(self.index.crowded().reached() + 1);
-            let Either::Right(_) = race(stop.stopped(), race(grown, crowded)).await else { return };
+            let over_limit = self.index.over_limit().wait(self.index.over_limit().reached() + 1);
+            let Either::Right(_) = race(stop.stopped(), race(grown, over_limit)).await else {
+                return;
+            };
             match self.save().await {
                 Ok(_) => {}
                 Err(SaveError::Closed(_)) => return,
@@ -259,7 +261,7 @@ impl Saver {
             if self.index.is_damaged() {
                 // Make the next startup rebuild the index.
                 let noted_to = if self.index.is_cut() { u64::MAX } else { last.position };
-                self.write(&Manifest::to_compute(noted_to)).await?;
+                self.write(&Manifest::for_rebuild(noted_to)).await?;
             }
             return Ok(None);
         };
@@ -343,7 +345,7 @@ impl Saver {
             }
             dropped.extend(self.index.split_done(&mut batch));
             batch.drain(..).try_for_each(|entry| writer.put(entry))?;
-            give_way().await;
+            yield_now().await;
         }
         let (file, written) = writer.finish().await?;
         self.disk.sync_dir(&self.directory).await?;

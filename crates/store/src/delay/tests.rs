@@ -104,7 +104,7 @@ impl Model {
 }
 
 #[test]
-fn it_hands_out_what_a_naive_index_does_through_any_crash() {
+fn index_matches_a_naive_model_across_crashes() {
     let mut merges = 0;
     for seed in 0..15 {
         let world = World::new(seed);
@@ -142,7 +142,7 @@ fn it_hands_out_what_a_naive_index_does_through_any_crash() {
 }
 
 #[test]
-fn the_first_manifest_names_nothing_that_a_loss_of_power_takes() {
+fn first_manifest_waits_until_its_position_is_durable() {
     let world = World::new(1);
     let node = world.node("store");
     world.block_on(async {
@@ -161,7 +161,7 @@ fn the_first_manifest_names_nothing_that_a_loss_of_power_takes() {
 }
 
 #[test]
-fn a_damaged_page_is_noticed_and_the_next_start_computes_everything() {
+fn corrupt_page_makes_the_next_startup_rebuild_the_index() {
     let world = World::new(1);
     let node = world.node("store");
     world.block_on(async {
@@ -188,7 +188,7 @@ fn a_damaged_page_is_noticed_and_the_next_start_computes_everything() {
 }
 
 #[test]
-fn a_log_that_was_cut_is_known_until_the_index_is_saved() {
+fn truncation_is_reported_until_the_index_is_saved() {
     let world = World::new(1);
     let disk = world.runtime(&world.node("broker")).disk;
     world.block_on(async {
@@ -210,7 +210,7 @@ fn a_log_that_was_cut_is_known_until_the_index_is_saved() {
 }
 
 #[test]
-fn a_cut_is_known_whatever_became_of_the_index() {
+fn truncation_is_reported_even_if_the_index_is_corrupt() {
     let world = World::new(1);
     for is_run_damaged in [false, true] {
         let disk = world.runtime(&world.node(&format!("broker {is_run_damaged}"))).disk;

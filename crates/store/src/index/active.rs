@@ -109,11 +109,11 @@ impl Active {
             let bytes = active.file.slice(shape.entry_at(number), at_once * ENTRY_LEN)?;
             for bytes in bytes.as_chunks().0 {
                 let entry = Entry::decode(bytes);
-                let is_sound = (last..limit).contains(&entry.physical)
+                let is_valid = (last..limit).contains(&entry.physical)
                     && (number > 1 || entry.physical == last)
                     && entry.hash <= i32::MAX as u32
                     && entry.previous == active.link(entry.hash, number);
-                if !is_sound {
+                if !is_valid {
                     return Ok(None);
                 }
                 (number, last) = (number + 1, entry.physical);
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_file_gets_the_table_of_the_last_one_and_none_of_its_chains() {
+    fn next_file_reuses_the_slot_table_after_clearing_it() {
         let world = sim::World::new(1);
         let disk = world.runtime(&world.node("broker")).disk;
         world.block_on(async {

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn header_and_entry_read_back() {
+    fn header_and_entry_round_trip() {
         let mut header = Header::EMPTY;
         assert_eq!(header.take(7, 1_000), 0);
         assert_eq!(header.take(1 << 40, 3_999), 2);

@@ -60,13 +60,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_is_the_one_a_4_9_broker_stored() {
+    fn hash_matches_rocketmq_4_9() {
         assert_eq!(key_hash("TopicA", b"k0"), 1_903_240_650);
         assert_eq!(key_hash("TopicA", b"k0") % 5_000, 650);
     }
 
     #[test]
-    fn the_one_hash_without_an_absolute_value_is_0() {
+    fn minimum_i32_hash_maps_to_zero() {
         assert_eq!(hash_below(i32::MIN, b""), 0);
         assert_eq!(hash_below(-5, b""), 5);
         assert_eq!(key_hash("", b"").cast_signed(), i32::from(b'#'));

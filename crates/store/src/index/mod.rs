@@ -11,16 +11,16 @@
 //! the log.
 
 mod active;
+mod collector;
 mod format;
-mod gather;
 mod key;
 mod name;
 mod open;
 mod query;
 mod set;
 
-pub(crate) use gather::Gather;
-pub(crate) use open::{Claim, open};
+pub(crate) use collector::KeyCollector;
+pub(crate) use open::{RecoveryInfo, open};
 pub(crate) use query::query;
 pub use query::{QUERY_COUNT_MAX, QueryRequest, QueryResult};
 pub(crate) use set::{Index, SyncError};

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_the_local_time_of_its_making() {
+    fn name_is_the_local_creation_time() {
         assert_eq!(next(0, 0), 19_700_101_000_000_000);
         assert_eq!(next(1_709_210_096_789, 0), 20_240_229_123_456_789, "a leap day");
         assert_eq!(text(next(951_827_696_007, 0)), "20000229123456007");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn every_day_of_four_centuries_reads_back() {
+    fn every_day_of_four_centuries_round_trips() {
         for day in 0..146_097 {
             let name = of_time(day * DAY_MS + 86_399_999);
             assert_eq!(to_time(name), Some(day * DAY_MS + 86_399_999), "{name}");

@@ -16,7 +16,7 @@ use super::key::keys_of;
 use super::name;
 use super::set::{Full, Index, State};
 use crate::checkpoint::{Checkpoint, IndexMark};
-use crate::commit_log::{Bad, Found, next_at, record_at};
+use crate::commit_log::{BadRecord, Found, next_at, record_at};
 use crate::config::StoreConfig;
 use crate::layout::join;
 use crate::segment_set::SegmentSet;
@@ -26,7 +26,7 @@ use crate::segment_set::SegmentSet;
 const GAP_LEN_MAX: u64 = 64 << 20;
 
 /// The results of log recovery that index recovery needs.
-pub(crate) struct Claim<'a> {
+pub(crate) struct RecoveryInfo<'a> {
     /// hotfire's checkpoint, if there is a valid one.
     pub(crate) checkpoint: Option<&'a Checkpoint>,
     /// RocketMQ's `indexMsgTimestamp`. RocketMQ's checkpoint does not cover files that end later.
@@ -47,7 +47,7 @@ struct Opening<'a> {
     disk: &'a Disk,
     directory: &'a str,
     shape: Shape,
-    claim: &'a Claim<'a>,
+    info: &'a RecoveryInfo<'a>,
     state: State,
 }
 
@@ -60,11 +60,11 @@ pub(crate) async fn open(
     (disk, clock): (&Disk, &Clock),
     directory: String,
     config: &StoreConfig,
-    claim: &Claim<'_>,
+    info: &RecoveryInfo<'_>,
 ) -> io::Result<(Index, u64)> {
     let shape = Shape { slots: config.index_slots, entries: config.index_entries };
     let state = State::default();
-    let mut opening = Opening { disk, directory: &directory, shape, claim, state };
+    let mut opening = Opening { disk, directory: &directory, shape, info, state };
     let names = opening.names().await?;
     opening.state.has_directory = !names.is_empty();
     let from = match config.index_enabled {
@@ -78,18 +78,18 @@ pub(crate) async fn open(
 impl Opening<'_> {
     /// Recovers an enabled index. Returns the log offset from which records must be reindexed.
     async fn enabled(&mut self, names: &[u64]) -> io::Result<u64> {
-        let first = self.claim.log.first().map_or(0, |segment| segment.base);
-        let mut kept = if self.claim.is_cut { 0 } else { self.keep(names).await? };
-        let vouched = self.claim.checkpoint.filter(|_| self.is_whole(&names[..kept]));
+        let first = self.info.log.first().map_or(0, |segment| segment.base);
+        let mut kept = if self.info.is_cut { 0 } else { self.keep(names).await? };
+        let checkpointed = self.info.checkpoint.filter(|_| self.is_whole(&names[..kept]));
         let (last, behind) = self.last_end().unwrap_or((first, first));
-        let (mut from, mut start) = match vouched {
+        let (mut from, mut start) = match checkpointed {
             // While queues are being rebuilt, the checkpoint can lag behind the contents of the
             // index.
             Some(page) => (page.durable_to, page.durable_to.max(behind)),
             None => (last, behind),
         };
-        let is_checked = from > first && from <= self.claim.end && vouched.is_none();
-        if from > self.claim.end || (is_checked && self.record(from)?.is_none()) {
+        let is_checked = from > first && from <= self.info.end && checkpointed.is_none();
+        if from > self.info.end || (is_checked && self.record(from)?.is_none()) {
             tracing::error!(self.directory, from, "the index is not one of this log; made anew");
             (kept, from, start, self.state) = (0, first, first, State::default());
         }
@@ -103,7 +103,7 @@ impl Opening<'_> {
     /// unclean shutdown, only the files that the checkpoint covers completely are kept, because a
     /// later startup could no longer detect that the newest file is incomplete.
     async fn disabled(&self, names: &[u64]) -> io::Result<u64> {
-        if self.claim.unclean {
+        if self.info.unclean {
             let newest = self.mark().map_or(0, |mark| mark.file);
             let kept = names.partition_point(|name| *name < newest);
             self.remove(&names[kept..]).await?;
@@ -126,7 +126,7 @@ impl Opening<'_> {
     /// Returns the index state in hotfire's checkpoint, if any. A count of 0 means that none was
     /// recorded.
     fn mark(&self) -> Option<IndexMark> {
-        self.claim.checkpoint.map(|page| page.index).filter(|mark| mark.count > 0)
+        self.info.checkpoint.map(|page| page.index).filter(|mark| mark.count > 0)
     }
 
     /// Loads the files up to the first one that cannot be trusted. Returns the number of files
@@ -164,10 +164,10 @@ impl Opening<'_> {
     /// Returns the record that starts at log offset `offset`, if any. An I/O error is propagated,
     /// because it does not show whether the record exists.
     fn record(&self, offset: u64) -> io::Result<Option<Bytes>> {
-        let Some(segment) = self.claim.log.find(offset) else { return Ok(None) };
+        let Some(segment) = self.info.log.find(offset) else { return Ok(None) };
         match record_at(&segment, offset) {
             Ok(record) => Ok(Some(record)),
-            Err(Bad::Disk(error)) => Err(unread(offset, &error)),
+            Err(BadRecord::Disk(error)) => Err(unread(offset, &error)),
             Err(_) => Ok(None),
         }
     }
@@ -184,17 +184,17 @@ impl Opening<'_> {
     /// start of the log if `last` is no longer stored. Returns `None` if there is none within
     /// [`GAP_LEN_MAX`] bytes.
     fn first_keyed(&self, last: Option<u64>) -> io::Result<Option<u64>> {
-        let Some(first) = self.claim.log.first().map(|segment| segment.base) else {
+        let Some(first) = self.info.log.first().map(|segment| segment.base) else {
             return Ok(None);
         };
         let last = last.filter(|last| *last >= first);
         let mut offset = last.unwrap_or(first);
-        let limit = offset.saturating_add(GAP_LEN_MAX).min(self.claim.end);
+        let limit = offset.saturating_add(GAP_LEN_MAX).min(self.info.end);
         while offset < limit {
-            let Some(segment) = self.claim.log.find(offset) else { return Ok(None) };
+            let Some(segment) = self.info.log.find(offset) else { return Ok(None) };
             let record = match next_at(&segment, offset) {
                 Ok(Found::Record(record)) => record,
-                Err(Bad::Disk(error)) => return Err(unread(offset, &error)),
+                Err(BadRecord::Disk(error)) => return Err(unread(offset, &error)),
                 Ok(Found::SegmentEnd) | Err(_) => {
                     offset = segment.end();
                     continue;
@@ -212,15 +212,15 @@ impl Opening<'_> {
     /// Loads one file if it can be trusted. Returns true if it was kept.
     async fn keep_one(&mut self, name: u64, is_newest: bool) -> io::Result<bool> {
         let Some((file, mut header)) = self.head(name).await? else { return Ok(false) };
-        let is_vouched = match self.mark() {
+        let is_checkpointed = match self.mark() {
             Some(mark) if name == mark.file => {
                 header.count = mark.count;
                 return self.keep_marked(name, file, header);
             }
             Some(mark) => name < mark.file,
-            None => !self.claim.unclean || header.end_timestamp <= self.claim.index_timestamp,
+            None => !self.info.unclean || header.end_timestamp <= self.info.index_timestamp,
         };
-        if !is_vouched {
+        if !is_checkpointed {
             tracing::warn!(self.directory, name, "an IndexFile that nothing vouches for");
             return Ok(false);
         }
@@ -237,27 +237,27 @@ impl Opening<'_> {
         let active = Active::load(name, file.clone(), self.shape, header)?;
         let active = match active {
             Some(active) => Some(active),
-            None => Active::rebuild(name, file, self.shape, (header, self.claim.end))?,
+            None => Active::rebuild(name, file, self.shape, (header, self.info.end))?,
         };
-        Ok(self.go_on_with(name, active))
+        Ok(self.set_active(name, active))
     }
 
     /// Loads the file that hotfire's checkpoint names as the newest.
     fn keep_marked(&mut self, name: u64, file: SegmentFile, header: Header) -> io::Result<bool> {
-        let clean = !self.claim.unclean;
+        let clean = !self.info.unclean;
         let loaded = match clean {
             true => Active::load(name, file.clone(), self.shape, header)?,
             false => None,
         };
         let active = match loaded {
             Some(active) => Some(active),
-            None => Active::rebuild(name, file, self.shape, (header, self.claim.end))?,
+            None => Active::rebuild(name, file, self.shape, (header, self.info.end))?,
         };
         let active = active.map(|active| self.ended(active)).transpose()?;
-        Ok(self.go_on_with(name, active))
+        Ok(self.set_active(name, active))
     }
 
-    fn go_on_with(&mut self, name: u64, active: Option<Active>) -> bool {
+    fn set_active(&mut self, name: u64, active: Option<Active>) -> bool {
         if active.is_none() {
             tracing::error!(self.directory, name, "the entries of an IndexFile are damaged");
         }
@@ -289,19 +289,19 @@ impl Opening<'_> {
         let bytes = file.slice(0, super::format::HEADER_LEN)?;
         let header = bytes.first_chunk().map(Header::decode);
         let follows = self.last_full().map_or(0, |header| header.end_physical);
-        let sound = header.filter(|header| {
+        let valid = header.filter(|header| {
             let in_order = header.begin_physical <= header.end_physical || header.count <= 1;
             let in_place = header.begin_physical >= follows || header.count <= 1;
             header.count <= self.shape.entries && in_order && in_place
         });
-        if sound.is_none() {
+        if valid.is_none() {
             tracing::error!(path, ?header, "the header of an IndexFile is damaged");
         }
-        let gap = sound.map(|header| self.is_gap_before(&header)).transpose()?.unwrap_or(false);
+        let gap = valid.map(|header| self.is_gap_before(&header)).transpose()?.unwrap_or(false);
         if gap {
             tracing::error!(path, "an IndexFile is missing before this one");
         }
-        Ok(sound.filter(|_| !gap).map(|header| (file, header)))
+        Ok(valid.filter(|_| !gap).map(|header| (file, header)))
     }
 
     /// Removes files, newest first. Each removal is durable before the next.

@@ -11,7 +11,7 @@ use super::key::{has_key, key_hash};
 use super::set::{Head, Index};
 use crate::commit_log::CommitLog;
 use crate::error::ReadError;
-use crate::search::meant_at;
+use crate::search::referenced_record_at;
 
 /// The maximum number of messages in a query result. RocketMQ's `maxMsgsNumBatch`.
 pub const QUERY_COUNT_MAX: usize = 64;
@@ -179,7 +179,7 @@ impl Lookup<'_> {
         if self.found.iter().any(|(found, _)| *found == physical) {
             return Ok(());
         }
-        let record = match meant_at(self.log, PhysicalOffset(physical)).await {
+        let record = match referenced_record_at(self.log, PhysicalOffset(physical)).await {
             Err(damaged @ ReadError::Damaged { .. }) => {
                 self.damaged.get_or_insert(damaged);
                 return Ok(());

@@ -102,7 +102,7 @@ impl Index {
     }
 
     /// Drains `keys` and makes them visible to lookups. Returns the total number of unwritten keys.
-    pub(super) fn show(&self, keys: &mut Vec<Key>) -> usize {
+    pub(super) fn publish(&self, keys: &mut Vec<Key>) -> usize {
         let unwritten = &mut self.state().unwritten;
         unwritten.append(keys);
         unwritten.len()

@@ -102,7 +102,7 @@ pub async fn check(
     let trust = Trust { page, unclean: survey.unclean };
     check_names(survey, &mut report);
     check_configs(disk, survey, &mut report).await;
-    let log_start = survey.log.first().map_or(0, |piece| piece.base);
+    let log_start = survey.log.first().map_or(0, |segment| segment.base);
     // A corrupt `deleted.json` has already been reported by `check_configs`.
     let deleted = Deleted::read(disk, &survey.layout.deleted()).await.unwrap_or_default();
     let mut pass = Pass {
@@ -161,23 +161,23 @@ impl Pass<'_> {
             self.tail(at, "the record there is torn").await;
             return false;
         }
-        let place = |walk: &Walk<'_>| {
+        let location = |walk: &Walk<'_>| {
             let (file, byte) = walk.file_of(at);
             (file, Some(byte))
         };
-        let whose = || format!("{}/{} place {}", view.topic, view.queue_id, view.queue_offset);
+        let message = || format!("{}/{} place {}", view.topic, view.queue_id, view.queue_offset);
         if !is_whole {
-            let what = format!("the body of {} at offset {at} is not what was stored", whose());
-            self.report.add(Severity::Error, Kind::LogCrc, place(&self.walk), what);
+            let what = format!("the body of {} at offset {at} is not what was stored", message());
+            self.report.add(Severity::Error, Kind::LogCrc, location(&self.walk), what);
         }
         if torn {
-            let what = format!("the properties of {} at offset {at} hold zero bytes", whose());
-            self.report.add(Severity::Warning, Kind::LogProperties, place(&self.walk), what);
+            let what = format!("the properties of {} at offset {at} hold zero bytes", message());
+            self.report.add(Severity::Warning, Kind::LogProperties, location(&self.walk), what);
         }
         if time < self.last_ms {
             let back = self.last_ms - time;
-            let what = format!("{} at offset {at} is {back} ms older", whose());
-            self.report.add(Severity::Warning, Kind::LogTime, place(&self.walk), what);
+            let what = format!("{} at offset {at} is {back} ms older", message());
+            self.report.add(Severity::Warning, Kind::LogTime, location(&self.walk), what);
         }
         self.last_ms = time;
         let summary = &mut self.report.summary;
@@ -193,10 +193,10 @@ impl Pass<'_> {
     /// Reports invalid data at `at`. Returns true if the log continues after it.
     fn bad(&mut self, at: u64, bad: &Bad) -> bool {
         let (file, byte) = self.walk.file_of(at);
-        let place = (file, Some(byte));
+        let location = (file, Some(byte));
         let covered = self.trust.covers(at, self.last_ms);
         let Some(next) = bad.next else {
-            return self.ends(at, bad, place);
+            return self.ends(at, bad, location);
         };
         let cause = &bad.cause;
         if !covered {
@@ -204,29 +204,29 @@ impl Pass<'_> {
                 "the log ends at offset {at} ({cause}) and the next start cuts it there, though a \
                  whole record follows at {next}"
             );
-            self.report.add(Severity::Warning, Kind::LogTail, place, what);
+            self.report.add(Severity::Warning, Kind::LogTail, location, what);
             return false;
         }
         let lost = next - at;
         let what = format!("offset {at}: {cause}; {lost} bytes are lost, up to offset {next}");
-        self.report.add(Severity::Error, kind_of(cause), place, what);
+        self.report.add(Severity::Error, kind_of(cause), location, what);
         true
     }
 
     /// Reports the end of the log at `at`, after which no record follows. Always returns false.
-    fn ends(&mut self, at: u64, bad: &Bad, place: (String, Option<u64>)) -> bool {
+    fn ends(&mut self, at: u64, bad: &Bad, location: (String, Option<u64>)) -> bool {
         let cause = &bad.cause;
-        let vouched = self.trust.page.mark.is_some_and(|mark| at < mark.durable_to);
-        if vouched || matches!(cause, Cause::Disk(_)) {
+        let checkpointed = self.trust.page.mark.is_some_and(|mark| at < mark.durable_to);
+        if checkpointed || matches!(cause, Cause::Disk(_)) {
             let what = format!("offset {at}: {cause}; no record follows");
-            self.report.add(Severity::Error, kind_of(cause), place, what);
+            self.report.add(Severity::Error, kind_of(cause), location, what);
         } else if let Some(residue) = bad.residue {
             let (severity, kind) = match self.trust.unclean {
                 true => (Severity::Note, Kind::LogTail),
                 false => (Severity::Warning, Kind::LogResidue),
             };
             let what = format!("the log ends at offset {at} ({cause}); bytes stand at {residue}");
-            self.report.add(severity, kind, place, what);
+            self.report.add(severity, kind, location, what);
         }
         false
     }
@@ -302,19 +302,19 @@ async fn check_page(
     report: &mut Report,
 ) -> Result<Page, InspectError> {
     let path = survey.layout.checkpoint();
-    let place = || (path.clone(), None);
+    let location = || (path.clone(), None);
     let page = match disk.read(&path).await {
         Ok(page) => Page::read(&page),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let what = "there is no such file";
-            report.add(Severity::Note, Kind::CheckpointAbsent, place(), what);
+            report.add(Severity::Note, Kind::CheckpointAbsent, location(), what);
             return Ok(Page::default());
         }
         Err(error) => return Err(InspectError::disk(&path, error)),
     };
     if page.is_void {
         let what = "the checksum of hotfire's mark does not hold";
-        report.add(Severity::Warning, Kind::CheckpointVoid, place(), what);
+        report.add(Severity::Warning, Kind::CheckpointVoid, location(), what);
     }
     Ok(page)
 }
@@ -322,9 +322,9 @@ async fn check_page(
 /// Reports the findings that follow from file names and lengths alone.
 fn check_names(survey: &Survey, report: &mut Report) {
     if survey.unclean {
-        let place = (survey.layout.abort(), None);
+        let location = (survey.layout.abort(), None);
         let what = "the abort file is there: the broker runs, or its process was killed";
-        report.add(Severity::Note, Kind::Unclean, place, what);
+        report.add(Severity::Note, Kind::Unclean, location, what);
     }
     if survey.has_ring {
         let what = "the newest messages may be only here (directIo): if no broker runs, start and stop \
@@ -333,13 +333,13 @@ fn check_names(survey: &Survey, report: &mut Report) {
     }
     for pair in survey.log.windows(2) {
         let (end, next) = (pair[0].end(), pair[1].base);
-        let place = (pair[1].path.clone(), None);
+        let location = (pair[1].path.clone(), None);
         if end != next {
             let what = format!("the segments before it end at {end}, it starts at {next}");
-            report.add(Severity::Error, Kind::LogMissing, place, what);
+            report.add(Severity::Error, Kind::LogMissing, location, what);
         } else if pair[0].len != pair[1].len {
             let what = format!("{} bytes, the one before it {}", pair[1].len, pair[0].len);
-            report.add(Severity::Warning, Kind::LogLength, place, what);
+            report.add(Severity::Warning, Kind::LogLength, location, what);
         }
     }
     for path in &survey.empty {
@@ -364,7 +364,7 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
                 Err(error) => Err(error.to_string()),
             })
         };
-        let place = || (path.to_owned(), None);
+        let location = || (path.to_owned(), None);
         let saved = readable(backup.map(|entry| entry.name.clone())).await;
         let saved = match &saved {
             Some(Ok(())) => "its .bak reads",
@@ -375,11 +375,11 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
             Some(Ok(())) => {}
             Some(Err(why)) => {
                 let what = format!("{why}; {saved}");
-                report.add(Severity::Error, Kind::ConfigText, place(), what);
+                report.add(Severity::Error, Kind::ConfigText, location(), what);
             }
             None => {
                 let what = format!("there is no such file; {saved}");
-                report.add(Severity::Error, Kind::ConfigMissing, place(), what);
+                report.add(Severity::Error, Kind::ConfigMissing, location(), what);
             }
         }
     }

@@ -114,20 +114,21 @@ async fn dump_queue(
         return Err(InspectError::NoQueue { topic: topic.into(), queue_id });
     };
     let mut walk = Walk::new(disk, &survey.log, 0);
-    for piece in &queue.pieces {
-        let failed = |error| InspectError::disk(&piece.path, error);
-        let mut window = Window::open(disk, &piece.path).await.map_err(failed)?;
-        let first = piece.base / ENTRY_LEN;
+    for segment in &queue.segments {
+        let failed = |error| InspectError::disk(&segment.path, error);
+        let mut window = Window::open(disk, &segment.path).await.map_err(failed)?;
+        let first = segment.base / ENTRY_LEN;
         let from = request.from.unwrap_or(0).max(first);
         let to = request.to.unwrap_or(u64::MAX).min(first + window.len() / ENTRY_LEN);
-        for place in from..to {
-            let bytes = window.get((place - first) * ENTRY_LEN, ENTRY_LEN).map_err(failed)?;
+        for queue_offset in from..to {
+            let bytes =
+                window.get((queue_offset - first) * ENTRY_LEN, ENTRY_LEN).map_err(failed)?;
             let Some(entry) = bytes.first_chunk().and_then(Entry::decode) else {
                 return Ok(());
             };
             // Skip fillers and entries whose records retention has deleted.
             let is_gone = entry.is_filler() || entry.physical < walk.start();
-            if !is_gone && !show(&mut walk, place, entry.physical, sink).await {
+            if !is_gone && !show(&mut walk, queue_offset, entry.physical, sink).await {
                 return Ok(());
             }
         }
@@ -139,27 +140,29 @@ async fn dump_queue(
 /// sink stops the dump.
 async fn show(
     walk: &mut Walk<'_>,
-    place: u64,
+    queue_offset: u64,
     offset: u64,
     sink: &mut (dyn FnMut(Dumped<'_>) -> bool + Send),
 ) -> bool {
     let why = match walk.record_at(offset).await {
         Ok(record) => match View::parse(&record) {
-            Ok(view) if view.queue_offset.0 == place => return sink(Dumped::Record(&view)),
-            Ok(view) => format!("the record there has place {}, not {place}", view.queue_offset),
+            Ok(view) if view.queue_offset.0 == queue_offset => return sink(Dumped::Record(&view)),
+            Ok(view) => {
+                format!("the record there has place {}, not {queue_offset}", view.queue_offset)
+            }
             Err(error) => error.to_string(),
         },
         Err(cause) => cause.to_string(),
     };
-    sink(Dumped::Bad { offset, why: format!("place {place} of the queue: {why}") })
+    sink(Dumped::Bad { offset, why: format!("place {queue_offset} of the queue: {why}") })
 }
 
 impl DumpRequest {
     fn wants(&self, view: &View<'_>) -> bool {
-        let place = view.queue_offset.0;
+        let queue_offset = view.queue_offset.0;
         self.topic.as_ref().is_none_or(|topic| topic == view.topic)
             && self.queue.is_none_or(|queue| queue == view.queue_id)
-            && place >= self.from.unwrap_or(0)
-            && place < self.to.unwrap_or(u64::MAX)
+            && queue_offset >= self.from.unwrap_or(0)
+            && queue_offset < self.to.unwrap_or(u64::MAX)
     }
 }

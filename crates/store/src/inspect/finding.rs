@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_are_counted_beyond_what_is_kept() {
+    fn findings_beyond_the_limit_are_only_counted() {
         let mut findings = Findings::default();
         for at in 0..50 {
             let (severity, kind) = (Severity::Error, Kind::LogCrc);

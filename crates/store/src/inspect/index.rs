@@ -381,7 +381,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_number_of_slots_follows_from_the_length_where_it_can() {
+    fn slot_count_is_inferred_from_the_file_length() {
         assert_eq!(slots_of(LEN_STANDARD), Some(SLOTS_STANDARD));
         assert_eq!(slots_of(40 + 84 * 100), Some(100));
         assert_eq!(slots_of(40 + 16 * 4 + 20 * 20), None);

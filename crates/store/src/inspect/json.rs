@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_rocketmq_writes_is_taken() {
+    fn rocketmq_json_is_accepted() {
         for text in [
             "{}",
             "{\"offsetTable\":{\"TopicA@cg\":{0:7,1:4,2:3,3:1\n\t\t},\n\t}}"
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_or_overwritten_is_not() {
+    fn truncated_or_overwritten_json_is_rejected() {
         for text in ["", "{", "{\"a\":1", "{\"a\" 1}", "{a:1}", "[1 2]", "nul", "{}x", "\0\0\0"] {
             assert!(check(text.as_bytes()).is_err(), "{text}");
         }

@@ -16,9 +16,9 @@ use message::{delay, property, tags_code_of, topic};
 use runtime::Disk;
 
 use super::finding::{Finding, Findings, Kind, Severity};
-use super::survey::{Piece, QueueFiles};
+use super::survey::{QueueFiles, SegmentInfo};
 use super::trust::Trust;
-use crate::commit_log::takes_place;
+use crate::commit_log::has_queue_offset;
 use crate::consume_queue::Entry;
 use crate::deleted::Deleted;
 use crate::layout::{ENTRY_LEN, is_directory_name};
@@ -124,7 +124,7 @@ impl<'a> Queues<'a> {
             log_start,
             counts: Counts {
                 queues: count,
-                files: files.iter().map(|files| files.pieces.len() as u64).sum(),
+                files: files.iter().map(|files| files.segments.len() as u64).sum(),
                 ..Counts::default()
             },
         }
@@ -132,11 +132,11 @@ impl<'a> Queues<'a> {
 
     /// Compares a record of the log with its queue.
     pub(super) async fn record(&mut self, view: &View<'_>, findings: &mut Findings) {
-        if !takes_place(view.sys_flag) || !is_directory_name(view.topic) {
+        if !has_queue_offset(view.sys_flag) || !is_directory_name(view.topic) {
             return;
         }
-        let (at, place) = (view.physical_offset.0, view.queue_offset.0);
-        if place < self.deleted.first(view.topic, view.queue_id) {
+        let (at, queue_offset) = (view.physical_offset.0, view.queue_offset.0);
+        if queue_offset < self.deleted.first(view.topic, view.queue_id) {
             return;
         }
         let severity = self.trust.severity(at, view.store_timestamp);
@@ -144,28 +144,34 @@ impl<'a> Queues<'a> {
         let Some(queue) = of_topic.and_then(|queues| queues.get_mut(&view.queue_id)) else {
             return self.record_without_queue(view, severity, findings);
         };
-        let about = About { severity, findings, counts: &mut self.counts };
-        let Some(mut about) = queue.advance(self.source, place, self.log_start, about).await else {
+        let reporter = Reporter { severity, findings, counts: &mut self.counts };
+        let Some(mut reporter) =
+            queue.advance(self.source, queue_offset, self.log_start, reporter).await
+        else {
             return;
         };
         let expected = Entry { physical: at, len: view.store_size, tags_code: 0 };
-        let what = match queue.slot(self.source, place).await {
+        let what = match queue.slot(self.source, queue_offset).await {
             Slot::Nothing => {
-                let what = format!("place {place} is empty; its record stands at {at}");
-                return about.add(queue, Kind::QueueMissing, place, what);
+                let what = format!("place {queue_offset} is empty; its record stands at {at}");
+                return reporter.add(queue, Kind::QueueMissing, queue_offset, what);
             }
-            Slot::Unread(error) => return about.add(queue, Kind::Unread, place, error.to_string()),
-            Slot::Garbage => format!("place {place} holds no entry; its record stands at {at}"),
+            Slot::Unread(error) => {
+                return reporter.add(queue, Kind::Unread, queue_offset, error.to_string());
+            }
+            Slot::Garbage => {
+                format!("place {queue_offset} holds no entry; its record stands at {at}")
+            }
             Slot::Entry(Entry { physical, len, tags_code }) => {
                 if (physical, len) == (expected.physical, expected.len) {
-                    about.counts.entries += 1;
-                    return check_tags(&self.levels, view, tags_code, queue, &mut about);
+                    reporter.counts.entries += 1;
+                    return check_tags(&self.levels, view, tags_code, queue, &mut reporter);
                 }
                 let right = view.store_size;
-                format!("place {place} says {len} bytes at {physical}, not {right} at {at}")
+                format!("place {queue_offset} says {len} bytes at {physical}, not {right} at {at}")
             }
         };
-        about.add(queue, Kind::QueueEntry, place, what);
+        reporter.add(queue, Kind::QueueEntry, queue_offset, what);
     }
 
     fn record_without_queue(
@@ -215,22 +221,22 @@ impl<'a> Queues<'a> {
             }
             let start = queue.next.unwrap_or_else(|| queue.first());
             let mut is_behind = false;
-            for places in queue.data(source.disk, start).await {
-                let mut at = places.start;
-                while at < places.end {
+            for queue_offsets in queue.data(source.disk, start).await {
+                let mut at = queue_offsets.start;
+                while at < queue_offsets.end {
                     let slot = queue.slot(source, at).await;
                     let severity = match &slot {
                         Slot::Entry(entry) => trust.severity(entry.physical, u64::MAX),
                         _ => trust.severity(u64::MAX, u64::MAX),
                     };
-                    let mut about = About { severity, findings, counts: &mut self.counts };
+                    let mut reporter = Reporter { severity, findings, counts: &mut self.counts };
                     let is_gone = |entry: &Entry| entry.is_filler() || entry.end() <= log_start;
                     match slot {
                         Slot::Nothing => is_behind = true,
                         Slot::Entry(entry) if queue.next.is_none() && is_gone(&entry) => {
-                            about.counts.gone += 1;
+                            reporter.counts.gone += 1;
                         }
-                        slot => about.stray(queue, at, &slot, is_behind),
+                        slot => reporter.stray(queue, at, &slot, is_behind),
                     }
                     at += 1;
                 }
@@ -241,15 +247,15 @@ impl<'a> Queues<'a> {
 }
 
 /// Reports the findings for one queue offset.
-struct About<'a> {
+struct Reporter<'a> {
     severity: Severity,
     findings: &'a mut Findings,
     counts: &'a mut Counts,
 }
 
-impl About<'_> {
-    fn add(&mut self, queue: &Queue<'_>, kind: Kind, place: u64, what: String) {
-        let (file, at) = queue.file_of(place);
+impl Reporter<'_> {
+    fn add(&mut self, queue: &Queue<'_>, kind: Kind, queue_offset: u64, what: String) {
+        let (file, at) = queue.file_of(queue_offset);
         let severity = if kind == Kind::Unread { Severity::Error } else { self.severity };
         let is_entry = !matches!(kind, Kind::Unread | Kind::PlaceGap | Kind::PlaceTwice);
         if is_entry && severity == Severity::Error {
@@ -259,21 +265,25 @@ impl About<'_> {
     }
 
     /// Reports an entry that has no corresponding record.
-    fn stray(&mut self, queue: &Queue<'_>, place: u64, slot: &Slot, is_behind: bool) {
+    fn stray(&mut self, queue: &Queue<'_>, queue_offset: u64, slot: &Slot, is_behind: bool) {
         let what = match slot {
-            Slot::Unread(error) => return self.add(queue, Kind::Unread, place, error.to_string()),
+            Slot::Unread(error) => {
+                return self.add(queue, Kind::Unread, queue_offset, error.to_string());
+            }
             Slot::Nothing => return,
-            Slot::Garbage => format!("place {place} holds bytes that are no entry"),
+            Slot::Garbage => format!("place {queue_offset} holds bytes that are no entry"),
             Slot::Entry(entry) if entry.is_filler() => {
-                format!("place {place} is a filler, where the log has no message to come")
+                format!("place {queue_offset} is a filler, where the log has no message to come")
             }
             Slot::Entry(entry) => {
                 let (len, physical) = (entry.len, entry.physical);
-                format!("place {place} says {len} bytes at {physical}: no record has this place")
+                format!(
+                    "place {queue_offset} says {len} bytes at {physical}: no record has this place"
+                )
             }
         };
         let behind = if is_behind { ", and it stands behind the queue's end" } else { "" };
-        self.add(queue, Kind::QueueDangling, place, what + behind);
+        self.add(queue, Kind::QueueDangling, queue_offset, what + behind);
     }
 }
 
@@ -283,58 +293,60 @@ impl Queue<'_> {
     async fn advance<'b>(
         &mut self,
         source: Source<'_>,
-        place: u64,
+        queue_offset: u64,
         log_start: u64,
-        mut about: About<'b>,
-    ) -> Option<About<'b>> {
-        let next = self.next.replace(place + 1);
+        mut reporter: Reporter<'b>,
+    ) -> Option<Reporter<'b>> {
+        let next = self.next.replace(queue_offset + 1);
         match next {
-            None => self.check_gone(source, self.first()..place, log_start, &mut about).await,
-            Some(next) if place < next => {
+            None => {
+                self.check_gone(source, self.first()..queue_offset, log_start, &mut reporter).await
+            }
+            Some(next) if queue_offset < next => {
                 self.next = Some(next);
-                let what = format!("place {place} again, after place {}", next - 1);
-                about.add(self, Kind::PlaceTwice, place, what);
+                let what = format!("place {queue_offset} again, after place {}", next - 1);
+                reporter.add(self, Kind::PlaceTwice, queue_offset, what);
                 return None;
             }
-            Some(next) if place > next => {
-                let what = format!("after place {} comes place {place}", next - 1);
-                about.add(self, Kind::PlaceGap, next, what);
-                let holes = next..place.min(next + self.held_places());
-                self.check_gone(source, holes, 0, &mut about).await;
+            Some(next) if queue_offset > next => {
+                let what = format!("after place {} comes place {queue_offset}", next - 1);
+                reporter.add(self, Kind::PlaceGap, next, what);
+                let holes = next..queue_offset.min(next + self.capacity());
+                self.check_gone(source, holes, 0, &mut reporter).await;
             }
             Some(_) => {}
         }
-        Some(about)
+        Some(reporter)
     }
 
     /// Checks that the entries at `queue_offsets` are fillers or point to deleted records.
     async fn check_gone(
         &mut self,
         source: Source<'_>,
-        places: Range<u64>,
+        queue_offsets: Range<u64>,
         log_start: u64,
-        about: &mut About<'_>,
+        reporter: &mut Reporter<'_>,
     ) {
-        for place in places {
-            match self.slot(source, place).await {
+        for queue_offset in queue_offsets {
+            match self.slot(source, queue_offset).await {
                 Slot::Entry(entry) if entry.is_filler() || entry.end() <= log_start => {
-                    about.counts.gone += 1;
+                    reporter.counts.gone += 1;
                 }
-                slot => about.stray(self, place, &slot, false),
+                slot => reporter.stray(self, queue_offset, &slot, false),
             }
         }
     }
 
     /// Reads the contents of the queue at `queue_offset`.
-    async fn slot(&mut self, source: Source<'_>, place: u64) -> Slot {
+    async fn slot(&mut self, source: Source<'_>, queue_offset: u64) -> Slot {
         let held = self.at..self.at + self.bytes.len() as u64 / ENTRY_LEN;
-        if !held.contains(&place) {
-            match self.read(source, place).await {
-                Ok(bytes) => (self.at, self.bytes) = (place, bytes),
+        if !held.contains(&queue_offset) {
+            match self.read(source, queue_offset).await {
+                Ok(bytes) => (self.at, self.bytes) = (queue_offset, bytes),
                 Err(error) => return Slot::Unread(error),
             }
         }
-        let from = ((place - self.at) * ENTRY_LEN) as usize;
+        let from = ((queue_offset - self.at) * ENTRY_LEN) as usize;
         let bytes = self.bytes.get(from..).and_then(|bytes| bytes.first_chunk());
         match bytes.map(|bytes| (Entry::decode(bytes), bytes)) {
             None => Slot::Nothing,
@@ -346,46 +358,51 @@ impl Queue<'_> {
 
     /// Reads up to one block of entries from one file, starting at `queue_offset`. Returns no bytes
     /// if no file contains that offset.
-    async fn read(&self, source: Source<'_>, place: u64) -> io::Result<Bytes> {
-        let byte = place * ENTRY_LEN;
-        let piece = self.files.pieces.iter().rfind(|piece| piece.base <= byte);
-        let Some(piece) = piece.filter(|piece| byte < piece.end()) else {
+    async fn read(&self, source: Source<'_>, queue_offset: u64) -> io::Result<Bytes> {
+        let byte = queue_offset * ENTRY_LEN;
+        let segment = self.files.segments.iter().rfind(|segment| segment.base <= byte);
+        let Some(segment) = segment.filter(|segment| byte < segment.end()) else {
             return Ok(Bytes::new());
         };
-        let file = source.disk.open_sparse(&piece.path).await?;
-        let from = byte - piece.base;
+        let file = source.disk.open_sparse(&segment.path).await?;
+        let from = byte - segment.base;
         file.slice(from, (source.block * ENTRY_LEN).min(file.len().saturating_sub(from)))
     }
 
     /// Returns, for each file, the range of queue offsets from `start` that may contain data.
     async fn data(&self, disk: &Disk, start: u64) -> Vec<Range<u64>> {
         let mut ranges = Vec::new();
-        for piece in &self.files.pieces {
-            let end = match disk.open_sparse(&piece.path).await {
-                Ok(file) => piece.base + file.data_end().unwrap_or(piece.len).min(piece.len),
-                Err(_) => piece.end(),
+        for segment in &self.files.segments {
+            let end = match disk.open_sparse(&segment.path).await {
+                Ok(file) => segment.base + file.data_end().unwrap_or(segment.len).min(segment.len),
+                Err(_) => segment.end(),
             };
-            let places = (piece.base / ENTRY_LEN).max(start)..end.div_ceil(ENTRY_LEN);
-            ranges.extend(Some(places).filter(|places| !places.is_empty()));
+            let queue_offsets = (segment.base / ENTRY_LEN).max(start)..end.div_ceil(ENTRY_LEN);
+            ranges.extend(Some(queue_offsets).filter(|queue_offsets| !queue_offsets.is_empty()));
         }
         ranges
     }
 
     /// Returns the queue offset at which the first file starts.
     fn first(&self) -> u64 {
-        self.files.pieces.first().map_or(0, |piece| piece.base / ENTRY_LEN)
+        self.files.segments.first().map_or(0, |segment| segment.base / ENTRY_LEN)
     }
 
     /// Returns the total capacity of the queue's files, in entries.
-    fn held_places(&self) -> u64 {
-        self.files.pieces.iter().map(|piece| piece.len / ENTRY_LEN).sum()
+    fn capacity(&self) -> u64 {
+        self.files.segments.iter().map(|segment| segment.len / ENTRY_LEN).sum()
     }
 
     /// Returns the file that contains `queue_offset` and the byte position within it.
-    fn file_of(&self, place: u64) -> (String, u64) {
-        let byte = place * ENTRY_LEN;
-        match self.files.pieces.iter().rfind(|piece| piece.base <= byte && byte < piece.end()) {
-            Some(piece) => (piece.path.clone(), byte - piece.base),
+    fn file_of(&self, queue_offset: u64) -> (String, u64) {
+        let byte = queue_offset * ENTRY_LEN;
+        match self
+            .files
+            .segments
+            .iter()
+            .rfind(|segment| segment.base <= byte && byte < segment.end())
+        {
+            Some(segment) => (segment.path.clone(), byte - segment.base),
             None => (self.files.directory.clone(), byte),
         }
     }
@@ -393,18 +410,21 @@ impl Queue<'_> {
     /// Checks that the files are contiguous and contain whole entries. Returns true if they do.
     fn check_files(&self, severity: Severity, findings: &mut Findings) -> bool {
         let mut is_sound = true;
-        let mut add = |piece: &Piece, what: String| {
+        let mut add = |segment: &SegmentInfo, what: String| {
             is_sound = false;
             let kind = Kind::QueueFile;
-            findings.add(Finding { severity, kind, file: piece.path.clone(), at: None, what });
+            findings.add(Finding { severity, kind, file: segment.path.clone(), at: None, what });
         };
-        for piece in &self.files.pieces {
-            if piece.len % ENTRY_LEN != 0 || piece.base % ENTRY_LEN != 0 {
-                let (base, len) = (piece.base, piece.len);
-                add(piece, format!("no whole number of entries: it starts at {base}, {len} long"));
+        for segment in &self.files.segments {
+            if segment.len % ENTRY_LEN != 0 || segment.base % ENTRY_LEN != 0 {
+                let (base, len) = (segment.base, segment.len);
+                add(
+                    segment,
+                    format!("no whole number of entries: it starts at {base}, {len} long"),
+                );
             }
         }
-        for pair in self.files.pieces.windows(2) {
+        for pair in self.files.segments.windows(2) {
             if pair[0].end() != pair[1].base {
                 let expected = pair[0].end();
                 add(&pair[1], format!("the file before it ends at {expected}, not here"));
@@ -420,9 +440,9 @@ fn check_tags(
     view: &View<'_>,
     code: i64,
     queue: &Queue<'_>,
-    about: &mut About<'_>,
+    reporter: &mut Reporter<'_>,
 ) {
-    let place = view.queue_offset.0;
+    let queue_offset = view.queue_offset.0;
     let hash = view.property(property::TAGS).map_or(0, tags_code_of);
     if code == hash && view.topic != topic::SCHEDULE || code <= EXT_ADDRESS_MAX {
         return;
@@ -431,21 +451,22 @@ fn check_tags(
     let level = delay.and_then(|text| std::str::from_utf8(text).ok()).and_then(delay::level);
     let Some(delay_ms) = level.and_then(|level| levels.delay_ms(level)) else {
         if code != hash {
-            let what = format!("place {place} has the code {code}, its record's tags have {hash}");
-            about.add(queue, Kind::QueueTags, place, what);
+            let what =
+                format!("place {queue_offset} has the code {code}, its record's tags have {hash}");
+            reporter.add(queue, Kind::QueueTags, queue_offset, what);
         }
         return;
     };
     let due = view.store_timestamp.saturating_add(delay_ms) as i64;
     if code != due {
         // This is at most a warning, because the broker may be configured with other delay levels.
-        about.severity = about.severity.min(Severity::Warning);
+        reporter.severity = reporter.severity.min(Severity::Warning);
         let why = if code == hash {
             ", but the code of its tags (a RocketMQ that rebuilt the queue)"
         } else {
             ""
         };
-        let what = format!("place {place} is due at {due} ms, and its code is {code}{why}");
-        about.add(queue, Kind::QueueTags, place, what);
+        let what = format!("place {queue_offset} is due at {due} ms, and its code is {code}{why}");
+        reporter.add(queue, Kind::QueueTags, queue_offset, what);
     }
 }

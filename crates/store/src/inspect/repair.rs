@@ -127,11 +127,11 @@ impl Plan {
             let Some(files) = files else { continue };
             let name = files.directory.clone();
             self.awaited.push(name.clone());
-            if files.pieces.is_empty() {
+            if files.segments.is_empty() {
                 continue;
             }
-            let bytes = files.pieces.iter().map(|piece| piece.len).sum();
-            let paths = files.pieces.iter().map(|piece| piece.path.clone()).collect();
+            let bytes = files.segments.iter().map(|segment| segment.len).sum();
+            let paths = files.segments.iter().map(|segment| segment.path.clone()).collect();
             let why = "its entries are wrong; the next start of hotfire fills it from the log";
             self.add(Remedy::Remove(paths), name, why, bytes);
         }

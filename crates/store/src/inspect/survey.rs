@@ -9,7 +9,7 @@ use crate::layout::{Layout, StorePaths, join, parent, segment_base};
 
 /// A CommitLog segment or a ConsumeQueue file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Piece {
+pub(super) struct SegmentInfo {
     /// The offset of the file's first byte, parsed from its name.
     pub(super) base: u64,
     /// The file's length in bytes.
@@ -17,7 +17,7 @@ pub(super) struct Piece {
     pub(super) path: String,
 }
 
-impl Piece {
+impl SegmentInfo {
     /// Returns the offset at which the file ends.
     pub(super) fn end(&self) -> u64 {
         self.base + self.len
@@ -31,14 +31,14 @@ pub(super) struct QueueFiles {
     pub(super) queue_id: u32,
     /// The queue's directory.
     pub(super) directory: String,
-    pub(super) pieces: Vec<Piece>,
+    pub(super) segments: Vec<SegmentInfo>,
 }
 
 /// An inventory of a store's files.
 #[derive(Clone, Debug)]
 pub struct Survey {
     pub(super) layout: Layout,
-    pub(super) log: Vec<Piece>,
+    pub(super) log: Vec<SegmentInfo>,
     pub(super) queues: Vec<QueueFiles>,
     /// The paths and lengths of the IndexFiles, sorted by name.
     pub(super) indexes: Vec<Entry>,
@@ -109,14 +109,14 @@ impl Survey {
                 survey.add_index(&index, file);
             }
         }
-        survey.log = survey.pieces(disk, &layout.commit_log()).await?;
+        survey.log = survey.segments(disk, &layout.commit_log()).await?;
         survey.add_queues(disk).await?;
         Ok(survey)
     }
 
     /// Returns the total file length of all CommitLog segments.
     pub fn log_bytes(&self) -> u64 {
-        self.log.iter().map(|piece| piece.len).sum()
+        self.log.iter().map(|segment| segment.len).sum()
     }
 
     async fn add_top(&mut self, disk: &Disk, entry: &Entry) -> Result<(), InspectError> {
@@ -181,27 +181,27 @@ impl Survey {
                     continue;
                 };
                 let directory = layout.queue(&topic.name, queue_id);
-                let pieces = self.pieces(disk, &directory).await?;
+                let segments = self.segments(disk, &directory).await?;
                 let topic = topic.name.clone();
-                self.queues.push(QueueFiles { topic, queue_id, directory, pieces });
+                self.queues.push(QueueFiles { topic, queue_id, directory, segments });
             }
         }
         Ok(())
     }
 
     /// Lists the segments or queue files in `dir`, sorted by offset.
-    async fn pieces(&mut self, disk: &Disk, dir: &str) -> Result<Vec<Piece>, InspectError> {
-        let mut pieces = Vec::new();
+    async fn segments(&mut self, disk: &Disk, dir: &str) -> Result<Vec<SegmentInfo>, InspectError> {
+        let mut segments = Vec::new();
         for file in list(disk, dir).await? {
             let path = join(dir, &file.name);
             match segment_base(&file.name).filter(|_| !is_directory(&file)) {
                 None => self.foreign.push(path),
                 Some(_) if file.len == 0 => self.empty.push(path),
-                Some(base) => pieces.push(Piece { base, len: file.len, path }),
+                Some(base) => segments.push(SegmentInfo { base, len: file.len, path }),
             }
         }
-        pieces.sort_by_key(|piece| piece.base);
-        Ok(pieces)
+        segments.sort_by_key(|segment| segment.base);
+        Ok(segments)
     }
 
     /// Pairs each configuration file with its `.bak` file, keyed by the path without the `.bak`

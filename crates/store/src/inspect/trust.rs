@@ -78,8 +78,9 @@ impl Trust {
 
     /// Returns the severity of a missing index entry for the record at `at`.
     pub(super) fn index_severity(&self, at: u64, store_time_ms: u64) -> Severity {
-        let vouched = self.page.mark.is_some_and(|mark| mark.is_indexed && at < mark.durable_to);
-        match (vouched, self.unclean) {
+        let checkpointed =
+            self.page.mark.is_some_and(|mark| mark.is_indexed && at < mark.durable_to);
+        match (checkpointed, self.unclean) {
             (true, _) => Severity::Error,
             (false, true) if store_time_ms > self.page.times[2] => Severity::Note,
             _ => Severity::Warning,
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn both_marks_are_read_and_a_changed_page_is_void() {
+    fn both_mark_versions_are_read_and_modification_invalidates_them() {
         let old = Page::read(&page(b"hotfire1", &[700, 3]));
         assert_eq!(old.mark, Some(Mark { durable_to: 700, is_indexed: false }));
         let mut bytes = page(b"hotfire2", &[900, 3, 20_260_101_000_000_000, 7]);
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_mark_a_clean_end_is_trusted_and_an_unclean_one_by_its_times() {
+    fn without_a_mark_trust_depends_on_clean_shutdown_and_timestamps() {
         let page = Page { times: [10_000, 9_000, 0], ..Page::default() };
         let clean = Trust { page, unclean: false };
         assert!(clean.covers(u64::MAX, u64::MAX));

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use message::record::{MAGIC_BLANK, MAGIC_V1, MAGIC_V2, PHYSICAL_OFFSET_AT, RecordError, View};
 use runtime::Disk;
 
-use super::survey::Piece;
+use super::survey::SegmentInfo;
 use super::window::{WINDOW_LEN, Window};
 use crate::layout::BLANK_HEAD_LEN;
 
@@ -65,7 +65,7 @@ pub(super) struct Bad {
 /// An iterator over the records in a sequence of segments.
 pub(super) struct Walk<'a> {
     disk: &'a Disk,
-    pieces: &'a [Piece],
+    segments: &'a [SegmentInfo],
     index: usize,
     window: Option<Window>,
     /// The offset of the next step.
@@ -74,15 +74,16 @@ pub(super) struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// Creates an iterator at `at`, which must be the start of a record or precede all segments.
-    pub(super) fn new(disk: &'a Disk, pieces: &'a [Piece], at: u64) -> Self {
-        let index = pieces.iter().position(|piece| at < piece.end()).unwrap_or(pieces.len());
-        let at = pieces.get(index).map_or(at, |piece| at.max(piece.base));
-        Self { disk, pieces, index, window: None, at }
+    pub(super) fn new(disk: &'a Disk, segments: &'a [SegmentInfo], at: u64) -> Self {
+        let index =
+            segments.iter().position(|segment| at < segment.end()).unwrap_or(segments.len());
+        let at = segments.get(index).map_or(at, |segment| at.max(segment.base));
+        Self { disk, segments, index, window: None, at }
     }
 
     /// Returns the start offset of the first segment.
     pub(super) fn start(&self) -> u64 {
-        self.pieces.first().map_or(0, |piece| piece.base)
+        self.segments.first().map_or(0, |segment| segment.base)
     }
 
     /// Returns the offset of the next step.
@@ -92,18 +93,20 @@ impl<'a> Walk<'a> {
 
     /// Returns the file that contains log offset `at` and the byte position within it.
     pub(super) fn file_of(&self, at: u64) -> (String, u64) {
-        let piece = self.pieces.iter().rfind(|piece| piece.base <= at).or(self.pieces.first());
+        let segment =
+            self.segments.iter().rfind(|segment| segment.base <= at).or(self.segments.first());
         let unknown = || ("commitlog".to_owned(), at);
-        piece.map_or_else(unknown, |piece| (piece.path.clone(), at.saturating_sub(piece.base)))
+        segment
+            .map_or_else(unknown, |segment| (segment.path.clone(), at.saturating_sub(segment.base)))
     }
 
     /// Reads the next item and advances past it.
     pub(super) async fn step(&mut self) -> Step {
-        let pieces = self.pieces;
-        let Some(piece) = pieces.get(self.index) else { return Step::End };
+        let segments = self.segments;
+        let Some(segment) = segments.get(self.index) else { return Step::End };
         let at = self.at;
-        let found = match self.window_of(piece).await {
-            Ok(window) => found_at(window, piece, at),
+        let found = match self.window_of(segment).await {
+            Ok(window) => found_at(window, segment, at),
             Err(error) => Err(error.into()),
         };
         match found {
@@ -112,14 +115,14 @@ impl<'a> Walk<'a> {
                 Step::Record(record)
             }
             Ok(Found::SegmentEnd) => {
-                self.move_to(piece.end());
+                self.move_to(segment.end());
                 Step::Blank
             }
             Err(cause) => {
                 let (next, residue) = self.search(self.at).await;
                 match next {
                     Some(next) => self.move_to(next),
-                    None => self.index = self.pieces.len(),
+                    None => self.index = self.segments.len(),
                 }
                 Step::Bad(Bad { cause, next, residue })
             }
@@ -128,16 +131,16 @@ impl<'a> Walk<'a> {
 
     /// Seeks to `at` and returns the record there.
     pub(super) async fn record_at(&mut self, at: u64) -> Result<Bytes, Cause> {
-        let holds = |piece: &Piece| piece.base <= at && at < piece.end();
-        let pieces = self.pieces;
-        let Some(index) = pieces.iter().position(holds) else { return Err(Cause::Outside) };
+        let holds = |segment: &SegmentInfo| segment.base <= at && at < segment.end();
+        let segments = self.segments;
+        let Some(index) = segments.iter().position(holds) else { return Err(Cause::Outside) };
         if index != self.index {
             self.window = None;
         }
         (self.index, self.at) = (index, at);
-        let piece = &pieces[index];
-        let window = self.window_of(piece).await?;
-        match found_at(window, piece, at)? {
+        let segment = &segments[index];
+        let window = self.window_of(segment).await?;
+        match found_at(window, segment, at)? {
             Found::Record(record) => Ok(record),
             Found::SegmentEnd => Err(Cause::Outside),
         }
@@ -146,20 +149,22 @@ impl<'a> Walk<'a> {
     /// Moves to `at`, which is the start of a record or the end of a segment.
     fn move_to(&mut self, at: u64) {
         self.at = at;
-        while let Some(piece) = self.pieces.get(self.index).filter(|piece| piece.end() <= at) {
+        while let Some(segment) =
+            self.segments.get(self.index).filter(|segment| segment.end() <= at)
+        {
             self.index += 1;
             self.window = None;
-            self.at = self.at.max(piece.end());
+            self.at = self.at.max(segment.end());
         }
-        if let Some(piece) = self.pieces.get(self.index) {
-            self.at = self.at.max(piece.base);
+        if let Some(segment) = self.segments.get(self.index) {
+            self.at = self.at.max(segment.base);
         }
     }
 
-    async fn window_of(&mut self, piece: &Piece) -> io::Result<&mut Window> {
+    async fn window_of(&mut self, segment: &SegmentInfo) -> io::Result<&mut Window> {
         let window = match self.window.take() {
             Some(window) => window,
-            None => Window::open(self.disk, &piece.path).await?,
+            None => Window::open(self.disk, &segment.path).await?,
         };
         Ok(self.window.insert(window))
     }
@@ -168,10 +173,10 @@ impl<'a> Walk<'a> {
     /// or after `from`.
     pub(super) async fn search(&self, from: u64) -> (Option<u64>, Option<u64>) {
         let mut residue = None;
-        for piece in &self.pieces[self.index.min(self.pieces.len())..] {
+        for segment in &self.segments[self.index.min(self.segments.len())..] {
             // Skip a segment that cannot be opened, because none of its records are readable.
-            let Ok(mut window) = Window::open(self.disk, &piece.path).await else { continue };
-            let found = search_piece(&mut window, piece, from, &mut residue);
+            let Ok(mut window) = Window::open(self.disk, &segment.path).await else { continue };
+            let found = search_segment(&mut window, segment, from, &mut residue);
             if found.is_some() {
                 return (found, residue);
             }
@@ -186,12 +191,12 @@ enum Found {
 }
 
 /// Reads the record or end-of-segment marker at log offset `at` in `segment`.
-fn found_at(window: &mut Window, piece: &Piece, at: u64) -> Result<Found, Cause> {
-    let left = piece.end() - at;
+fn found_at(window: &mut Window, segment: &SegmentInfo, at: u64) -> Result<Found, Cause> {
+    let left = segment.end() - at;
     if left < BLANK_HEAD_LEN {
         return Ok(Found::SegmentEnd);
     }
-    let head = window.get(at - piece.base, BLANK_HEAD_LEN)?;
+    let head = window.get(at - segment.base, BLANK_HEAD_LEN)?;
     let (len, magic) = (number(&head, 0), number(&head, 4));
     if magic == MAGIC_BLANK {
         let fits = u64::from(len) == left;
@@ -206,7 +211,7 @@ fn found_at(window: &mut Window, piece: &Piece, at: u64) -> Result<Found, Cause>
     if u64::from(len) > left {
         return Err(RecordError::Short { needed: len as usize, have: left as usize }.into());
     }
-    let record = window.get(at - piece.base, u64::from(len).max(BLANK_HEAD_LEN))?;
+    let record = window.get(at - segment.base, u64::from(len).max(BLANK_HEAD_LEN))?;
     let view = View::parse(&record)?;
     if view.physical_offset.0 != at {
         return Err(Cause::Position(view.physical_offset.0));
@@ -215,17 +220,17 @@ fn found_at(window: &mut Window, piece: &Piece, at: u64) -> Result<Found, Cause>
 }
 
 /// Returns the offset of the first record after `from` in one segment.
-fn search_piece(
+fn search_segment(
     window: &mut Window,
-    piece: &Piece,
+    segment: &SegmentInfo,
     from: u64,
     residue: &mut Option<u64>,
 ) -> Option<u64> {
-    let end = piece.base + window.data_end();
-    let mut at = from.max(piece.base);
+    let end = segment.base + window.data_end();
+    let mut at = from.max(segment.base);
     while at < end {
         // Skip a window that cannot be read.
-        let chunk = window.get(at - piece.base, WINDOW_LEN).unwrap_or_default();
+        let chunk = window.get(at - segment.base, WINDOW_LEN).unwrap_or_default();
         let first = chunk.iter().position(|byte| *byte != 0);
         if let (None, Some(first)) = (&residue, first) {
             *residue = Some(at + first as u64);
@@ -234,7 +239,7 @@ fn search_piece(
             let candidate = at + start as u64;
             let is_record = candidate != from
                 && may_start(&chunk[start..], candidate)
-                && matches!(found_at(window, piece, candidate), Ok(Found::Record(_)));
+                && matches!(found_at(window, segment, candidate), Ok(Found::Record(_)));
             if is_record {
                 return Some(candidate);
             }

@@ -8,7 +8,9 @@ use message::record::{RecordError, View};
 use runtime::Disk;
 
 use crate::clock_steps::ClockSteps;
-use crate::commit_log::{ALLOCATED_MIN, Bad, DOUBT_LEN, Found, Opened, Unsettled, Walk, next_at};
+use crate::commit_log::{
+    ALLOCATED_MIN, BadRecord, Found, Opened, SUSPECT_LEN, UnsyncedTail, Walk, next_at,
+};
 use crate::config::StoreConfig;
 use crate::error::OpenError;
 use crate::layout::{join, segment_name};
@@ -16,12 +18,12 @@ use crate::quarantine::Quarantine;
 use crate::segment_set::{Segment, SegmentSet};
 
 /// What recovery knows about the durability of the log.
-pub(super) struct Doubt {
+pub(super) struct Durability {
     /// The checkpoint covers everything below this offset.
     pub(super) durable_to: u64,
     /// The log is known to extend at least to this offset. An invalid record before it is
     /// corruption, and one after it is a torn tail.
-    pub(super) proven_to: u64,
+    pub(super) known_end: u64,
     /// Whether the previous process ended without a graceful shutdown.
     pub(super) unclean: bool,
 }
@@ -51,7 +53,7 @@ pub(super) async fn open(disk: &Disk, directory: &str) -> Result<SegmentSet, Ope
 /// # Errors
 /// Returns an error if the start of a segment cannot be read. Such a segment must not be
 /// treated as empty.
-pub(super) fn proven_without_checkpoint(
+pub(super) fn known_end_without_checkpoint(
     segments: &SegmentSet,
     unclean: bool,
 ) -> Result<u64, OpenError> {
@@ -60,7 +62,7 @@ pub(super) fn proven_without_checkpoint(
         match next_at(segment, segment.base) {
             Ok(Found::Record(_)) if slack == 0 => return Ok(segment.base),
             Ok(Found::Record(_)) => slack -= 1,
-            Err(Bad::Disk(error)) => return Err(unread(segments, segment.base, error)),
+            Err(BadRecord::Disk(error)) => return Err(unread(segments, segment.base, error)),
             Ok(Found::SegmentEnd) | Err(_) => {}
         }
     }
@@ -81,25 +83,25 @@ fn unread(segments: &SegmentSet, offset: u64, source: io::Error) -> OpenError {
 /// ranges.
 pub(super) fn find_end(
     segments: &SegmentSet,
-    doubt: &Doubt,
+    durability: &Durability,
     quarantine: &Quarantine,
     range: Range<u64>,
     seen: impl FnMut(&View<'_>),
 ) -> Result<End, OpenError> {
-    check_chain(segments, doubt, quarantine)?;
+    check_chain(segments, durability, quarantine)?;
     let last = segments.last().map_or(0, |segment| segment.end());
-    if last < doubt.durable_to {
+    if last < durability.durable_to {
         let cause = "the newest segments are missing".to_owned();
-        return Err(OpenError::damaged(last, doubt.durable_to, cause));
+        return Err(OpenError::damaged(last, durability.durable_to, cause));
     }
     let (from, limit) = (range.start, range.end);
-    let end = walk(segments, doubt, quarantine, range, seen)?;
+    let end = walk(segments, durability, quarantine, range, seen)?;
     if end.offset > limit {
         let cause = "no record begins where the log is to be cut".to_owned();
-        return Err(OpenError::damaged(limit, doubt.durable_to, cause));
+        return Err(OpenError::damaged(limit, durability.durable_to, cause));
     }
-    if end.offset < doubt.durable_to {
-        return Err(OpenError::damaged(end.offset, doubt.durable_to, end.cause));
+    if end.offset < durability.durable_to {
+        return Err(OpenError::damaged(end.offset, durability.durable_to, end.cause));
     }
     let first = segments.first().map_or(0, |segment| segment.base);
     quarantine.keep_within(first..end.offset);
@@ -115,21 +117,21 @@ pub(super) fn find_end(
 
 /// Durably truncates the log at `end`. The records before `end` are made durable now or, if there
 /// are more than `settle_len_max` bytes, later by the flush task.
-pub(super) async fn settle(
+pub(super) async fn truncate_and_sync(
     disk: &Disk,
     config: &StoreConfig,
     segments: SegmentSet,
-    (doubt, end): (&Doubt, &End),
+    (durability, end): (&Durability, &End),
     quarantine: Quarantine,
 ) -> Result<Opened, OpenError> {
     let directory = segments.directory().to_owned();
     let failed = |error| OpenError::disk(&directory, error);
-    let from = doubt.durable_to.min(end.offset);
+    let from = durability.durable_to.min(end.offset);
     let tail = match segments.find(end.offset) {
         Some(tail) => {
             cut(disk, &segments, &tail, end).await.map_err(failed)?;
             make_room(&tail, end.offset).await.map_err(failed)?;
-            clear(&tail, end.offset, doubt).await.map_err(failed)?;
+            clear(&tail, end.offset, durability).await.map_err(failed)?;
             tail
         }
         // A new segment is guaranteed to be zero-filled. Checking all of it would take seconds.
@@ -139,22 +141,22 @@ pub(super) async fn settle(
             created.map_err(|error| failed(error.into()))?
         }
     };
-    let unsettled = Unsettled { from, to: end.offset, in_doubt: doubt.unclean };
+    let unsynced_tail = UnsyncedTail { from, to: end.offset, in_doubt: durability.unclean };
     let mut opened = Opened {
         segments,
         segment: tail,
         end: end.offset,
         flushed: end.offset,
         shown: end.offset,
-        unsettled: None,
+        unsynced_tail: None,
         quarantine,
         clock_steps: ClockSteps::default(),
     };
-    if end.offset - unsettled.from > config.settle_len_max {
-        opened.flushed = unsettled.from;
-        opened.unsettled = Some(unsettled);
+    if end.offset - unsynced_tail.from > config.settle_len_max {
+        opened.flushed = unsynced_tail.from;
+        opened.unsynced_tail = Some(unsynced_tail);
     } else {
-        unsettled.settle(&opened.segments).await.map_err(failed)?;
+        unsynced_tail.make_durable(&opened.segments).await.map_err(failed)?;
     }
     Ok(opened)
 }
@@ -174,12 +176,12 @@ async fn make_room(tail: &Segment, end: u64) -> io::Result<()> {
 
 /// Durably zeroes everything after `end` before the first append, so that stale bytes can never be
 /// mistaken for a record.
-async fn clear(tail: &Segment, end: u64, doubt: &Doubt) -> io::Result<()> {
-    if !doubt.unclean && end == doubt.durable_to {
+async fn clear(tail: &Segment, end: u64, durability: &Durability) -> io::Result<()> {
+    if !durability.unclean && end == durability.durable_to {
         // After a graceful shutdown, nothing was written beyond the checkpoint.
         return Ok(());
     }
-    let in_doubt = if doubt.unclean { end + DOUBT_LEN } else { end };
+    let in_doubt = if durability.unclean { end + SUSPECT_LEN } else { end };
     let written_to = (tail.base + tail.file.data_end()?).max(end).min(tail.end());
     tail.file.allocate(written_to - tail.base).await?;
     if tail.zero(end..written_to, in_doubt)? {
@@ -193,7 +195,7 @@ async fn clear(tail: &Segment, end: u64, doubt: &Doubt) -> io::Result<()> {
 /// quarantined. Any other gap or overlap is an error, and nothing is changed.
 fn check_chain(
     segments: &SegmentSet,
-    doubt: &Doubt,
+    durability: &Durability,
     quarantine: &Quarantine,
 ) -> Result<(), OpenError> {
     for pair in segments.all().windows(2) {
@@ -201,9 +203,9 @@ fn check_chain(
         if end == next || quarantine.end_of(end).is_some_and(|to| to >= next) {
             continue;
         }
-        if end > next || next > doubt.proven_to {
+        if end > next || next > durability.known_end {
             let cause = format!("no segment starts here; the next one starts at {next}");
-            return Err(OpenError::damaged(end, doubt.durable_to, cause));
+            return Err(OpenError::damaged(end, durability.durable_to, cause));
         }
         quarantine.add(end, next, "the segment is missing");
     }
@@ -213,7 +215,7 @@ fn check_chain(
 /// Scans the records in `range`. A failed read is an error, not the end of the log.
 fn walk(
     segments: &SegmentSet,
-    doubt: &Doubt,
+    durability: &Durability,
     quarantine: &Quarantine,
     range: Range<u64>,
     mut seen: impl FnMut(&View<'_>),
@@ -227,12 +229,12 @@ fn walk(
             Ok(None) => {
                 return Ok(End { offset, cause: "no segment follows".into(), is_plain: true });
             }
-            Err(Bad::Disk(error)) => return Err(unread(segments, offset, error)),
-            Err(bad) if offset < doubt.proven_to => walk
-                .pass(&bad, doubt.proven_to)
+            Err(BadRecord::Disk(error)) => return Err(unread(segments, offset, error)),
+            Err(bad) if offset < durability.known_end => walk
+                .pass(&bad, durability.known_end)
                 .map_err(|error| unread(segments, offset + 1, error))?,
             Err(bad) => {
-                let is_plain = matches!(bad, Bad::Record(RecordError::Magic(0)));
+                let is_plain = matches!(bad, BadRecord::Record(RecordError::Magic(0)));
                 return Ok(End { offset, cause: bad.to_string(), is_plain });
             }
         }

@@ -7,7 +7,7 @@
 use runtime::{Disk, EntryKind};
 
 use crate::checkpoint::{Checkpoint, Times};
-use crate::commit_log::{Bad, Found, next_at};
+use crate::commit_log::{BadRecord, Found, next_at};
 use crate::consume_queue::Queues;
 use crate::error::OpenError;
 use crate::layout::{Layout, segment_base};
@@ -56,7 +56,7 @@ pub(super) async fn refuse_empty_log(
     }
     for segment in segments.all() {
         match next_at(&segment, segment.base) {
-            Ok(Found::Record(_)) | Err(Bad::Disk(_)) => return Ok(()),
+            Ok(Found::Record(_)) | Err(BadRecord::Disk(_)) => return Ok(()),
             Ok(Found::SegmentEnd) | Err(_) => {}
         }
     }

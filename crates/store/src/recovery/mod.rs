@@ -20,9 +20,9 @@ use runtime::{Clock, Disk};
 
 use crate::checkpoint::{Checkpoint, IndexMark, Times};
 use crate::clock_steps::ClockSteps;
-use crate::commit_log::{CommitLog, record_at, takes_place};
+use crate::commit_log::{CommitLog, has_queue_offset, record_at};
 use crate::config::{Copies, StoreConfig};
-use crate::consume_queue::{Moment, Queues};
+use crate::consume_queue::{EndsStamp, Queues};
 use crate::delay::{self, EverDelayed, Saver};
 use crate::deleted::{Deleted, Deleter};
 use crate::dispatch::{Dispatcher, Snapshot};
@@ -39,7 +39,7 @@ pub(crate) use plan::Plan;
 use progress::Progress;
 
 /// The inputs of recovery.
-pub(crate) struct Ground {
+pub(crate) struct RecoveryContext {
     pub(crate) disk: Disk,
     pub(crate) clock: Clock,
     pub(crate) layout: Layout,
@@ -56,7 +56,7 @@ pub(crate) struct Recovered {
     pub(crate) deleter: Arc<Deleter>,
     pub(crate) dispatcher: Dispatcher,
     /// The log offset up to which the log and the queues are checkpointed.
-    pub(crate) vouched: u64,
+    pub(crate) checkpointed: u64,
 }
 
 /// Recovers the store so that it can accept messages. The caller must hold the store's lock.
@@ -76,8 +76,8 @@ pub(crate) struct Recovered {
 /// The scanned records, and any that the index lacks, are dispatched in the background by the
 /// regular dispatch task. Until it catches up, the queues know that they have more messages than
 /// are visible.
-pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
-    let Ground { disk, clock, layout, config } = ground;
+pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, OpenError> {
+    let RecoveryContext { disk, clock, layout, config } = context;
     // Also check the default abort path, which RocketMQ 4.9 uses regardless of configuration.
     let plan = Plan::read(disk, layout).await?;
     let unclean = plan.is_some()
@@ -98,38 +98,39 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     if let Some(Plan::BeginAt(at)) = plan {
         plan::begin_at(disk, config, &segments, at).await?;
     }
-    let proven_to = match checkpoint {
+    let known_end = match checkpoint {
         Some(checkpoint) => checkpoint.durable_to,
-        None => log::proven_without_checkpoint(&segments, unclean)?,
+        None => log::known_end_without_checkpoint(&segments, unclean)?,
     };
-    let doubt = log::Doubt { durable_to, proven_to, unclean };
+    let durability = log::Durability { durable_to, known_end, unclean };
     let quarantine = Quarantine::open(disk, clock.clone(), layout.quarantine()).await;
     let quarantine = quarantine.map_err(|error| OpenError::disk(&layout.quarantine(), error))?;
     let first = segments.first().map_or(0, |first| first.base);
-    let vouched = durable_to.max(first);
+    let checkpointed = durable_to.max(first);
 
     let queues = queues::open(disk, layout, config).await?;
     if unclean {
-        queues.doubt_all();
+        queues.require_full_sync();
     }
     let emptied = restore::empty_listed(&queues, disk, layout).await;
     let emptied = emptied.map_err(|error| OpenError::disk(&layout.rebuild_queues(), error))?;
     let deleted = Deleted::read(disk, &layout.deleted()).await;
     let deleted = deleted.map_err(|error| OpenError::disk(&layout.deleted(), error))?;
-    queues::leave_out(&queues, &deleted, |queue| queue.is_bare()).await?;
+    queues::remove_deleted(&queues, &deleted, |queue| queue.has_no_files()).await?;
     if checkpoint.is_none() {
         refuse_empty_log(disk, layout, (&segments, &queues, &times)).await?;
     }
-    let moment = checkpoint.filter(|_| !unclean && !emptied).map(|vouched| Moment {
-        durable_to: vouched.durable_to,
-        queue_entries: vouched.queue_entries,
+    let stamp = checkpoint.filter(|_| !unclean && !emptied).map(|checkpointed| EndsStamp {
+        durable_to: checkpointed.durable_to,
+        queue_entries: checkpointed.queue_entries,
         log_first: first,
     });
-    let whole = queues::take_over(disk, layout, &queues, moment).await?
-        || queues::cut(&queues, &queues::Beneath::new(&segments, &quarantine, vouched)).await?;
+    let whole = queues::restore_offsets(disk, layout, &queues, stamp).await?
+        || queues::cut(&queues, &queues::LogView::new(&segments, &quarantine, checkpointed))
+            .await?;
     // Repeat this for all queues, including those whose files reappeared after a power loss and
     // have just been truncated.
-    queues::leave_out(&queues, &deleted, |_| true).await?;
+    queues::remove_deleted(&queues, &deleted, |_| true).await?;
     let mut queue_entries = 0;
     for queue in queues.all() {
         queue_entries += queue.end();
@@ -138,18 +139,20 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     // After a truncation, the checkpoint's entry count does not apply and cannot be compared.
     let is_whole = |page: Checkpoint| is_cut || page.queue_entries == queue_entries;
     let whole = whole && !emptied && checkpoint.is_some_and(is_whole);
-    let filled_to = if whole { vouched } else { first };
+    let filled_to = if whole { checkpointed } else { first };
 
     let limit = if let Some(Plan::CutTo(to)) = plan { to } else { u64::MAX };
-    let end = walk(ground, &segments, (&doubt, &quarantine), filled_to..limit, &queues).await?;
-    note_damaged(&segments, &quarantine, &queues);
-    let mut opened = log::settle(disk, config, segments, (&doubt, &end), quarantine).await?;
+    let end =
+        walk(context, &segments, (&durability, &quarantine), filled_to..limit, &queues).await?;
+    reserve_corrupt_offsets(&segments, &quarantine, &queues);
+    let mut opened =
+        log::truncate_and_sync(disk, config, segments, (&durability, &end), quarantine).await?;
     let clock_steps = ClockSteps::open(disk, layout.clock_steps()).await;
     opened.clock_steps =
         clock_steps.map_err(|error| OpenError::disk(&layout.clock_steps(), error))?;
     let end = end.offset;
-    opened.shown = vouched.min(end);
-    let claim = index::Claim {
+    opened.shown = checkpointed.min(end);
+    let info = index::RecoveryInfo {
         checkpoint: checkpoint.as_ref(),
         index_timestamp: times.index,
         is_cut,
@@ -157,7 +160,7 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
         log: &opened.segments,
         end,
     };
-    let found = index::open((disk, clock), layout.index(), config, &claim).await;
+    let found = index::open((disk, clock), layout.index(), config, &info).await;
     let (index, indexed) = found.map_err(|error| OpenError::disk(&layout.index(), error))?;
     let from = filled_to.min(indexed);
     let directory = layout.delays();
@@ -174,7 +177,13 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     );
     let delays = delays.await.map_err(|error| OpenError::disk(&directory, error))?;
     let from = from.min(delays.index.from());
-    tracing::info!(unclean, vouched, from, end, "the log is recovered; dispatching from there");
+    tracing::info!(
+        unclean,
+        checkpointed,
+        from,
+        end,
+        "the log is recovered; dispatching from there"
+    );
 
     let log = Arc::new(CommitLog::new(disk.clone(), clock.clone(), config.clone(), opened));
     let queues = Arc::new(queues);
@@ -187,7 +196,7 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
             index: IndexMark { timestamp: times.index, ..IndexMark::default() },
             store_timestamp,
         };
-        leave_mark(disk, layout, &mark).await?;
+        write_initial_checkpoint(disk, layout, &mark).await?;
     }
     let index = Arc::new(index);
     // The previous record's store time is known only if dispatch resumes exactly at the checkpoint.
@@ -207,14 +216,14 @@ pub(crate) async fn recover(ground: &Ground) -> Result<Recovered, OpenError> {
     let shared = (queues.clone(), index.clone(), deleter.clone());
     let dispatcher = Dispatcher::new(log.clone(), shared, delay, at);
 
-    raise_abort(disk, layout).await?;
+    create_abort_file(disk, layout).await?;
     if plan.is_some() {
         Plan::done(disk, layout).await?;
     }
     // After a truncation, subtract 1 to force a checkpoint, so that the rebuilt index becomes
     // durable even if nothing is appended.
-    let vouched = filled_to.saturating_sub(u64::from(is_cut));
-    Ok(Recovered { log, queues, index, delays, deleter, dispatcher, vouched })
+    let checkpointed = filled_to.saturating_sub(u64::from(is_cut));
+    Ok(Recovered { log, queues, index, delays, deleter, dispatcher, checkpointed })
 }
 
 /// Returns the kinds of delayed messages that the store has ever contained.
@@ -227,22 +236,22 @@ fn ever_delayed(queues: &Queues) -> EverDelayed {
 /// Scans `range` of the log, or up to the log's end, and records each message's offset in its
 /// queue. Corrupt ranges are persisted before anything is truncated or checkpointed.
 async fn walk(
-    ground: &Ground,
+    context: &RecoveryContext,
     segments: &SegmentSet,
-    (doubt, quarantine): (&log::Doubt, &Quarantine),
+    (durability, quarantine): (&log::Durability, &Quarantine),
     range: Range<u64>,
     queues: &Queues,
 ) -> Result<log::End, OpenError> {
     let files_end = segments.last().map_or(0, |last| last.end());
     let mut progress =
-        Progress::begin(&ground.clock, &ground.config.recovery, range.start..files_end);
-    let place = |record: &View<'_>| {
+        Progress::begin(&context.clock, &context.config.recovery, range.start..files_end);
+    let on_record = |record: &View<'_>| {
         progress.at(record.physical_offset.0);
-        note_place(queues, record);
+        note_queue_offset(queues, record);
     };
-    let end = log::find_end(segments, doubt, quarantine, range, place)?;
-    let noted = quarantine.write(&ground.disk).await;
-    noted.map_err(|error| OpenError::disk(&ground.layout.quarantine(), error))?;
+    let end = log::find_end(segments, durability, quarantine, range, on_record)?;
+    let noted = quarantine.write(&context.disk).await;
+    noted.map_err(|error| OpenError::disk(&context.layout.quarantine(), error))?;
     Ok(end)
 }
 
@@ -250,13 +259,13 @@ async fn walk(
 /// if the last message of a queue is corrupted before its entry is written and the broker is then
 /// killed. A consumer that had consumed that message would skip the next one if it got the same
 /// offset.
-fn note_damaged(segments: &SegmentSet, quarantine: &Quarantine, queues: &Queues) {
+fn reserve_corrupt_offsets(segments: &SegmentSet, quarantine: &Quarantine, queues: &Queues) {
     for range in quarantine.all() {
         let record = segments.find(range.from).map(|segment| record_at(&segment, range.from));
         let Some(Ok(record)) = record else { continue };
         // The checksum only covers the body, so the header of a corrupt record may still be intact.
         match View::parse(&record) {
-            Ok(view) if view.physical_offset.0 == range.from => note_place(queues, &view),
+            Ok(view) if view.physical_offset.0 == range.from => note_queue_offset(queues, &view),
             _ => {}
         }
     }
@@ -264,15 +273,19 @@ fn note_damaged(segments: &SegmentSet, quarantine: &Quarantine, queues: &Queues)
 
 /// Writes a hotfire checkpoint to a store that has no usable one. From then on, a missing
 /// checkpoint means that it was lost, not that the store is new.
-async fn leave_mark(disk: &Disk, layout: &Layout, mark: &Checkpoint) -> Result<(), OpenError> {
+async fn write_initial_checkpoint(
+    disk: &Disk,
+    layout: &Layout,
+    mark: &Checkpoint,
+) -> Result<(), OpenError> {
     let path = layout.checkpoint();
     let left = disk.replace(&path, &mark.encode()).await;
     left.map_err(|error| OpenError::disk(&path, error))
 }
 
 /// Advances the next offset of the record's queue past the record.
-fn note_place(queues: &Queues, record: &View<'_>) {
-    if !takes_place(record.sys_flag) {
+fn note_queue_offset(queues: &Queues, record: &View<'_>) {
+    if !has_queue_offset(record.sys_flag) {
         return;
     }
     let queue = queues.get(record.topic, record.queue_id);
@@ -290,7 +303,7 @@ async fn create_parent(disk: &Disk, layout: &Layout, path: &str) -> Result<(), O
     disk.create_dir(directory).await.map_err(|error| OpenError::disk(directory, error))
 }
 
-async fn raise_abort(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
+async fn create_abort_file(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
     let path = layout.abort();
     create_parent(disk, layout, &path).await?;
     let raise = async {

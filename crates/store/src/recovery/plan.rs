@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_reads_back_and_a_torn_one_is_none() {
+    fn plan_round_trips_and_a_torn_one_is_rejected() {
         for plan in [Plan::CutTo(0), Plan::BeginAt(1 << 40)] {
             let text = plan.encode();
             assert_eq!(Plan::decode(text.as_bytes()), Some(plan));

@@ -20,7 +20,7 @@ pub(super) struct Progress<'a> {
     /// The end of the last segment, which is an upper bound on the end of the log.
     to: u64,
     begun: Monotonic,
-    told: Monotonic,
+    logged_at: Monotonic,
     /// The offset at which the next progress update is due.
     look_at: u64,
 }
@@ -33,10 +33,10 @@ impl<'a> Progress<'a> {
         Range { start: from, end: to }: Range<u64>,
     ) -> Self {
         let now = clock.monotonic();
-        watch.tell(0, to.saturating_sub(from));
+        watch.report(0, to.saturating_sub(from));
         let mb_max = to.saturating_sub(from) / 1_000_000;
         tracing::info!(from, mb_max, "reading the CommitLog from where the checkpoint ends");
-        Self { clock, watch, from, to, begun: now, told: now, look_at: from + LOOK_LEN }
+        Self { clock, watch, from, to, begun: now, logged_at: now, look_at: from + LOOK_LEN }
     }
 
     /// Records that the scan has reached `offset`.
@@ -45,18 +45,19 @@ impl<'a> Progress<'a> {
             return;
         }
         self.look_at = offset + LOOK_LEN;
-        self.watch.tell(offset - self.from, self.to.saturating_sub(self.from));
+        self.watch.report(offset - self.from, self.to.saturating_sub(self.from));
         let now = self.clock.monotonic();
-        if !self.watch.is_watched() && now.since(self.told) >= PAUSE {
-            self.told = now;
-            let (percent, mb_per_s) = figures(self.from..self.to, offset, now.since(self.begun));
+        if !self.watch.is_watched() && now.since(self.logged_at) >= PAUSE {
+            self.logged_at = now;
+            let (percent, mb_per_s) =
+                percent_and_speed(self.from..self.to, offset, now.since(self.begun));
             tracing::info!(offset, percent, mb_per_s, "still reading the CommitLog");
         }
     }
 }
 
 /// Returns the percentage of `all` that has been read and the speed in MB/s.
-fn figures(all: Range<u64>, at: u64, took: Duration) -> (u64, u64) {
+fn percent_and_speed(all: Range<u64>, at: u64, took: Duration) -> (u64, u64) {
     let (len, read) = (all.end.saturating_sub(all.start), at.saturating_sub(all.start));
     let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).max(1);
     ((read.saturating_mul(100) / len.max(1)).min(100), read / micros)
@@ -67,11 +68,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percent_and_speed_are_of_what_is_read_since_the_beginning() {
+    fn percent_and_speed_are_relative_to_the_scan_start() {
         let gigabyte = 1_000_000_000;
         let took = Duration::from_secs(2);
-        assert_eq!(figures(7..7 + 4 * gigabyte, 7 + gigabyte, took), (25, 500));
-        assert_eq!(figures(7..7, 7, Duration::ZERO), (0, 0));
-        assert_eq!(figures(0..10, 20, took).0, 100);
+        assert_eq!(percent_and_speed(7..7 + 4 * gigabyte, 7 + gigabyte, took), (25, 500));
+        assert_eq!(percent_and_speed(7..7, 7, Duration::ZERO), (0, 0));
+        assert_eq!(percent_and_speed(0..10, 20, took).0, 100);
     }
 }

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use message::record::View;
 use runtime::{Disk, Entry as Found, EntryKind};
 
-use crate::commit_log::{Bad, Walk, record_at};
+use crate::commit_log::{BadRecord, Walk, record_at};
+use crate::concurrent::run_all;
 use crate::config::StoreConfig;
-use crate::consume_queue::{Entry, Moment, Queue, Queues, Span, take_over_ends};
-use crate::crowd::all_of;
+use crate::consume_queue::{EndsStamp, Entry, Queue, Queues, Span, restore_ends};
 use crate::deleted::Deleted;
 use crate::error::OpenError;
 use crate::layout::{ENTRY_LEN, Layout, join, segment_base};
@@ -88,7 +88,7 @@ impl<'a> Name<'a> {
 
 /// Removes the messages of deleted topics from the queues for which `now` returns true. This also
 /// completes a deletion that a crash interrupted.
-pub(super) async fn leave_out(
+pub(super) async fn remove_deleted(
     queues: &Queues,
     deleted: &Deleted,
     now: impl Fn(&Queue) -> bool,
@@ -112,36 +112,36 @@ pub(super) async fn leave_out(
 
 /// Restores the queues' offsets from the file written by a graceful shutdown, if it matches
 /// `stamp`. No queue file is read in that case. Returns true if the offsets were restored.
-pub(super) async fn take_over(
+pub(super) async fn restore_offsets(
     disk: &Disk,
     layout: &Layout,
     queues: &Queues,
-    moment: Option<Moment>,
+    stamp: Option<EndsStamp>,
 ) -> Result<bool, OpenError> {
-    let Some(moment) = moment else { return Ok(false) };
+    let Some(stamp) = stamp else { return Ok(false) };
     let path = layout.queue_ends();
     match disk.read(&path).await {
-        Ok(bytes) => Ok(take_over_ends(&bytes, queues, &moment)),
+        Ok(bytes) => Ok(restore_ends(&bytes, queues, &stamp)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(OpenError::disk(&path, error)),
     }
 }
 
 /// The log against which queue entries are validated.
-pub(super) struct Beneath<'a> {
+pub(super) struct LogView<'a> {
     /// The log's segments, before truncation.
     pub(super) log: &'a SegmentSet,
     /// Receives the corrupt ranges that validation finds.
     pub(super) quarantine: &'a Quarantine,
     /// The checkpoint covers everything below this offset.
-    pub(super) vouched: u64,
+    pub(super) checkpointed: u64,
     /// For each segment, the offset up to which it has been scanned for corruption.
     examined: Mutex<BTreeMap<u64, u64>>,
 }
 
-impl<'a> Beneath<'a> {
-    pub(super) fn new(log: &'a SegmentSet, quarantine: &'a Quarantine, vouched: u64) -> Self {
-        Self { log, quarantine, vouched, examined: Mutex::default() }
+impl<'a> LogView<'a> {
+    pub(super) fn new(log: &'a SegmentSet, quarantine: &'a Quarantine, checkpointed: u64) -> Self {
+        Self { log, quarantine, checkpointed, examined: Mutex::default() }
     }
 
     /// Returns true if the log is corrupt at the checkpointed `offset`, in which case an entry that
@@ -156,8 +156,8 @@ impl<'a> Beneath<'a> {
             match walk.next() {
                 Ok(Some(_)) => {}
                 Ok(None) => break,
-                Err(Bad::Disk(error)) => return Err(error),
-                Err(bad) => walk.pass(&bad, self.vouched.min(segment.end()))?,
+                Err(BadRecord::Disk(error)) => return Err(error),
+                Err(bad) => walk.pass(&bad, self.checkpointed.min(segment.end()))?,
             }
             *at = walk.at;
         }
@@ -167,23 +167,23 @@ impl<'a> Beneath<'a> {
 
 /// Truncates every queue to the entries of checkpointed records. Returns true if all those entries
 /// were valid. Otherwise the queues must be rebuilt from the start of the log.
-pub(super) async fn cut(queues: &Queues, beneath: &Beneath<'_>) -> Result<bool, OpenError> {
-    let sound = &AtomicBool::new(true);
+pub(super) async fn cut(queues: &Queues, log_view: &LogView<'_>) -> Result<bool, OpenError> {
+    let valid = &AtomicBool::new(true);
     let cut = |queue: Arc<Queue>| async move {
-        let is_sound = cut_one(queues, &queue, beneath).await;
-        let is_sound = is_sound.map_err(|error| OpenError::disk(&queue.directory(), error))?;
-        sound.fetch_and(is_sound, Ordering::Relaxed);
+        let is_valid = cut_one(queues, &queue, log_view).await;
+        let is_valid = is_valid.map_err(|error| OpenError::disk(&queue.directory(), error))?;
+        valid.fetch_and(is_valid, Ordering::Relaxed);
         Ok(())
     };
-    all_of(queues.all().into_iter().map(cut)).await?;
-    Ok(sound.load(Ordering::Relaxed))
+    run_all(queues.all().into_iter().map(cut)).await?;
+    Ok(valid.load(Ordering::Relaxed))
 }
 
-async fn cut_one(queues: &Queues, queue: &Arc<Queue>, beneath: &Beneath<'_>) -> io::Result<bool> {
-    drop_misfits(queue).await?;
-    let scanned = vouched_end(queue, beneath.vouched).await?;
+async fn cut_one(queues: &Queues, queue: &Arc<Queue>, log_view: &LogView<'_>) -> io::Result<bool> {
+    remove_misaligned_files(queue).await?;
+    let scanned = checkpointed_end(queue, log_view.checkpointed).await?;
     let end = match scanned {
-        Some(scanned) => matching_end(queue, beneath, scanned).await?,
+        Some(scanned) => matching_end(queue, log_view, scanned).await?,
         None => None,
     };
     let Some(end) = end else {
@@ -195,7 +195,7 @@ async fn cut_one(queues: &Queues, queue: &Arc<Queue>, beneath: &Beneath<'_>) -> 
         None => (end * ENTRY_LEN, false),
     };
     queue.remove_from(later).await?;
-    queue.recovered(first_message(queue, beneath.log, end).await?, end, zeroed);
+    queue.recovered(first_message(queue, log_view.log, end).await?, end, zeroed);
     if zeroed {
         queues.note_dirty(queue);
     }
@@ -204,7 +204,7 @@ async fn cut_one(queues: &Queues, queue: &Arc<Queue>, beneath: &Beneath<'_>) -> 
 
 /// Removes the first file that is not contiguous with its predecessor or not aligned to whole
 /// entries, and all later files.
-async fn drop_misfits(queue: &Queue) -> io::Result<()> {
+async fn remove_misaligned_files(queue: &Queue) -> io::Result<()> {
     let mut expected = None;
     for file in queue.spans() {
         let fits = file.len.is_multiple_of(ENTRY_LEN) && file.base.is_multiple_of(ENTRY_LEN);
@@ -223,12 +223,12 @@ async fn drop_misfits(queue: &Queue) -> io::Result<()> {
 /// Checkpointed entries are durable and in log order. They are followed only by zeros or by entries
 /// of later records, because every startup zeroes the rest. A binary search therefore finds the
 /// end.
-async fn vouched_end(queue: &Queue, vouched: u64) -> io::Result<Option<u64>> {
+async fn checkpointed_end(queue: &Queue, checkpointed: u64) -> io::Result<Option<u64>> {
     let spans = queue.spans();
     let (mut low, mut high) = (0, spans.len());
     while low < high {
         let middle = low.midpoint(high);
-        if is_vouched(queue, spans[middle].first(), vouched).await? {
+        if is_checkpointed(queue, spans[middle].first(), checkpointed).await? {
             low = middle + 1;
         } else {
             high = middle;
@@ -237,10 +237,10 @@ async fn vouched_end(queue: &Queue, vouched: u64) -> io::Result<Option<u64>> {
     let Some(file) = low.checked_sub(1).map(|last| spans[last]) else { return Ok(None) };
     // Search only the part of the file that has data. Reading a hole allocates a page of memory,
     // which would happen at every search step in each of 100,000 queues.
-    let (mut low, mut high) = (file.first() + 1, queue.data_behind(file).await?);
+    let (mut low, mut high) = (file.first() + 1, queue.data_end_offset(file).await?);
     while low < high {
         let middle = low.midpoint(high);
-        if is_vouched(queue, middle, vouched).await? {
+        if is_checkpointed(queue, middle, checkpointed).await? {
             low = middle + 1;
         } else {
             high = middle;
@@ -250,9 +250,9 @@ async fn vouched_end(queue: &Queue, vouched: u64) -> io::Result<Option<u64>> {
 }
 
 /// Returns true if there is an entry at `at` and the checkpoint covers it.
-async fn is_vouched(queue: &Queue, at: u64, vouched: u64) -> io::Result<bool> {
+async fn is_checkpointed(queue: &Queue, at: u64, checkpointed: u64) -> io::Result<bool> {
     let entry = queue.entry(at).await?;
-    Ok(entry.is_some_and(|entry| entry.is_filler() || entry.end() <= vouched))
+    Ok(entry.is_some_and(|entry| entry.is_filler() || entry.end() <= checkpointed))
 }
 
 /// Returns `end`, or the offset of the first missing or out-of-order entry among the last
@@ -274,12 +274,12 @@ async fn in_order(queue: &Queue, first: u64, end: u64) -> io::Result<u64> {
     Ok(at)
 }
 
-/// Returns the offset after the last entry before `end` that [`matches`] its record.
-async fn matching_end(queue: &Queue, beneath: &Beneath<'_>, end: u64) -> io::Result<Option<u64>> {
+/// Returns the offset after the last entry before `end` that [`matches()`] its record.
+async fn matching_end(queue: &Queue, log_view: &LogView<'_>, end: u64) -> io::Result<Option<u64>> {
     let Some(first) = queue.spans().first().copied() else { return Ok(None) };
     let mut end = end;
     while end > first.first() {
-        if matches(queue, beneath, end - 1).await? {
+        if matches(queue, log_view, end - 1).await? {
             return Ok(Some(end));
         }
         let queue_id = queue.queue_id();
@@ -294,24 +294,24 @@ async fn matching_end(queue: &Queue, beneath: &Beneath<'_>, end: u64) -> io::Res
 ///
 /// An entry for a corrupt record must be kept. A consumer group may have committed an offset past
 /// it, and would skip the next message if that message reused the queue offset.
-async fn matches(queue: &Queue, beneath: &Beneath<'_>, at: u64) -> io::Result<bool> {
+async fn matches(queue: &Queue, log_view: &LogView<'_>, at: u64) -> io::Result<bool> {
     let Some(entry) = queue.entry(at).await? else { return Ok(false) };
-    let log = beneath.log;
+    let log = log_view.log;
     let first = log.first().map_or(0, |segment| segment.base);
     if entry.is_filler() || entry.physical < first {
         return Ok(true);
     }
     // The entry is in the checkpointed range but points beyond the checkpoint, so it is corrupt and
     // must be rebuilt from the log.
-    if entry.end() > beneath.vouched {
+    if entry.end() > log_view.checkpointed {
         return Ok(false);
     }
     let Some(segment) = log.find(entry.physical) else { return Ok(true) };
     let record = match record_at(&segment, entry.physical) {
         Ok(record) => record,
         // A read error proves nothing and must not cause checkpointed entries to be truncated.
-        Err(Bad::Disk(error)) => return Err(error),
-        Err(_) => return beneath.is_damaged(entry.physical),
+        Err(BadRecord::Disk(error)) => return Err(error),
+        Err(_) => return log_view.is_damaged(entry.physical),
     };
     let is_its_own = View::parse(&record).is_ok_and(|record| {
         record.queue_offset.0 == at
@@ -319,7 +319,7 @@ async fn matches(queue: &Queue, beneath: &Beneath<'_>, at: u64) -> io::Result<bo
             && record.topic == queue.topic()
             && record.store_size == entry.len
     });
-    Ok(is_its_own || beneath.is_damaged(entry.physical)?)
+    Ok(is_its_own || log_view.is_damaged(entry.physical)?)
 }
 
 /// Returns the first queue offset before `end` whose record is still in the log, or `end` if there

@@ -4,7 +4,7 @@ use message::PhysicalOffset;
 use sim::World;
 use store::{AppendError, Appended, FlushMode, Store, StoreConfig};
 
-use crate::ground::{append_plain as append, open, pooled, read_all, small};
+use crate::harness::{append_plain as append, open, pooled, read_all, small};
 
 const SEGMENT: u64 = 64 << 10;
 /// The number of bytes that stay free after every record, for the blank marker.
@@ -18,7 +18,7 @@ fn configs() -> [StoreConfig; 3] {
 /// Appends a message whose record has exactly `len` bytes.
 async fn record(store: &Store, len: u64) -> Result<Appended, AppendError> {
     let queue = store.queue("Orders", 0);
-    let around = store.appender().append(&crate::ground::message(&queue, b"", &[b"TAGS\x01TagA"]));
+    let around = store.appender().append(&crate::harness::message(&queue, b"", &[b"TAGS\x01TagA"]));
     let around = match around {
         Err(AppendError::SegmentNotReady) => {
             store.segment_ready().await.unwrap();
@@ -37,7 +37,7 @@ async fn leave(store: &Store, left: u64) {
 }
 
 #[test]
-fn a_record_is_taken_if_eight_bytes_stay_free_behind_it_and_goes_on_in_the_next_segment_if_not() {
+fn record_rolls_to_the_next_segment_unless_eight_bytes_stay_free() {
     for config in configs() {
         for (len, over) in [(4_000, 0), (4_000, 1), (4_000, 7), (4_000, 8), (4_000, 9)] {
             let world = World::new(1);
@@ -67,7 +67,7 @@ fn a_record_is_taken_if_eight_bytes_stay_free_behind_it_and_goes_on_in_the_next_
 }
 
 #[test]
-fn a_record_as_long_as_a_segment_holds_is_taken_and_one_byte_more_is_refused() {
+fn longest_record_is_accepted_and_one_more_byte_is_rejected() {
     for config in configs() {
         let world = World::new(2);
         let node = world.node("broker");
@@ -79,10 +79,11 @@ fn a_record_as_long_as_a_segment_holds_is_taken_and_one_byte_more_is_refused() {
             for len in [SEGMENT - BLANK_HEAD + 1, SEGMENT - 1, SEGMENT, SEGMENT + 1, 3 * SEGMENT] {
                 let end = store.appended().reached();
                 let refused = append(&store, &queue, &body(len)).await;
-                let Err(AppendError::TooLarge { part: "record", len: told, max }) = refused else {
+                let Err(AppendError::TooLarge { part: "record", len: outcome, max }) = refused
+                else {
                     panic!("{len} bytes: {refused:?}");
                 };
-                assert_eq!((told, max), (len, SEGMENT - BLANK_HEAD));
+                assert_eq!((outcome, max), (len, SEGMENT - BLANK_HEAD));
                 assert_eq!(store.appended().reached(), end, "nothing of it is in the log");
             }
             for _ in 0..3 {

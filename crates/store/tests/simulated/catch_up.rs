@@ -10,7 +10,7 @@ use store::{
     FlushMode, GetRequest, GetResult, GetStatus, QueueHandle, Store, StoreConfig, StoreHandles,
 };
 
-use crate::ground::{QUEUES, append, message, open, open_behind, read_all, small};
+use crate::harness::{QUEUES, append, message, open, open_without_catch_up, read_all, small};
 
 /// Writes `each` messages to every queue and kills the store before any checkpoint covers them.
 async fn killed(world: &World, node: &Node, each: u64) {
@@ -50,8 +50,8 @@ async fn at_once<T: Send + 'static>(
     node: &Node,
     look: impl FnOnce(&Store) -> T + Send + 'static,
 ) -> (Store, T) {
-    let doors = world.runtime(node);
-    let handles = StoreHandles { disk: doors.disk, clock: doors.clock, tasks: doors.tasks };
+    let runtime = world.runtime(node);
+    let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let looked = async move {
         let store = Store::open(handles, small(FlushMode::Async)).await.expect("it opens");
         let seen = look(&store);
@@ -61,12 +61,12 @@ async fn at_once<T: Send + 'static>(
 }
 
 #[test]
-fn messages_are_taken_before_the_old_ones_are_visible_and_take_the_next_places() {
+fn appends_get_the_next_offsets_before_recovered_messages_are_visible() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
         killed(&world, &node, 30).await;
-        let (store, places) = at_once(&world, &node, |store| {
+        let (store, queue_offsets) = at_once(&world, &node, |store| {
             assert_eq!(store.dispatched().reached(), 0, "nothing was dispatched yet");
             QUEUES.map(|(topic, queue_id)| {
                 let queue = store.queue(topic, queue_id);
@@ -75,7 +75,7 @@ fn messages_are_taken_before_the_old_ones_are_visible_and_take_the_next_places()
             })
         })
         .await;
-        assert_eq!(places, [(0, 30); 4]);
+        assert_eq!(queue_offsets, [(0, 30); 4]);
         store.caught_up().await.unwrap();
         store.dispatched().wait(store.appended().reached()).await.unwrap();
         for queue in store.queues() {
@@ -85,7 +85,7 @@ fn messages_are_taken_before_the_old_ones_are_visible_and_take_the_next_places()
 }
 
 #[test]
-fn a_consumer_beyond_what_is_visible_waits_and_is_not_reset() {
+fn consumer_beyond_the_visible_end_is_not_reset_during_catch_up() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -114,7 +114,7 @@ fn a_consumer_beyond_what_is_visible_waits_and_is_not_reset() {
 }
 
 #[test]
-fn a_clean_start_has_nothing_to_catch_up_with() {
+fn startup_after_graceful_shutdown_needs_no_catch_up() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
@@ -161,7 +161,7 @@ fn a_store_killed_while_it_catches_up_catches_up_the_next_time() {
 }
 
 #[test]
-fn what_is_made_durable_behind_is_flushed_only_then() {
+fn recovered_tail_counts_as_flushed_only_after_its_background_fsync() {
     for seed in 40..60 {
         let world = World::new(seed);
         let node = world.node("broker");
@@ -170,19 +170,19 @@ fn what_is_made_durable_behind_is_flushed_only_then() {
             killed(&world, &node, 60).await;
             // Defer the fsync of the whole recovered tail to the background.
             let behind = || StoreConfig { settle_len_max: 0, ..small(FlushMode::Async) };
-            let store = open_behind(&world, &node, behind()).await.unwrap();
+            let store = open_without_catch_up(&world, &node, behind()).await.unwrap();
             let (flushed, found) = (store.flushed().reached(), store.appended().reached());
             assert!(flushed < found, "{flushed} of {found}");
             if rng.chance(0.5) {
                 store.flushed().wait(found).await.unwrap();
             }
-            let owed = store.flushed().reached();
+            let expected = store.flushed().reached();
             world.power_fail(&node);
             drop(store);
             world.restart(&node);
             let store = open(&world, &node, behind()).await.unwrap();
             let end = store.appended().reached();
-            assert!(end >= owed, "seed {seed}: {end} of {owed} were left");
+            assert!(end >= expected, "seed {seed}: {end} of {expected} were left");
         });
     }
 }

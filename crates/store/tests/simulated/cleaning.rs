@@ -10,13 +10,13 @@ use store::{
     StoreConfig,
 };
 
-use crate::ground::{append, open, read_all, small};
+use crate::harness::{append, open, read_all, small};
 
 /// The retention time in these tests.
 const KEPT: Duration = Duration::from_secs(600);
 
 /// Returns a configuration that deletes expired segments at any hour.
-fn forgetful() -> StoreConfig {
+fn expiring() -> StoreConfig {
     let retention = Retention {
         reserved_ms: KEPT.as_millis() as u64,
         hours: Hours::ALL,
@@ -45,11 +45,11 @@ async fn get(store: &Store, queue: &QueueHandle, from: u64) -> store::GetResult 
 }
 
 #[test]
-fn what_is_expired_goes_and_queues_follow_and_a_restart_agrees() {
+fn expired_segments_and_their_queue_files_stay_deleted_after_restart() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
-        let store = open(&world, &node, forgetful()).await.unwrap();
+        let store = open(&world, &node, expiring()).await.unwrap();
         let queue = store.queue("Orders", 0);
         fill(&store, &queue, 40).await;
         let held = get(&store, &queue, 0).await.messages;
@@ -60,8 +60,8 @@ fn what_is_expired_goes_and_queues_follow_and_a_restart_agrees() {
         let min = queue.min_offset().0;
         assert!(store.min_offset().0 > 0 && min > 0, "{} {min}", store.min_offset());
         assert_eq!(held[0], bytes, "a reader keeps what it holds");
-        let told = get(&store, &queue, 0).await;
-        assert_eq!((told.status, told.next_begin.0), (GetStatus::OffsetTooSmall, min));
+        let outcome = get(&store, &queue, 0).await;
+        assert_eq!((outcome.status, outcome.next_begin.0), (GetStatus::OffsetTooSmall, min));
         let there = read_all(&store, &queue).await;
         assert_eq!(there.len() as u64, 41 - min);
         assert_eq!(there[0].1.physical, store.min_offset().0, "the first that is kept is served");
@@ -73,7 +73,7 @@ fn what_is_expired_goes_and_queues_follow_and_a_restart_agrees() {
 
         world.power_fail(&node);
         world.restart(&node);
-        let store = open(&world, &node, forgetful()).await.unwrap();
+        let store = open(&world, &node, expiring()).await.unwrap();
         let queue = store.queue("Orders", 0);
         assert_eq!((queue.min_offset().0, queue.max_offset().0), (min, 41));
         assert_eq!(read_all(&store, &queue).await, there);
@@ -81,11 +81,11 @@ fn what_is_expired_goes_and_queues_follow_and_a_restart_agrees() {
 }
 
 #[test]
-fn young_segments_and_the_one_that_is_written_stay() {
+fn unexpired_and_active_segments_are_kept() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
-        let store = open(&world, &node, forgetful()).await.unwrap();
+        let store = open(&world, &node, expiring()).await.unwrap();
         let queue = store.queue("Orders", 0);
         fill(&store, &queue, 40).await;
         store.delete_expired();
@@ -100,13 +100,13 @@ fn young_segments_and_the_one_that_is_written_stay() {
 }
 
 #[test]
-fn out_of_its_hours_only_an_operator_s_wish_deletes() {
+fn only_a_manual_request_deletes_outside_the_configured_hours() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
         let now_ms = world.runtime(&node).clock.now_ms();
         let far_hour = (now_ms / 3_600_000 + 12) % 24;
-        let mut config = forgetful();
+        let mut config = expiring();
         config.retention.hours = far_hour.to_string().parse().unwrap();
         let store = open(&world, &node, config).await.unwrap();
         let queue = store.queue("Orders", 0);
@@ -120,11 +120,11 @@ fn out_of_its_hours_only_an_operator_s_wish_deletes() {
 }
 
 #[test]
-fn a_disk_that_is_too_full_refuses_and_forgets_the_oldest_and_takes_again() {
+fn full_disk_rejects_appends_until_the_oldest_segments_are_deleted() {
     let world = World::new(4);
     let node = world.node("broker");
     world.block_on(async {
-        let config = StoreConfig { retention: Retention::default(), ..forgetful() };
+        let config = StoreConfig { retention: Retention::default(), ..expiring() };
         let store = open(&world, &node, config).await.unwrap();
         let queue = store.queue("Orders", 0);
         fill(&store, &queue, 100).await;
@@ -145,11 +145,11 @@ fn a_disk_that_is_too_full_refuses_and_forgets_the_oldest_and_takes_again() {
 }
 
 #[test]
-fn a_disk_that_may_not_forget_refuses_until_there_is_room() {
+fn without_forced_deletion_a_full_disk_rejects_appends_until_space_is_freed() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
-        let mut config = forgetful();
+        let mut config = expiring();
         config.retention = Retention { forcible: false, ..Retention::default() };
         let store = open(&world, &node, config).await.unwrap();
         let queue = store.queue("Orders", 0);
@@ -168,11 +168,11 @@ fn a_disk_that_may_not_forget_refuses_until_there_is_room() {
 }
 
 #[test]
-fn queues_follow_what_an_earlier_process_deleted() {
+fn queues_are_cleaned_for_segments_deleted_before_a_restart() {
     let world = World::new(6);
     let node = world.node("broker");
     world.block_on(async {
-        let store = open(&world, &node, forgetful()).await.unwrap();
+        let store = open(&world, &node, expiring()).await.unwrap();
         let queue = store.queue("Orders", 0);
         fill(&store, &queue, 40).await;
         world.sleep(KEPT - Duration::from_secs(20)).await;
@@ -185,7 +185,7 @@ fn queues_follow_what_an_earlier_process_deleted() {
         assert_eq!(image.keys().filter(of_queue).count(), 2, "the queue has not followed yet");
         world.kill(&node);
         world.restart(&node);
-        let _store = open(&world, &node, forgetful()).await.unwrap();
+        let _store = open(&world, &node, expiring()).await.unwrap();
         world.sleep(Duration::from_secs(30)).await;
         let image = world.disk_image(&node).cache;
         assert_eq!(image.keys().filter(of_queue).count(), 1, "the first is not needed");
@@ -196,11 +196,11 @@ fn queues_follow_what_an_earlier_process_deleted() {
 /// stale. When the queue later started a new file, the stale one was not removed until the log lost
 /// another segment.
 #[test]
-fn a_file_that_was_stale_while_it_was_the_last_goes_once_it_is_not() {
+fn stale_last_file_is_removed_once_the_queue_has_a_new_file() {
     let world = World::new(7);
     let node = world.node("broker");
     world.block_on(async {
-        let store = open(&world, &node, forgetful()).await.unwrap();
+        let store = open(&world, &node, expiring()).await.unwrap();
         let (orders, bills) = (store.queue("Orders", 0), store.queue("Bills", 0));
         fill(&store, &orders, 20).await;
         fill(&store, &bills, 20).await;
@@ -228,7 +228,7 @@ fn a_stale_file_stays_until_the_next_message_is_durable() {
     let node = world.node("broker");
     world.block_on(async {
         let flush = store::FlushMode::Async;
-        let config = store::StoreConfig { flush, flush_pages_least: 1_000, ..forgetful() };
+        let config = store::StoreConfig { flush, flush_pages_least: 1_000, ..expiring() };
         let store = open(&world, &node, config).await.unwrap();
         let (orders, bills) = (store.queue("Orders", 0), store.queue("Bills", 0));
         fill(&store, &orders, 20).await;

@@ -8,7 +8,7 @@ use store::{
     Boundary, FlushMode, GetRequest, GetStatus, QUERY_COUNT_MAX, QueryRequest, QueueHandle, Store,
 };
 
-use crate::ground::{append, message, open, small};
+use crate::harness::{append, message, open, small};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -67,7 +67,7 @@ fn every_message_is_found_by_its_time_whatever_the_clock_did() {
 /// The clock was a year ahead for a while. A search for a later time must not return a message from
 /// that period, and a search for the current time must return the end of the queue.
 #[test]
-fn a_time_after_a_correction_does_not_lead_back_before_it() {
+fn search_after_a_clock_correction_ignores_the_future_timestamps() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -93,7 +93,7 @@ fn a_time_after_a_correction_does_not_lead_back_before_it() {
 
 /// A client takes the start time of its query from the message id, which uses the producer's clock.
 #[test]
-fn a_message_is_found_by_its_key_though_the_asking_clock_is_hours_ahead() {
+fn message_is_found_by_key_when_the_client_clock_is_hours_ahead() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -148,7 +148,7 @@ fn a_message_does_not_wait_for_the_file_of_its_queue() {
 /// If the delay index is older than the checkpoint, startup dispatches earlier records again. This
 /// must not be mistaken for a backward clock step.
 #[test]
-fn what_is_dispatched_again_is_no_step_of_the_clock() {
+fn redispatch_is_not_recorded_as_a_clock_step() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {

@@ -8,7 +8,7 @@ use runtime::SegmentFile;
 use sim::{Node, World};
 use store::{FlushMode, GetRequest, GetResult, GetStatus, QueueHandle, Store, StoreConfig};
 
-use crate::ground::{append, open, small};
+use crate::harness::{append, open, small};
 
 /// Opens the first segment of the log directly, bypassing the store.
 async fn first_segment(world: &World, node: &Node) -> SegmentFile {
@@ -55,7 +55,7 @@ async fn get(store: &Store, queue: &QueueHandle, from: u64) -> GetResult {
 }
 
 #[test]
-fn what_is_read_from_the_device_comes_in_smaller_pieces() {
+fn cold_reads_return_smaller_batches() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -74,7 +74,7 @@ fn what_is_read_from_the_device_comes_in_smaller_pieces() {
 }
 
 #[test]
-fn the_bytes_of_a_cold_read_are_bounded_but_for_the_first_message() {
+fn cold_read_byte_limit_exempts_the_first_message() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -97,7 +97,7 @@ fn the_bytes_of_a_cold_read_are_bounded_but_for_the_first_message() {
 }
 
 #[test]
-fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
+fn rate_limit_applies_to_cold_reads_but_not_hot_reads() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
@@ -126,7 +126,7 @@ fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
 }
 
 #[test]
-fn what_a_ring_keeps_out_of_the_page_cache_is_read_outside_the_budget() {
+fn recent_data_bypassed_by_direct_io_is_exempt_from_the_rate_limit() {
     // The log has 110 KB.
     for (unbudgeted_len, is_paid_for) in [(100_000, true), (200_000, false)] {
         let world = World::new(6);
@@ -150,7 +150,7 @@ fn what_a_ring_keeps_out_of_the_page_cache_is_read_outside_the_budget() {
 }
 
 #[test]
-fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
+fn sequential_reader_gets_bounded_read_ahead() {
     let world = World::new(7);
     let node = world.node("broker");
     world.block_on(async {
@@ -184,7 +184,7 @@ fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
 }
 
 #[test]
-fn what_several_readers_want_is_loaded_once() {
+fn concurrent_readers_share_one_load() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
@@ -212,7 +212,7 @@ fn what_several_readers_want_is_loaded_once() {
 }
 
 #[test]
-fn a_filter_of_records_passes_over_what_it_does_not_want() {
+fn record_filter_skips_unwanted_messages() {
     let world = World::new(4);
     let node = world.node("broker");
     world.block_on(async {

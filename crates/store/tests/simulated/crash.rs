@@ -6,7 +6,7 @@ use std::time::Duration;
 use sim::{Node, World};
 use store::{FlushMode, Store, StoreConfig};
 
-use crate::ground::{Ledger, open, pooled, small};
+use crate::harness::{Oracle, open, pooled, small};
 
 /// How a run of the process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,49 +18,49 @@ enum End {
 
 /// Runs the process once: opens the store, checks the guaranteed messages, writes and reads for a
 /// while, and ends as `end` specifies.
-async fn live(world: &World, node: &Node, config: &StoreConfig, ledger: &Ledger, end: End) {
+async fn live(world: &World, node: &Node, config: &StoreConfig, oracle: &Oracle, end: End) {
     let seed = world.seed();
     let store = open(world, node, config.clone()).await.expect("the store opens");
-    ledger.check(&store, &format!("seed {seed}, {:?}", config.flush)).await;
+    oracle.check(&store, &format!("seed {seed}, {:?}", config.flush)).await;
     check_zeros(world, node, &store);
     let clock = world.runtime(node).clock;
     let rng = world.stream(&format!("life/{}", world.incarnation(node)));
     let pace = rng.below(600);
     let (writer, reader) = (rng.stream("writer"), rng.stream("reader"));
-    world.spawn_on(node, ledger.clone().keep_writing(store.clone(), clock.clone(), writer));
-    world.spawn_on(node, ledger.clone().keep_reading(store.clone(), clock, reader));
+    world.spawn_on(node, oracle.clone().keep_writing(store.clone(), clock.clone(), writer));
+    world.spawn_on(node, oracle.clone().keep_reading(store.clone(), clock, reader));
     world.sleep(Duration::from_millis(pace)).await;
-    ledger.note_promised(&store);
+    oracle.note_promised(&store);
     match end {
         End::Kill if config.pool_in_use().is_some() => {
             let committed = store.visible().reached();
             world.kill(node);
-            let books = ledger.books();
-            let unseen = |place| books.taken[place].end > committed;
-            assert!(!books.seen.keys().any(unseen), "seed {seed}: seen before it was committed");
-            drop(books);
-            ledger.forget_from(committed);
+            let state = oracle.state();
+            let unseen = |location| state.taken[location].end > committed;
+            assert!(!state.seen.keys().any(unseen), "seed {seed}: seen before it was committed");
+            drop(state);
+            oracle.forget_from(committed);
         }
         End::Kill => {
             // All appended records are in the page cache, so all of them must survive.
             world.kill(node);
-            let books = &mut *ledger.books();
-            books.promised.clone_from(&books.taken);
+            let state = &mut *oracle.state();
+            state.promised.clone_from(&state.taken);
         }
         End::PowerFailure => {
             let flushed = store.flushed().reached();
             world.power_fail(node);
             match config.flush {
-                FlushMode::Sync => ledger.forget_unpromised(),
-                FlushMode::Async => ledger.forget_from(flushed),
+                FlushMode::Sync => oracle.forget_unpromised(),
+                FlushMode::Async => oracle.forget_from(flushed),
             }
         }
         End::Shutdown => {
             let closing = store.clone();
             let closed = world.on(node, async move { closing.shutdown().await }).await;
             closed.expect("nobody kills it").expect("a sound store shuts down");
-            let books = &mut *ledger.books();
-            books.promised.clone_from(&books.taken);
+            let state = &mut *oracle.state();
+            state.promised.clone_from(&state.taken);
             drop(store);
             world.kill(node);
         }
@@ -85,31 +85,31 @@ fn histories(seeds: std::ops::Range<u64>, ends: &[End], config: &StoreConfig) {
     for seed in seeds {
         let world = World::new(seed);
         let node = world.node("broker");
-        let ledger = Ledger::default();
+        let oracle = Oracle::default();
         let rng = world.stream("ends");
         world.block_on(async {
             for _ in 0..5 {
                 let end = ends[rng.below(ends.len() as u64) as usize];
-                live(&world, &node, config, &ledger, end).await;
+                live(&world, &node, config, &oracle, end).await;
             }
-            live(&world, &node, config, &ledger, End::Shutdown).await;
-            live(&world, &node, config, &ledger, End::Shutdown).await;
+            live(&world, &node, config, &oracle, End::Shutdown).await;
+            live(&world, &node, config, &oracle, End::Shutdown).await;
         });
-        let books = ledger.books();
+        let state = oracle.state();
         assert!(
-            !books.promised.is_empty(),
+            !state.promised.is_empty(),
             "seed {seed}: a run that promises nothing shows nothing"
         );
     }
 }
 
 #[test]
-fn what_is_promised_under_sync_flush_survives_every_crash() {
+fn acknowledged_messages_survive_every_crash_under_sync_flush() {
     histories(0..10, &[End::Kill, End::PowerFailure, End::Shutdown], &small(FlushMode::Sync));
 }
 
 #[test]
-fn what_was_flushed_under_async_flush_survives_every_crash() {
+fn flushed_messages_survive_every_crash_under_async_flush() {
     histories(1000..1010, &[End::Kill, End::PowerFailure, End::Shutdown], &small(FlushMode::Async));
 }
 
@@ -119,7 +119,7 @@ fn a_killed_process_loses_nothing_it_appended() {
 }
 
 #[test]
-fn what_was_committed_by_a_pool_survives_every_kill_and_what_was_flushed_every_crash() {
+fn with_a_pool_committed_messages_survive_kills_and_flushed_ones_every_crash() {
     histories(3000..3010, &[End::Kill, End::PowerFailure, End::Shutdown], &pooled());
     histories(4000..4005, &[End::Kill], &pooled());
 }

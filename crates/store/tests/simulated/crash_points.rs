@@ -16,8 +16,9 @@ use std::time::Duration;
 use sim::{Crashes, Node, World, Wreck};
 use store::{FlushMode, Retention, Store, StoreConfig};
 
-use crate::ground::{
-    Place, QUEUES, Taken, append, open, place, pooled, query, read_everything, small, unique_key,
+use crate::harness::{
+    Location, QUEUES, StoredMessage, append, location, open, pooled, query, read_everything, small,
+    unique_key,
 };
 
 /// The number of random subsets of in-flight writes tried after each operation.
@@ -25,9 +26,9 @@ const SAMPLES: usize = 3;
 
 /// The store's activity during the window, timestamped by the number of completed disk operations.
 #[derive(Default)]
-struct Deeds {
+struct History {
     /// The appended messages, each with the operation count at the time of its append.
-    taken: BTreeMap<Place, (usize, Taken)>,
+    taken: BTreeMap<Location, (usize, StoredMessage)>,
     /// The values of the `flushed` watermark, each with the operation count when it was observed.
     flushed: Vec<(usize, u64)>,
     /// The values of the `committed` watermark, with their operation counts. With the pool, it lags
@@ -37,7 +38,7 @@ struct Deeds {
     kept_from: Vec<(usize, u64)>,
 }
 
-impl Deeds {
+impl History {
     /// Returns the log offset up to which records survive a power loss after operation `at`.
     fn flushed_by(&self, at: usize) -> u64 {
         let known = self.flushed.iter().filter(|(when, _)| *when <= at);
@@ -71,7 +72,7 @@ struct Window<'a> {
     world: &'a World,
     node: Node,
     config: StoreConfig,
-    deeds: Arc<Mutex<Deeds>>,
+    history: Arc<Mutex<History>>,
     images: usize,
     /// The images that have passed, keyed by fingerprint and valid start offsets, with the offset
     /// that had to survive. Consecutive crash points often produce the same image.
@@ -86,24 +87,24 @@ impl Window<'_> {
     async fn open(&self) -> Store {
         let store = open(self.world, &self.node, self.config.clone()).await.expect("it opens");
         let (watched, control) = (store.flushed().clone(), self.world.control());
-        let (node, deeds) = (self.node.clone(), self.deeds.clone());
+        let (node, history) = (self.node.clone(), self.history.clone());
         self.world.spawn_on(&self.node, async move {
             let mut end = 0;
             while watched.wait(end + 1).await.is_ok() {
                 end = watched.reached();
                 let now = control.recorded_operations(&node);
-                deeds.lock().unwrap().flushed.push((now, end));
+                history.lock().unwrap().flushed.push((now, end));
             }
         });
         if self.config.pool.is_some() {
             let (watched, control) = (store.visible().clone(), self.world.control());
-            let (node, deeds) = (self.node.clone(), self.deeds.clone());
+            let (node, history) = (self.node.clone(), self.history.clone());
             self.world.spawn_on(&self.node, async move {
                 let mut end = 0;
                 while watched.wait(end + 1).await.is_ok() {
                     end = watched.reached();
                     let now = control.recorded_operations(&node);
-                    deeds.lock().unwrap().committed.push((now, end));
+                    history.lock().unwrap().committed.push((now, end));
                 }
             });
         }
@@ -120,10 +121,13 @@ impl Window<'_> {
             rng.fill(&mut body);
             let appended = append(store, &queue, &body).await.expect("it takes the message");
             let now = self.world.recorded_operations(&self.node);
-            let taken =
-                Taken { physical: appended.physical.0, end: appended.end, body: body.into() };
-            let place = place(&queue, appended.queue_offset);
-            self.deeds.lock().unwrap().taken.insert(place, (now, taken));
+            let taken = StoredMessage {
+                physical: appended.physical.0,
+                end: appended.end,
+                body: body.into(),
+            };
+            let location = location(&queue, appended.queue_offset);
+            self.history.lock().unwrap().taken.insert(location, (now, taken));
             if number % 3 == 2 {
                 self.world.sleep(Duration::from_millis(rng.below(4))).await;
             }
@@ -139,10 +143,10 @@ impl Window<'_> {
     /// Starts recording, and dates all earlier activity to operation 0.
     fn begin(&self) {
         self.world.record_crashes(&self.node);
-        let deeds = &mut *self.deeds.lock().unwrap();
-        deeds.taken.values_mut().for_each(|(when, _)| *when = 0);
-        deeds.flushed.iter_mut().for_each(|(when, _)| *when = 0);
-        deeds.committed.iter_mut().for_each(|(when, _)| *when = 0);
+        let history = &mut *self.history.lock().unwrap();
+        history.taken.values_mut().for_each(|(when, _)| *when = 0);
+        history.flushed.iter_mut().for_each(|(when, _)| *when = 0);
+        history.committed.iter_mut().for_each(|(when, _)| *when = 0);
     }
 
     /// Requests the deletion of expired segments and records the log's minimum offset for `for_ms`
@@ -152,7 +156,7 @@ impl Window<'_> {
         for _ in 0..for_ms {
             self.world.sleep(Duration::from_millis(1)).await;
             let now = self.world.recorded_operations(&self.node);
-            self.deeds.lock().unwrap().kept_from.push((now, store.min_offset().0));
+            self.history.lock().unwrap().kept_from.push((now, store.min_offset().0));
         }
     }
 
@@ -170,12 +174,12 @@ impl Window<'_> {
     async fn crash_at(&mut self, name: &str, crashes: &Crashes, at: usize) {
         let when = format!("{name}, after operation {at} ({})", crashes.operation(at));
         let (kept, flushed, starts) = {
-            let deeds = self.deeds.lock().unwrap();
+            let history = self.history.lock().unwrap();
             let kept = match self.config.pool {
-                Some(_) => deeds.committed_by(at),
-                None => deeds.appended_by(at),
+                Some(_) => history.committed_by(at),
+                None => history.appended_by(at),
             };
-            (kept, deeds.flushed_by(at), deeds.starts(at))
+            (kept, history.flushed_by(at), history.starts(at))
         };
         self.starts = starts;
         self.recover(&crashes.killed(at), kept, &format!("{when}, killed")).await;
@@ -201,12 +205,12 @@ impl Window<'_> {
 
     /// Recovers the store from a crash image and checks that all records below `expected` are
     /// present.
-    async fn recover(&mut self, wreck: &Wreck, owed: u64, when: &str) {
+    async fn recover(&mut self, wreck: &Wreck, expected: u64, when: &str) {
         let seen = (wreck.fingerprint(), *self.starts.start(), *self.starts.end());
-        if self.seen.get(&seen).is_some_and(|owing| *owing >= owed) {
+        if self.seen.get(&seen).is_some_and(|owing| *owing >= expected) {
             return;
         }
-        self.seen.insert(seen, owed);
+        self.seen.insert(seen, expected);
         self.images += 1;
         let node = self.world.node("heir");
         self.world.restart_on(&node, wreck);
@@ -214,23 +218,24 @@ impl Window<'_> {
         let store = opened.unwrap_or_else(|error| panic!("{when}: {error}"));
         let end = store.appended().reached();
         store.dispatched().wait(end).await.expect("it dispatches");
-        let there: BTreeMap<Place, Taken> = read_everything(&store).await.into_iter().collect();
+        let there: BTreeMap<Location, StoredMessage> =
+            read_everything(&store).await.into_iter().collect();
         let start = store.min_offset().0;
         assert!(
             self.starts.contains(&start),
             "{when}: it begins at {start}, not {:?}",
             self.starts
         );
-        let known = self.deeds.lock().unwrap().taken.clone();
-        for (place, (_, taken)) in &known {
-            let found = there.get(place);
+        let known = self.history.lock().unwrap().taken.clone();
+        for (location, (_, taken)) in &known {
+            let found = there.get(location);
             if taken.physical < start {
-                assert_eq!(found, None, "{when}: {place:?} is deleted");
+                assert_eq!(found, None, "{when}: {location:?} is deleted");
                 continue;
             }
-            assert!(taken.end > owed || found == Some(taken), "{when}: {place:?} is owed");
-            assert_eq!(found.is_some(), taken.end <= end, "{when}: {place:?}, log to {end}");
-            assert!(found.is_none_or(|found| found == taken), "{when}: {place:?} is another");
+            assert!(taken.end > expected || found == Some(taken), "{when}: {location:?} is owed");
+            assert_eq!(found.is_some(), taken.end <= end, "{when}: {location:?}, log to {end}");
+            assert!(found.is_none_or(|found| found == taken), "{when}: {location:?} is another");
         }
         if self.keys {
             for ((topic, ..), taken) in &there {
@@ -238,14 +243,14 @@ impl Window<'_> {
                 assert!(found.contains(&taken.body), "{when}: {} by key", taken.physical);
             }
         }
-        let phantom = there.keys().find(|place| !known.contains_key(*place));
+        let phantom = there.keys().find(|location| !known.contains_key(*location));
         assert_eq!(phantom, None, "{when}: nobody appended it");
         let lost = known.iter().filter(|(_, (_, taken))| taken.end > end);
         let lost = lost.min_by_key(|(_, (_, taken))| taken.end);
-        let heir = lost.map(|((topic, queue_id, _), (_, taken))| {
+        let successor = lost.map(|((topic, queue_id, _), (_, taken))| {
             (topic.clone(), *queue_id, vec![0xAA; taken.body.len()])
         });
-        if let Some((topic, queue_id, body)) = heir {
+        if let Some((topic, queue_id, body)) = successor {
             // Append a record as long as the first lost one. If the tail was not zeroed, the stale
             // records after it would now look like valid successors.
             let queue = store.queue(&topic, queue_id);
@@ -273,7 +278,7 @@ fn window(name: &str, seed: u64, flush: FlushMode, run: impl AsyncFnOnce(&mut Wi
     window_of(name, seed, small(flush), run);
 }
 
-/// Like [`window`], with a custom configuration.
+/// Like [`window()`], with a custom configuration.
 fn window_of(name: &str, seed: u64, config: StoreConfig, run: impl AsyncFnOnce(&mut Window<'_>)) {
     let world = World::new(seed);
     let node = world.node("broker");
@@ -281,7 +286,7 @@ fn window_of(name: &str, seed: u64, config: StoreConfig, run: impl AsyncFnOnce(&
         world: &world,
         node,
         config,
-        deeds: Arc::default(),
+        history: Arc::default(),
         images: 0,
         seen: BTreeMap::new(),
         starts: 0..=0,
@@ -294,7 +299,7 @@ fn window_of(name: &str, seed: u64, config: StoreConfig, run: impl AsyncFnOnce(&
 }
 
 #[test]
-fn while_the_first_files_are_made() {
+fn crash_during_first_startup() {
     window("first start", 1, FlushMode::Sync, async |window| {
         window.begin();
         let store = window.open().await;
@@ -304,7 +309,7 @@ fn while_the_first_files_are_made() {
 }
 
 #[test]
-fn while_it_appends_and_flushes() {
+fn crash_during_append_and_flush() {
     for (seed, flush) in [(2, FlushMode::Sync), (3, FlushMode::Async)] {
         window("append and flush", seed, flush, async |window| {
             let store = window.open().await;
@@ -318,7 +323,7 @@ fn while_it_appends_and_flushes() {
 }
 
 #[test]
-fn while_it_rolls() {
+fn crash_during_segment_roll() {
     for (seed, flush) in [(4, FlushMode::Sync), (5, FlushMode::Async)] {
         window("roll", seed, flush, async |window| {
             let store = window.open().await;
@@ -333,7 +338,7 @@ fn while_it_rolls() {
 }
 
 #[test]
-fn while_the_checkpoint_is_written() {
+fn crash_during_checkpoint() {
     window("checkpoint", 6, FlushMode::Async, async |window| {
         let store = window.open().await;
         window.append(&store, 30, 300).await;
@@ -346,7 +351,7 @@ fn while_the_checkpoint_is_written() {
 
 /// Covers the deletion of segments, then queue files, then IndexFiles.
 #[test]
-fn while_it_cleans() {
+fn crash_during_retention() {
     let retention =
         Retention { reserved_ms: 1, interval_ms: 50, delete_pause_ms: 5, ..Retention::default() };
     let config = StoreConfig { retention, ..small(FlushMode::Async) };
@@ -372,7 +377,7 @@ fn while_it_cleans() {
 /// entries are not fsynced before the checkpoint, their chain links reveal it. If the directory is
 /// not fsynced, the checkpointed file is missing. The file is rebuilt in both cases.
 #[test]
-fn while_the_index_rolls() {
+fn crash_during_index_roll() {
     let config = StoreConfig {
         index_entries: 300,
         queue_files_open_max: 64,
@@ -395,7 +400,7 @@ fn while_the_index_rolls() {
 /// This test was validated with two injected bugs. Flushing up to `appended` loses guaranteed
 /// messages, and advancing `committed` before the write makes dispatch read invalid bytes.
 #[test]
-fn while_the_pool_is_committed() {
+fn crash_during_pool_commit() {
     // Flush at the regular interval, not only when a commit wakes the flush task.
     let config = StoreConfig { flush_pages_least: 0, ..pooled() };
     window_of("pool commit", 14, config, async |window| {
@@ -414,7 +419,7 @@ fn while_the_pool_is_committed() {
 
 /// The checkpoint is due long before the log's flush, so it must wait for that flush.
 #[test]
-fn while_the_checkpoint_waits_for_a_late_flush() {
+fn crash_while_the_checkpoint_waits_for_a_late_flush() {
     let config = StoreConfig { flush_interval_ms: 4_000, ..small(FlushMode::Async) };
     window_of("late flush", 11, config, async |window| {
         let store = window.open().await;
@@ -427,7 +432,7 @@ fn while_the_checkpoint_waits_for_a_late_flush() {
 }
 
 #[test]
-fn while_it_shuts_down() {
+fn crash_during_shutdown() {
     window("shutdown", 7, FlushMode::Async, async |window| {
         let store = window.open().await;
         window.append(&store, 30, 300).await;
@@ -441,7 +446,7 @@ fn while_it_shuts_down() {
 
 /// Covers a crash during the recovery from an earlier crash that tore the log's tail.
 #[test]
-fn while_it_recovers() {
+fn crash_during_recovery() {
     for seed in [8, 9, 10] {
         window("recovery", seed, FlushMode::Async, async |window| {
             let store = window.open().await;
@@ -454,9 +459,9 @@ fn while_it_recovers() {
             let survivors = window.end_of(&wreck).await;
             // The recovered messages must survive from now on. The others are lost.
             {
-                let deeds = &mut *window.deeds.lock().unwrap();
-                deeds.taken.retain(|_, (_, taken)| taken.end <= survivors);
-                deeds.flushed = vec![(0, survivors)];
+                let history = &mut *window.history.lock().unwrap();
+                history.taken.retain(|_, (_, taken)| taken.end <= survivors);
+                history.flushed = vec![(0, survivors)];
             }
             window.world.restart_on(&window.node, &wreck);
             window.begin();

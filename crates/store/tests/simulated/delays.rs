@@ -13,7 +13,7 @@ use store::{
     AppendError, DelayProgress, FlushMode, GetRequest, Hours, Retention, Store, StoreConfig,
 };
 
-use crate::ground::{message, open, small};
+use crate::harness::{message, open, small};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -83,7 +83,7 @@ fn number(record: &Bytes) -> u32 {
 }
 
 #[test]
-fn each_message_stands_in_the_log_once_whatever_ends_the_store() {
+fn each_message_is_delivered_once_across_crashes_and_shutdowns() {
     for seed in 0..40 {
         let world = World::new(seed);
         let node = world.node("store");
@@ -128,7 +128,7 @@ fn each_message_stands_in_the_log_once_whatever_ends_the_store() {
 }
 
 #[test]
-fn a_log_that_power_failures_cut_delivers_all_that_is_left_in_it() {
+fn messages_that_survive_power_losses_are_all_delivered() {
     for seed in 0..100 {
         let world = World::new(seed);
         let node = world.node("store");
@@ -166,7 +166,7 @@ fn a_log_that_power_failures_cut_delivers_all_that_is_left_in_it() {
 }
 
 #[test]
-fn a_waiting_message_outlives_the_segment_it_stands_in() {
+fn pending_message_survives_the_deletion_of_its_segment() {
     for seed in 0..10 {
         let world = World::new(seed);
         let node = world.node("store");
@@ -213,7 +213,7 @@ fn a_waiting_message_outlives_the_segment_it_stands_in() {
 }
 
 #[test]
-fn a_message_that_cannot_be_delivered_holds_up_no_other() {
+fn undeliverable_message_does_not_block_others() {
     let world = World::new(1);
     let node = world.node("store");
     world.block_on(async {

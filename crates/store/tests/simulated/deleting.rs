@@ -9,7 +9,7 @@ use sim::{Node, World};
 use store::inspect::{CheckOptions, Severity, Survey, check};
 use store::{FlushMode, GetRequest, GetStatus, Store};
 
-use crate::ground::{append, open, read_all, small};
+use crate::harness::{append, open, read_all, small};
 
 /// Appends one message and waits until it is visible.
 async fn put(store: &Store, topic: &str, body: &str) -> u64 {
@@ -53,7 +53,7 @@ async fn errors(world: &World, node: &Node) -> Vec<String> {
 }
 
 #[test]
-fn a_deleted_topic_shows_nothing_and_goes_on_with_its_numbers_through_any_end() {
+fn deleted_topic_stays_empty_and_keeps_its_offsets_across_restarts() {
     for end in ["none", "clean", "kill", "power"] {
         let world = World::new(1);
         let node = world.node("broker");
@@ -96,8 +96,8 @@ fn a_deleted_topic_shows_nothing_and_goes_on_with_its_numbers_through_any_end() 
                 bytes_max: 1 << 18,
                 filter: &filter,
             };
-            let told = store.get(&get).await;
-            assert!(told.messages.is_empty() && told.status != GetStatus::Found);
+            let outcome = store.get(&get).await;
+            assert!(outcome.messages.is_empty() && outcome.status != GetStatus::Found);
             assert_eq!(put(&store, "Gone", "new").await, 30, "{end}");
             assert_eq!(put(&store, "Gone", "newer").await, 31);
             assert_eq!(bodies(&store, "Gone").await, ["new", "newer"], "{end}");
@@ -113,7 +113,7 @@ fn a_deleted_topic_shows_nothing_and_goes_on_with_its_numbers_through_any_end() 
 /// A crash during a deletion leaves either all messages or none, and none if the deletion had
 /// returned.
 #[test]
-fn a_deletion_that_a_crash_cuts_short_is_done_or_was_not_begun() {
+fn deletion_interrupted_by_a_crash_is_atomic() {
     let (mut done, mut begun) = (0, 0);
     for seed in 0..60 {
         let world = World::new(seed);

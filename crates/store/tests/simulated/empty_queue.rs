@@ -6,7 +6,7 @@ use std::time::Duration;
 use sim::{Node, World, fault};
 use store::{FlushMode, Hours, QueueHandle, Retention, Store, StoreConfig};
 
-use crate::ground::{append, open, read_all, small};
+use crate::harness::{append, open, read_all, small};
 
 /// The retention time in these tests.
 const KEPT: Duration = Duration::from_secs(600);
@@ -14,7 +14,7 @@ const KEPT: Duration = Duration::from_secs(600);
 const QUEUE: &str = "store/consumequeue/Orders/0";
 
 /// Returns a configuration that deletes expired segments at any hour.
-fn forgetful() -> StoreConfig {
+fn expiring() -> StoreConfig {
     let retention = Retention {
         reserved_ms: KEPT.as_millis() as u64,
         hours: Hours::ALL,
@@ -35,7 +35,7 @@ async fn fill(store: &Store, queue: &QueueHandle, count: usize) {
 /// Returns a store with one queue whose first file retention has deleted, and the queue's minimum
 /// and end offsets.
 async fn headless(world: &World, node: &Node) -> (Store, QueueHandle, (u64, u64)) {
-    let store = open(world, node, forgetful()).await.unwrap();
+    let store = open(world, node, expiring()).await.unwrap();
     let queue = store.queue("Orders", 0);
     fill(&store, &queue, 40).await;
     world.sleep(KEPT).await;
@@ -54,7 +54,7 @@ async fn remove_all(world: &World, node: &Node, directory: &str) {
 }
 
 #[test]
-fn a_queue_that_is_cut_to_nothing_has_no_first_place_above_its_end() {
+fn fully_truncated_queue_has_no_minimum_offset_above_its_end() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -67,7 +67,7 @@ fn a_queue_that_is_cut_to_nothing_has_no_first_place_above_its_end() {
         let disk = world.runtime(&node).disk;
         disk.create_segment("store/commitlog/00000000000000000000", 64 << 10).await.unwrap();
         world.runtime(&node).disk.remove_file("store/checkpoint").await.unwrap();
-        let store = open(&world, &node, forgetful()).await.unwrap();
+        let store = open(&world, &node, expiring()).await.unwrap();
         let queue = store.queue("Orders", 0);
         assert_eq!((queue.min_offset().0, queue.max_offset().0), (0, 0));
         let appended = append(&store, &queue, b"the first again").await.unwrap();
@@ -79,7 +79,7 @@ fn a_queue_that_is_cut_to_nothing_has_no_first_place_above_its_end() {
 }
 
 #[test]
-fn a_queue_whose_files_vanished_has_the_bounds_that_the_log_gives_it() {
+fn queue_without_files_recovers_its_offsets_from_the_log() {
     for is_clean in [true, false] {
         let world = World::new(2);
         let node = world.node("broker");
@@ -93,7 +93,7 @@ fn a_queue_whose_files_vanished_has_the_bounds_that_the_log_gives_it() {
             }
             world.restart(&node);
             remove_all(&world, &node, QUEUE).await;
-            let store = open(&world, &node, forgetful()).await.unwrap();
+            let store = open(&world, &node, expiring()).await.unwrap();
             store.caught_up().await.unwrap();
             let queue = store.queue("Orders", 0);
             assert_eq!((queue.min_offset().0, queue.max_offset().0), (min, max), "{is_clean}");
@@ -107,7 +107,7 @@ fn a_queue_whose_files_vanished_has_the_bounds_that_the_log_gives_it() {
 /// Regression test. The binary search for the minimum offset hit a corrupt entry that pointed below
 /// the log, and treated all earlier messages as deleted.
 #[test]
-fn a_damaged_entry_takes_no_message_before_it_with_it() {
+fn corrupt_entry_does_not_hide_earlier_messages() {
     for is_reopened in [false, true] {
         let world = World::new(3);
         let node = world.node("broker");
@@ -120,9 +120,9 @@ fn a_damaged_entry_takes_no_message_before_it_with_it() {
             }
             // Make one entry per file point below the log, which starts beyond 2^16, by clearing
             // its high bytes.
-            for place in (min + 1..max).filter(|place| place % 20 == 7) {
-                let file = format!("{QUEUE}/{:020}", place / 20 * 400);
-                let at = place % 20 * 20;
+            for queue_offset in (min + 1..max).filter(|queue_offset| queue_offset % 20 == 7) {
+                let file = format!("{QUEUE}/{:020}", queue_offset / 20 * 400);
+                let at = queue_offset % 20 * 20;
                 let entry = world.disk_image(&node).cache[&file].slice(at as usize..);
                 for (byte, bits) in entry[..6].iter().enumerate() {
                     for bit in (0..8).filter(|bit| bits >> bit & 1 == 1) {
@@ -136,7 +136,7 @@ fn a_damaged_entry_takes_no_message_before_it_with_it() {
                 }
             }
             let (store, queue) = if is_reopened {
-                let store = open(&world, &node, forgetful()).await.unwrap();
+                let store = open(&world, &node, expiring()).await.unwrap();
                 store.caught_up().await.unwrap();
                 let queue = store.queue("Orders", 0);
                 (store, queue)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use sim::{World, fault};
 use store::{AppendError, Busy, FlushMode, StoreConfig};
 
-use crate::ground::{append, open, small};
+use crate::harness::{append, open, small};
 
 fn cause<T>(result: Result<T, AppendError>) -> Option<Busy> {
     match result {
@@ -15,7 +15,7 @@ fn cause<T>(result: Result<T, AppendError>) -> Option<Busy> {
 }
 
 #[test]
-fn an_append_that_stands_still_refuses_the_others_and_no_longer() {
+fn stalled_append_rejects_others_only_while_it_holds_the_lock() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -39,7 +39,7 @@ fn an_append_that_stands_still_refuses_the_others_and_no_longer() {
 }
 
 #[test]
-fn a_device_that_does_not_keep_up_refuses_and_takes_again_when_it_has_caught_up() {
+fn slow_device_rejects_appends_until_it_catches_up() {
     for stuck in [false, true] {
         let world = World::new(2);
         let node = world.node("broker");

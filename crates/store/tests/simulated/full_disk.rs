@@ -6,10 +6,10 @@ use std::time::Duration;
 use sim::{World, fault};
 use store::{AppendError, Busy, FlushMode, StoreConfig};
 
-use crate::ground::{append, open, read_all, small};
+use crate::harness::{append, open, read_all, small};
 
 #[test]
-fn a_full_disk_refuses_what_needs_a_segment_and_recovers_when_there_is_room() {
+fn full_disk_rejects_appends_that_need_a_segment_until_space_is_freed() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {

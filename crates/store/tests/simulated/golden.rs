@@ -9,7 +9,7 @@ use message::record::{Fields, View, views};
 use sim::World;
 use store::FlushMode;
 
-use crate::ground::{open, read_everything, small};
+use crate::harness::{open, read_everything, small};
 
 const LOG: &[u8] = include_bytes!("../fixtures/rocketmq-4.9.7.commitlog");
 const QUEUE: &[u8] = include_bytes!("../fixtures/rocketmq-4.9.7.consumequeue");
@@ -46,7 +46,7 @@ fn records_are_written_as_rocketmq_wrote_them() {
 }
 
 #[test]
-fn a_log_of_rocketmq_opens_and_its_queue_becomes_the_one_that_rocketmq_made() {
+fn rocketmq_log_opens_and_produces_the_same_queue_entries() {
     let world = World::new(12);
     let node = world.node("broker");
     world.block_on(async {

@@ -11,7 +11,7 @@ use store::inspect::{
     dump, repair,
 };
 
-use crate::ground::{QUEUES, append, open, read_all, small};
+use crate::harness::{QUEUES, append, open, read_all, small};
 use crate::rocketmq::{Image, SEGMENT, SLOTS};
 
 async fn checked(disk: &Disk) -> Report {
@@ -61,7 +61,7 @@ async fn flip(disk: &Disk, path: &str, at: u64) {
 }
 
 #[test]
-fn a_sound_store_of_hotfire_gives_nothing_to_say() {
+fn valid_hotfire_store_has_no_findings() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -77,7 +77,7 @@ fn a_sound_store_of_hotfire_gives_nothing_to_say() {
 }
 
 #[test]
-fn a_sound_store_of_rocketmq_gives_nothing_to_say() {
+fn valid_rocketmq_store_has_no_findings() {
     let report = found_in(|_| {});
     assert_eq!(kinds(&report), [], "{report:#?}");
     let summary = report.summary;
@@ -88,7 +88,7 @@ fn a_sound_store_of_rocketmq_gives_nothing_to_say() {
 }
 
 #[test]
-fn damage_in_the_log_is_named_and_what_follows_it_is_still_checked() {
+fn log_corruption_is_reported_and_later_records_are_still_checked() {
     let middle = 40;
     for (kind, byte) in [(Kind::LogCrc, 90), (Kind::LogRecord, 4), (Kind::LogPosition, 33)] {
         let report = found_in(|image| {
@@ -111,7 +111,7 @@ fn damage_in_the_log_is_named_and_what_follows_it_is_still_checked() {
 }
 
 #[test]
-fn bytes_behind_the_end_of_a_clean_log_may_come_back_to_life() {
+fn stale_bytes_after_the_end_of_a_clean_log_are_a_warning() {
     finds(&[(Severity::Warning, Kind::LogResidue)], |image| {
         let (at, len, ..) = *image.records.last().unwrap();
         *image.log_byte(at + len + 100) = 7;
@@ -119,22 +119,22 @@ fn bytes_behind_the_end_of_a_clean_log_may_come_back_to_life() {
 }
 
 #[test]
-fn damage_in_a_queue_is_named() {
+fn queue_corruption_is_reported() {
     let middle = 40;
     let entry = |image: &mut Image, byte: usize, flip: u8| {
-        let (_, _, queue, place) = image.records[middle];
-        image.entry(queue, place)[byte] ^= flip;
+        let (_, _, queue, queue_offset) = image.records[middle];
+        image.entry(queue, queue_offset)[byte] ^= flip;
     };
     finds(&[(Severity::Error, Kind::QueueEntry)], |image| entry(image, 7, 1));
     finds(&[(Severity::Error, Kind::QueueEntry)], |image| entry(image, 11, 1));
     finds(&[(Severity::Error, Kind::QueueTags)], |image| entry(image, 19, 1));
     finds(&[(Severity::Error, Kind::QueueMissing)], |image| {
-        let (_, _, queue, place) = image.records[middle];
-        image.entry(queue, place).fill(0);
+        let (_, _, queue, queue_offset) = image.records[middle];
+        image.entry(queue, queue_offset).fill(0);
     });
     finds(&[(Severity::Error, Kind::QueueDangling)], |image| {
-        let (_, _, queue, place) = *image.records.last().unwrap();
-        image.entry(queue, place + 1).copy_from_slice(&[1; 20]);
+        let (_, _, queue, queue_offset) = *image.records.last().unwrap();
+        image.entry(queue, queue_offset + 1).copy_from_slice(&[1; 20]);
     });
     finds(&[(Severity::Error, Kind::QueueMissing), (Severity::Error, Kind::QueueFile)], |image| {
         image.files.remove(&format!("consumequeue/Orders/0/{:020}", 400));
@@ -145,7 +145,7 @@ fn damage_in_a_queue_is_named() {
 }
 
 #[test]
-fn damage_in_the_index_is_named() {
+fn index_corruption_is_reported() {
     let path = |image: &Image| {
         let paths: Vec<_> = image.files.keys().filter(|path| path.starts_with("index")).collect();
         paths[paths.len() / 2].clone()
@@ -182,7 +182,7 @@ fn damage_in_the_index_is_named() {
 }
 
 #[test]
-fn what_stands_beside_the_logs_is_looked_at_too() {
+fn checkpoint_tables_and_stray_files_are_checked() {
     finds(&[(Severity::Warning, Kind::CheckpointAhead)], |image| {
         image.files.get_mut("checkpoint").unwrap()[0] = 1;
     });
@@ -211,7 +211,7 @@ fn what_stands_beside_the_logs_is_looked_at_too() {
 }
 
 #[test]
-fn a_torn_tail_after_an_unclean_end_is_no_error() {
+fn torn_tail_after_an_unclean_shutdown_is_not_an_error() {
     let report = found_in(|image| {
         image.files.insert("abort".into(), Vec::new());
         image.files.insert("checkpoint".into(), vec![0; 4096]);
@@ -252,10 +252,10 @@ fn a_store_after_a_power_failure_has_notes_only() {
         let world = World::new(seed);
         let node = world.node("broker");
         world.block_on(async {
-            let ledger = crate::ground::Ledger::default();
+            let oracle = crate::harness::Oracle::default();
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
             let (clock, rng) = (world.runtime(&node).clock, world.stream("writer"));
-            world.spawn_on(&node, ledger.keep_writing(store, clock, rng));
+            world.spawn_on(&node, oracle.keep_writing(store, clock, rng));
             world.sleep(std::time::Duration::from_millis(500 + 97 * seed)).await;
             world.power_fail(&node);
             world.restart(&node);
@@ -271,7 +271,7 @@ fn a_store_after_a_power_failure_has_notes_only() {
 }
 
 #[test]
-fn a_repair_mends_what_the_log_can_tell_and_nothing_else() {
+fn repair_fixes_derived_files_and_restores_tables() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
@@ -303,7 +303,7 @@ fn a_repair_mends_what_the_log_can_tell_and_nothing_else() {
 }
 
 #[test]
-fn a_repair_leaves_queues_alone_while_the_log_is_damaged() {
+fn repair_leaves_queues_alone_while_the_log_is_corrupt() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
@@ -318,7 +318,7 @@ fn a_repair_leaves_queues_alone_while_the_log_is_damaged() {
 }
 
 #[test]
-fn a_dump_shows_the_log_or_a_queue_from_where_it_is_asked_to() {
+fn dump_reads_the_log_or_a_queue_from_the_requested_offset() {
     let world = World::new(3);
     let node = world.node("broker");
     let mut image = Image::new(200);

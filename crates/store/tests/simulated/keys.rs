@@ -8,7 +8,7 @@ use message::record::View;
 use sim::{Node, World, fault};
 use store::{FlushMode, QueryRequest, Store, StoreConfig};
 
-use crate::ground::{append, message, open, query, small, unique_key};
+use crate::harness::{append, message, open, query, small, unique_key};
 
 /// Appends a message with these properties to queue 0 of a topic and waits until it is indexed.
 async fn put(store: &Store, topic: &str, body: &[u8], properties: &str) -> u64 {
@@ -27,7 +27,7 @@ fn index_files(world: &World, node: &Node) -> Vec<(String, Bytes)> {
 }
 
 #[test]
-fn the_bytes_are_those_of_rocketmq() {
+fn index_file_matches_the_rocketmq_format() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -78,7 +78,7 @@ fn the_bytes_are_those_of_rocketmq() {
 }
 
 #[test]
-fn a_key_is_found_as_soon_as_its_message_is_and_written_with_others() {
+fn key_is_found_as_soon_as_its_message_is_visible_and_written_in_batches() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -101,7 +101,7 @@ fn a_key_is_found_as_soon_as_its_message_is_and_written_with_others() {
 }
 
 #[test]
-fn a_key_is_a_word_of_its_topic_and_a_rollback_has_none() {
+fn keys_are_matched_exactly_per_topic_and_rollbacks_are_not_indexed() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -130,7 +130,7 @@ fn a_key_is_a_word_of_its_topic_and_a_rollback_has_none() {
 }
 
 #[test]
-fn only_what_was_stored_in_the_time_asked_for_is_found_and_the_newest_first() {
+fn query_returns_the_newest_matches_in_the_time_range() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
@@ -207,7 +207,7 @@ async fn found_all(world: &World, node: &Node, config: StoreConfig, when: &str) 
 }
 
 #[test]
-fn a_clean_end_leaves_files_that_are_believed_and_not_touched() {
+fn index_files_are_reused_unchanged_after_a_graceful_shutdown() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
@@ -221,7 +221,7 @@ fn a_clean_end_leaves_files_that_are_believed_and_not_touched() {
 }
 
 #[test]
-fn files_that_are_missing_short_or_damaged_are_made_anew() {
+fn missing_short_or_corrupt_index_files_are_rebuilt() {
     for case in 0..24 {
         let world = World::new(100 + case);
         let node = world.node("broker");
@@ -260,7 +260,7 @@ fn files_that_are_missing_short_or_damaged_are_made_anew() {
 }
 
 #[test]
-fn another_size_of_files_makes_all_of_them_anew() {
+fn changing_the_file_size_rebuilds_all_index_files() {
     let world = World::new(6);
     let node = world.node("broker");
     world.block_on(async {
@@ -273,7 +273,7 @@ fn another_size_of_files_makes_all_of_them_anew() {
 }
 
 #[test]
-fn a_store_that_had_no_index_for_a_while_is_indexed_as_a_whole() {
+fn reenabling_the_index_covers_messages_stored_while_it_was_disabled() {
     for ends_well in [true, false] {
         let world = World::new(7);
         let node = world.node("broker");
@@ -307,7 +307,7 @@ async fn forget_mark(world: &World, node: &Node, index_timestamp: u64) {
 }
 
 #[test]
-fn files_of_a_rocketmq_that_ended_well_are_believed_by_what_they_say() {
+fn rocketmq_index_files_are_trusted_after_a_graceful_shutdown() {
     let world = World::new(8);
     let node = world.node("broker");
     world.block_on(async {
@@ -323,7 +323,7 @@ fn files_of_a_rocketmq_that_ended_well_are_believed_by_what_they_say() {
 }
 
 #[test]
-fn of_a_rocketmq_that_was_killed_only_files_that_its_checkpoint_covers_are_believed() {
+fn after_a_rocketmq_crash_only_checkpointed_index_files_are_trusted() {
     let world = World::new(9);
     let node = world.node("broker");
     world.block_on(async {

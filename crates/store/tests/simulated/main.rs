@@ -1,29 +1,29 @@
 //! Tests the store's guarantees in the simulator, under crashes, disk faults and clock faults.
 
+mod allocation;
 mod boundary;
 mod catch_up;
 mod cleaning;
 mod clock;
 mod cold;
-mod copies;
+mod corruption;
 mod crash;
 mod crash_points;
-mod damage;
+mod delay_retention;
 mod delays;
 mod deleting;
-mod elsewhere;
 mod empty_queue;
 mod flow;
+mod fsync_failure;
 mod full_disk;
 mod golden;
-mod ground;
-mod growing;
+mod harness;
 mod inspect;
 mod keys;
-mod outlive;
-mod poison;
 mod pool;
 mod queues;
 mod reading;
 mod recovery;
+mod replication;
 mod rocketmq;
+mod separate_paths;

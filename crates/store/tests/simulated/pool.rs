@@ -7,7 +7,7 @@ use runtime::Rng;
 use sim::{Node, World, fault};
 use store::{AppendError, Busy, FlushMode, PoolConfig, Store, StoreConfig};
 
-use crate::ground::{append, message, open, pooled, read_all};
+use crate::harness::{append, message, open, pooled, read_all};
 
 /// Opens a store on a new node and creates the file of one queue.
 async fn ready(world: &World, config: StoreConfig) -> (Node, Store) {
@@ -27,7 +27,7 @@ async fn left(world: &World, node: &Node, config: StoreConfig) -> usize {
 }
 
 #[test]
-fn a_kill_takes_what_is_not_committed_and_nobody_has_seen_it() {
+fn kill_loses_only_uncommitted_messages_which_were_never_visible() {
     let world = World::new(1);
     world.block_on(async {
         let (node, store) = ready(&world, pooled()).await;
@@ -44,7 +44,7 @@ fn a_kill_takes_what_is_not_committed_and_nobody_has_seen_it() {
 }
 
 #[test]
-fn a_kill_after_the_commit_interval_takes_nothing() {
+fn kill_after_the_commit_interval_loses_nothing() {
     let world = World::new(2);
     world.block_on(async {
         let (node, store) = ready(&world, pooled()).await;
@@ -81,7 +81,7 @@ fn lazy() -> StoreConfig {
 }
 
 #[test]
-fn an_exhausted_pool_refuses_by_name_and_takes_more_after_the_next_commit() {
+fn exhausted_pool_rejects_appends_until_the_next_commit() {
     let world = World::new(4);
     world.block_on(async {
         let (_, store) = ready(&world, lazy()).await;
@@ -122,7 +122,7 @@ fn append_batch(store: &Store, bodies: &[&[u8]]) -> Result<usize, AppendError> {
 /// Regression test. A batch that only partly fit into the last buffer was partly appended, and its
 /// outcome was reported as unknown.
 #[test]
-fn a_batch_that_the_pool_cannot_take_whole_is_refused_before_its_first_byte() {
+fn batch_that_does_not_fit_the_pool_is_rejected_before_any_write() {
     let world = World::new(9);
     world.block_on(async {
         let rng = Rng::from_seed([9; 32]);
@@ -162,7 +162,7 @@ fn a_batch_that_no_empty_pool_could_take_is_too_large_and_not_busy() {
 }
 
 #[test]
-fn a_long_commit_lets_others_have_their_turn_and_shows_nothing_before_its_end() {
+fn long_commit_yields_and_becomes_visible_only_when_complete() {
     let world = World::new(11);
     world.block_on(async {
         let (_, store) = ready(&world, StoreConfig { segment_size: 8 << 20, ..lazy() }).await;
@@ -194,21 +194,21 @@ fn a_shutdown_commits_and_flushes_everything() {
 }
 
 #[test]
-fn after_a_failed_sync_what_was_acknowledged_still_reaches_the_page_cache() {
+fn acknowledged_messages_reach_the_page_cache_after_a_failed_fsync() {
     let world = World::new(6);
     world.block_on(async {
         let (node, store) = ready(&world, lazy()).await;
         let queue = store.queue("Orders", 0);
         world.sleep(Duration::from_secs(10)).await;
         fault::sync_error::chance(&world, &node, 1.0);
-        let doomed = loop {
+        let failed = loop {
             match append(&store, &queue, b"acknowledged").await {
                 Ok(appended) => store.promised().wait(appended.end).await.unwrap(),
                 Err(error) => break error,
             }
             world.sleep(Duration::from_millis(100)).await;
         };
-        assert!(matches!(doomed, AppendError::Poisoned(_)), "{doomed:?}");
+        assert!(matches!(failed, AppendError::Poisoned(_)), "{failed:?}");
         let taken = store.appended().reached();
         world.sleep(Duration::from_millis(1)).await;
         world.kill(&node);
@@ -220,7 +220,7 @@ fn after_a_failed_sync_what_was_acknowledged_still_reaches_the_page_cache() {
 }
 
 #[test]
-fn a_commit_that_fails_ends_the_store() {
+fn failed_commit_fails_the_store() {
     let world = World::new(7);
     world.block_on(async {
         let (node, store) = ready(&world, pooled()).await;
@@ -237,7 +237,7 @@ fn a_commit_that_fails_ends_the_store() {
 }
 
 #[test]
-fn sync_flush_makes_the_pool_moot() {
+fn sync_flush_ignores_the_pool() {
     let world = World::new(8);
     world.block_on(async {
         let config = StoreConfig { flush: FlushMode::Sync, ..pooled() };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sim::{Node, World, fault};
 use store::{FlushMode, QueueHandle, Store, StoreConfig};
 
-use crate::ground::{append, open, read_all, read_everything, small};
+use crate::harness::{append, open, read_all, read_everything, small};
 
 /// The number of topics and of queues per topic, far more than the three open files that `small`
 /// allows.
@@ -70,7 +70,7 @@ fn more_queues_than_open_files_are_written_read_and_recovered() {
 }
 
 #[test]
-fn a_disk_that_is_full_for_entries_delays_them_and_loses_none() {
+fn full_disk_delays_queue_entries_without_losing_them() {
     for seed in 0..8 {
         let world = World::new(seed);
         let node = world.node("broker");
@@ -114,7 +114,7 @@ fn a_disk_that_is_full_for_entries_delays_them_and_loses_none() {
 }
 
 #[test]
-fn a_failed_sync_of_all_queues_is_final() {
+fn failed_sync_of_all_queues_fails_the_store() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
@@ -132,7 +132,7 @@ fn a_failed_sync_of_all_queues_is_final() {
 }
 
 #[test]
-fn what_others_left_among_the_queues_is_named_and_harms_nobody() {
+fn foreign_files_among_the_queues_are_harmless() {
     let world = World::new(4);
     let node = world.node("broker");
     world.block_on(async {
@@ -165,7 +165,7 @@ fn what_others_left_among_the_queues_is_named_and_harms_nobody() {
 }
 
 #[test]
-fn after_a_clean_end_no_queue_file_is_opened_unless_the_list_of_ends_is_wrong() {
+fn startup_after_graceful_shutdown_opens_no_queue_file_unless_saved_offsets_are_invalid() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {

@@ -9,7 +9,7 @@ use store::{
     AppendError, Boundary, FlushMode, GetRequest, GetResult, GetStatus, QueueHandle, Store,
 };
 
-use crate::ground::{append, append_plain, message, open, small};
+use crate::harness::{append, append_plain, message, open, small};
 
 /// A filter on tags codes.
 type Filter<'a> = &'a (dyn Fn(i64) -> bool + Sync);
@@ -29,57 +29,57 @@ async fn append_all(store: &Store, queue: &QueueHandle, count: u64) {
 }
 
 #[test]
-fn every_status_says_where_to_go_on() {
+fn every_status_returns_the_next_offset() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         assert!(store.find_queue("Orders", 0).is_none());
         let queue = store.queue("Orders", 0);
-        let told = async |from, filter: Filter<'_>| {
+        let outcome = async |from, filter: Filter<'_>| {
             let result = get(&store, &queue, from, filter).await;
             (result.status, result.next_begin.0, result.count)
         };
-        assert_eq!(told(0, &|_| true).await, (GetStatus::NoMessageInQueue, 0, 0));
-        assert_eq!(told(9, &|_| true).await, (GetStatus::NoMessageInQueue, 0, 0));
+        assert_eq!(outcome(0, &|_| true).await, (GetStatus::NoMessageInQueue, 0, 0));
+        assert_eq!(outcome(9, &|_| true).await, (GetStatus::NoMessageInQueue, 0, 0));
         append_all(&store, &queue, 50).await;
         assert_eq!(
-            told(0, &|_| true).await,
+            outcome(0, &|_| true).await,
             (GetStatus::Found, 20, 20),
             "a read ends with its file"
         );
-        assert_eq!(told(25, &|_| true).await, (GetStatus::Found, 40, 15));
-        assert_eq!(told(40, &|_| true).await, (GetStatus::Found, 50, 10));
-        assert_eq!(told(50, &|_| true).await, (GetStatus::OffsetOverflowOne, 50, 0));
-        assert_eq!(told(51, &|_| true).await, (GetStatus::OffsetOverflowBadly, 50, 0));
-        assert_eq!(told(3, &|_| false).await, (GetStatus::NoMatchedMessage, 20, 0));
+        assert_eq!(outcome(25, &|_| true).await, (GetStatus::Found, 40, 15));
+        assert_eq!(outcome(40, &|_| true).await, (GetStatus::Found, 50, 10));
+        assert_eq!(outcome(50, &|_| true).await, (GetStatus::OffsetOverflowOne, 50, 0));
+        assert_eq!(outcome(51, &|_| true).await, (GetStatus::OffsetOverflowBadly, 50, 0));
+        assert_eq!(outcome(3, &|_| false).await, (GetStatus::NoMatchedMessage, 20, 0));
         let tag_a = message::tags_code("TagA");
-        assert_eq!(told(40, &|code| code == tag_a).await, (GetStatus::Found, 50, 10));
+        assert_eq!(outcome(40, &|code| code == tag_a).await, (GetStatus::Found, 50, 10));
     });
 }
 
 #[test]
-fn a_filter_that_leaves_room_is_given_the_rest_of_the_file() {
+fn filtered_read_scans_on_until_the_batch_is_full_or_the_file_ends() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         let queue = store.queue("Orders", 0);
         append_all(&store, &queue, 50).await;
-        for (from, count_max, told) in [(0, 5, (20, 5)), (0, 3, (12, 3)), (1, 2, (9, 2))] {
+        for (from, count_max, outcome) in [(0, 5, (20, 5)), (0, 3, (12, 3)), (1, 2, (9, 2))] {
             let looked_at = AtomicU64::new(0);
             let every_fourth = |_| looked_at.fetch_add(1, Ordering::Relaxed).is_multiple_of(4);
             let from = QueueOffset(from);
             let (queue, filter) = (&queue, &every_fourth);
             let request = GetRequest { queue, from, count_max, bytes_max: 256 << 10, filter };
             let result = store.get(&request).await;
-            assert_eq!((result.next_begin.0, result.count), told, "{from} {count_max}");
+            assert_eq!((result.next_begin.0, result.count), outcome, "{from} {count_max}");
         }
     });
 }
 
 #[test]
-fn neighbours_in_the_log_come_in_one_slice_and_bounds_hold() {
+fn adjacent_records_share_a_slice_and_limits_apply() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -107,7 +107,7 @@ fn neighbours_in_the_log_come_in_one_slice_and_bounds_hold() {
 }
 
 #[test]
-fn a_record_that_no_segment_holds_is_refused_and_uses_no_place() {
+fn oversized_record_is_rejected_without_consuming_an_offset() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
@@ -132,7 +132,7 @@ fn a_record_that_no_segment_holds_is_refused_and_uses_no_place() {
 }
 
 #[test]
-fn half_messages_take_no_place_and_are_not_seen() {
+fn half_messages_get_no_queue_offset_and_are_not_visible() {
     let world = World::new(4);
     let node = world.node("broker");
     world.block_on(async {
@@ -150,7 +150,7 @@ fn half_messages_take_no_place_and_are_not_seen() {
 }
 
 #[test]
-fn times_are_found_from_both_sides() {
+fn search_by_time_supports_both_boundaries() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
@@ -181,7 +181,7 @@ fn times_are_found_from_both_sides() {
 }
 
 #[test]
-fn a_queue_whose_first_messages_are_gone_starts_behind_fillers() {
+fn rebuilt_queue_starts_after_fillers_for_deleted_messages() {
     let world = World::new(6);
     let node = world.node("broker");
     world.block_on(async {
@@ -210,7 +210,7 @@ fn a_queue_whose_first_messages_are_gone_starts_behind_fillers() {
 }
 
 #[test]
-fn a_queue_file_taken_out_of_the_middle_is_made_again() {
+fn missing_middle_queue_file_is_rebuilt() {
     let world = World::new(8);
     let node = world.node("broker");
     world.block_on(async {
@@ -223,13 +223,13 @@ fn a_queue_file_taken_out_of_the_middle_is_made_again() {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         let queue = store.queue("Orders", 0);
         queue.caught_up().await.unwrap();
-        let told = async |from| {
+        let outcome = async |from| {
             let result = get(&store, &queue, from, &|_| true).await;
             (result.status, result.next_begin.0)
         };
-        assert_eq!(told(19).await, (GetStatus::Found, 20));
-        assert_eq!(told(20).await, (GetStatus::Found, 40));
-        assert_eq!(told(40).await, (GetStatus::Found, 60));
+        assert_eq!(outcome(19).await, (GetStatus::Found, 20));
+        assert_eq!(outcome(20).await, (GetStatus::Found, 40));
+        assert_eq!(outcome(40).await, (GetStatus::Found, 60));
     });
 }
 

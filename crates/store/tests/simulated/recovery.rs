@@ -8,25 +8,25 @@ use runtime::Rng;
 use sim::{Node, World};
 use store::{FlushMode, OpenError, Store};
 
-use crate::ground::{Ledger, Place, QUEUES, append, open, read_everything, small};
+use crate::harness::{Location, Oracle, QUEUES, append, open, read_everything, small};
 
 /// Writes to a store for a while, cuts the power and restarts the node.
-async fn broken(world: &World, node: &Node, ledger: &Ledger, rng: &Rng) {
+async fn broken(world: &World, node: &Node, oracle: &Oracle, rng: &Rng) {
     let store = open(world, node, small(FlushMode::Sync)).await.unwrap();
-    ledger.check(&store, &format!("seed {}", world.seed())).await;
+    oracle.check(&store, &format!("seed {}", world.seed())).await;
     let clock = world.runtime(node).clock;
-    world.spawn_on(node, ledger.clone().keep_writing(store.clone(), clock, rng.stream("writer")));
+    world.spawn_on(node, oracle.clone().keep_writing(store.clone(), clock, rng.stream("writer")));
     world.sleep(Duration::from_millis(200 + rng.below(3_000))).await;
-    ledger.note_promised(&store);
+    oracle.note_promised(&store);
     world.power_fail(node);
-    ledger.forget_unpromised();
+    oracle.forget_unpromised();
     world.restart(node);
 }
 
 /// Starts opening the store, then kills the process or cuts the power after `patience`.
 async fn interrupted(world: &World, node: &Node, patience: Duration, rng: &Rng) {
-    let doors = world.runtime(node);
-    let (disk, clock, tasks) = (doors.disk, doors.clock, doors.tasks);
+    let runtime = world.runtime(node);
+    let (disk, clock, tasks) = (runtime.disk, runtime.clock, runtime.tasks);
     let handles = store::StoreHandles { disk, clock, tasks };
     world.spawn_on(node, async move {
         // If recovery finishes in time, keep the store open until the node dies.
@@ -48,24 +48,24 @@ fn recovery_that_is_killed_anywhere_can_be_run_again() {
     for seed in 0..60 {
         let world = World::new(seed);
         let node = world.node("broker");
-        let ledger = Ledger::default();
+        let oracle = Oracle::default();
         let rng = world.stream("test");
         world.block_on(async {
             for round in 0..2 {
-                broken(&world, &node, &ledger, &rng.stream(&format!("round {round}"))).await;
+                broken(&world, &node, &oracle, &rng.stream(&format!("round {round}"))).await;
                 for _ in 0..rng.below(6) {
                     let patience = Duration::from_micros(rng.below(1 << (10 + rng.below(8))));
                     interrupted(&world, &node, patience, &rng).await;
                 }
             }
             let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
-            ledger.check(&store, &format!("seed {seed}, at last")).await;
+            oracle.check(&store, &format!("seed {seed}, at last")).await;
         });
     }
 }
 
 /// Fills a store and shuts it down. Returns the contents of all queues.
-async fn filled(world: &World, node: &Node, count: u64) -> Vec<(Place, Bytes)> {
+async fn filled(world: &World, node: &Node, count: u64) -> Vec<(Location, Bytes)> {
     let store = open(world, node, small(FlushMode::Async)).await.unwrap();
     for number in 0..count {
         let (topic, queue_id) = QUEUES[(number % 4) as usize];
@@ -75,12 +75,16 @@ async fn filled(world: &World, node: &Node, count: u64) -> Vec<(Place, Bytes)> {
     contents(&store).await
 }
 
-async fn contents(store: &Store) -> Vec<(Place, Bytes)> {
-    read_everything(store).await.into_iter().map(|(place, taken)| (place, taken.body)).collect()
+async fn contents(store: &Store) -> Vec<(Location, Bytes)> {
+    read_everything(store)
+        .await
+        .into_iter()
+        .map(|(location, taken)| (location, taken.body))
+        .collect()
 }
 
 #[test]
-fn a_clean_end_leaves_no_abort_file_and_nothing_to_rebuild() {
+fn graceful_shutdown_leaves_no_abort_file_and_nothing_to_rebuild() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -103,7 +107,7 @@ fn a_clean_end_leaves_no_abort_file_and_nothing_to_rebuild() {
 }
 
 #[test]
-fn queues_that_were_deleted_are_filled_from_the_log() {
+fn deleted_queue_files_are_rebuilt_from_the_log() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -120,7 +124,7 @@ fn queues_that_were_deleted_are_filled_from_the_log() {
 }
 
 #[test]
-fn a_log_without_any_checkpoint_fills_all_queues() {
+fn missing_checkpoint_rebuilds_all_queues() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {

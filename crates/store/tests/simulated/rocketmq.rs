@@ -30,13 +30,14 @@ impl Image {
         let mut image = Self { files: BTreeMap::new(), records: Vec::new() };
         let mut log: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
         let mut at = 0;
-        let (mut places, mut keys) = (BTreeMap::new(), Vec::new());
+        let (mut queue_offsets, mut keys) = (BTreeMap::new(), Vec::new());
         for number in 0..count {
             let queue = QUEUES[(number % 3) as usize];
             // The second queue starts at offset 25, because its first messages and file were
             // deleted.
-            let place = places.entry(queue).or_insert(if queue.1 == 1 { 25 } else { 0 });
-            let mut record = record(number, queue, *place, 0);
+            let queue_offset =
+                queue_offsets.entry(queue).or_insert(if queue.1 == 1 { 25 } else { 0 });
+            let mut record = record(number, queue, *queue_offset, 0);
             if at % SEGMENT + record.len() as u64 + 8 > SEGMENT {
                 let left = SEGMENT - at % SEGMENT;
                 let mut blank = (left as u32).to_be_bytes().to_vec();
@@ -46,11 +47,11 @@ impl Image {
             }
             record[28..36].copy_from_slice(&at.to_be_bytes());
             put(&mut log, at, &record);
-            image.records.push((at, record.len() as u64, queue, *place));
+            image.records.push((at, record.len() as u64, queue, *queue_offset));
             for key in [format!("uniq{number}"), format!("key{number}"), "all".to_owned()] {
                 keys.push((java_hash(&format!("{}#{key}", queue.0)), at, time(number)));
             }
-            *place += 1;
+            *queue_offset += 1;
             at += record.len() as u64;
         }
         let last = at / SEGMENT * SEGMENT;
@@ -59,7 +60,7 @@ impl Image {
         for (base, bytes) in log {
             image.files.insert(format!("commitlog/{base:020}"), bytes);
         }
-        image.add_queues(&places);
+        image.add_queues(&queue_offsets);
         image.add_index(&keys);
         let mut page = vec![0; 4096];
         for word in 0..2 {
@@ -74,8 +75,8 @@ impl Image {
         image
     }
 
-    fn add_queues(&mut self, places: &BTreeMap<(&'static str, u32), u64>) {
-        for ((topic, queue_id), end) in places {
+    fn add_queues(&mut self, queue_offsets: &BTreeMap<(&'static str, u32), u64>) {
+        for ((topic, queue_id), end) in queue_offsets {
             let files = (*end as usize).div_ceil(QUEUE_ENTRIES);
             let mut bytes = vec![0; files * QUEUE_ENTRIES * 20];
             let first = if *queue_id == 1 { QUEUE_ENTRIES } else { 0 };
@@ -86,8 +87,8 @@ impl Image {
                 at += 1;
             }
             let of_queue = |record: &&(u64, u64, (&str, u32), u64)| record.2 == (*topic, *queue_id);
-            for (at, len, _, place) in self.records.iter().filter(of_queue) {
-                let entry = &mut bytes[*place as usize * 20..][..20];
+            for (at, len, _, queue_offset) in self.records.iter().filter(of_queue) {
+                let entry = &mut bytes[*queue_offset as usize * 20..][..20];
                 entry[0..8].copy_from_slice(&at.to_be_bytes());
                 entry[8..12].copy_from_slice(&(*len as u32).to_be_bytes());
                 entry[12..20].copy_from_slice(&tags_code("TagA").to_be_bytes());
@@ -144,8 +145,8 @@ impl Image {
     }
 
     /// Returns the bytes of the queue entry at `queue_offset`.
-    pub(crate) fn entry(&mut self, (topic, queue_id): (&str, u32), place: u64) -> &mut [u8] {
-        let byte = place as usize * 20;
+    pub(crate) fn entry(&mut self, (topic, queue_id): (&str, u32), queue_offset: u64) -> &mut [u8] {
+        let byte = queue_offset as usize * 20;
         let base = byte / (QUEUE_ENTRIES * 20) * QUEUE_ENTRIES * 20;
         let path = format!("consumequeue/{topic}/{queue_id}/{base:020}");
         &mut self.files.get_mut(&path).unwrap()[byte - base..][..20]
@@ -161,14 +162,14 @@ fn put(log: &mut BTreeMap<u64, Vec<u8>>, at: u64, bytes: &[u8]) {
     file[(at % SEGMENT) as usize..][..bytes.len()].copy_from_slice(bytes);
 }
 
-fn record(number: u64, (topic, queue_id): (&str, u32), place: u64, at: u64) -> Vec<u8> {
+fn record(number: u64, (topic, queue_id): (&str, u32), queue_offset: u64, at: u64) -> Vec<u8> {
     let host = SocketAddr::from(([10, 0, 0, 1], 10_911));
     let body = format!("message {number} ").repeat(1 + number as usize % 17);
     let properties = format!("KEYS\x01key{number} all\x02UNIQ_KEY\x01uniq{number}\x02TAGS\x01TagA");
     let fields = Fields {
         queue_id,
         flag: 0,
-        queue_offset: QueueOffset(place),
+        queue_offset: QueueOffset(queue_offset),
         physical_offset: PhysicalOffset(at),
         sys_flag: SysFlag(0),
         born_timestamp: 1,

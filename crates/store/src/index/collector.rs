@@ -13,10 +13,10 @@ use crate::checkpoint::IndexMark;
 
 /// The number of buffered keys (24 bytes each) that forces a write. The limit can be exceeded by
 /// the keys of one record, which may number in the thousands.
-const KEYS_GATHERED_MAX: usize = 256 << 10;
+const KEYS_BUFFERED_MAX: usize = 256 << 10;
 
 /// The interface through which dispatch adds keys to the index.
-pub(crate) struct Gather {
+pub(crate) struct KeyCollector {
     index: Arc<Index>,
     /// The keys that are not published yet.
     keys: Vec<Key>,
@@ -30,7 +30,7 @@ pub(crate) struct Gather {
     next: u64,
 }
 
-impl Gather {
+impl KeyCollector {
     /// Creates an empty collector.
     pub(crate) fn new(index: Arc<Index>) -> Self {
         let next = index.start();
@@ -60,14 +60,14 @@ impl Gather {
     }
 
     /// Returns true if the keys must be written before more are collected.
-    pub(crate) fn has_enough(&self) -> bool {
-        self.unwritten + self.keys.len() >= KEYS_GATHERED_MAX
+    pub(crate) fn is_buffer_full(&self) -> bool {
+        self.unwritten + self.keys.len() >= KEYS_BUFFERED_MAX
     }
 
     /// Makes the collected keys visible to queries.
-    pub(crate) fn show(&mut self) {
+    pub(crate) fn publish(&mut self) {
         if !self.keys.is_empty() {
-            self.unwritten = self.index.show(&mut self.keys);
+            self.unwritten = self.index.publish(&mut self.keys);
         }
     }
 
@@ -77,8 +77,8 @@ impl Gather {
     /// # Errors
     /// Returns an error if a write fails. The call can be retried.
     pub(crate) async fn commit(&mut self) -> io::Result<IndexMark> {
-        self.show();
-        let max = KEYS_GATHERED_MAX + property::LEN_MAX;
+        self.publish();
+        let max = KEYS_BUFFERED_MAX + property::LEN_MAX;
         runtime::always!(self.unwritten <= max, "{} keys are in memory", self.unwritten);
         let mark = self.index.commit().await?;
         self.unwritten = 0;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use runtime::sync::give_way;
+use runtime::sync::give_way as yield_now;
 
 use crate::segment_set::{Segment, SegmentSet};
 
@@ -11,11 +11,11 @@ const REWRITE_LEN: u64 = 1 << 20;
 
 /// The distance from the end of the log within which the device may differ from the page cache
 /// after an unclean shutdown. This exceeds what can be appended during one fsync.
-pub(crate) const DOUBT_LEN: u64 = 64 << 20;
+pub(crate) const SUSPECT_LEN: u64 = 64 << 20;
 
 /// The recovered range at the end of the log that may not be durable yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Unsettled {
+pub(crate) struct UnsyncedTail {
     /// The end offset of the durable records.
     pub(crate) from: u64,
     /// The end of the log when it was opened.
@@ -24,7 +24,7 @@ pub(crate) struct Unsettled {
     pub(crate) in_doubt: bool,
 }
 
-impl Unsettled {
+impl UnsyncedTail {
     /// Makes the range durable.
     ///
     /// After an unclean shutdown the range is rewritten before the fsync, to prevent this sequence:
@@ -37,13 +37,13 @@ impl Unsettled {
     /// # Errors
     /// Returns an error if a read, write or fsync fails. The error is fatal, because the contents
     /// of the range are then unknown.
-    pub(crate) async fn settle(&self, segments: &SegmentSet) -> io::Result<()> {
+    pub(crate) async fn make_durable(&self, segments: &SegmentSet) -> io::Result<()> {
         let segments = segments.within(self.from..u64::MAX);
         if self.in_doubt {
             // A failed fsync stops all appends, so the affected pages are near the end of the log.
             // Rewrite at least the last two segments, and more if segments are small.
             let close = segments.len().saturating_sub(2);
-            let doubtful = self.to.saturating_sub(DOUBT_LEN);
+            let doubtful = self.to.saturating_sub(SUSPECT_LEN);
             let close = segments[..close].partition_point(|segment| segment.end() <= doubtful);
             for segment in &segments[close..] {
                 // Nothing was ever written beyond the allocated blocks.
@@ -67,7 +67,7 @@ async fn rewrite(segment: &Segment, from: u64, to: u64) -> io::Result<()> {
         let bytes = segment.slice(at..next)?.to_vec();
         segment.write(at, &[&bytes])?;
         at = next;
-        give_way().await;
+        yield_now().await;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use store::{
     StoreConfig,
 };
 
-use crate::ground::{message, open, small};
+use crate::harness::{message, open, small};
 
 /// Returns a configuration that deletes a segment once all its messages are older than a minute.
 fn config() -> StoreConfig {
@@ -52,7 +52,7 @@ async fn park(store: &Store, number: u32, due_ms: u64) {
 }
 
 /// Appends unrelated messages for `seconds` seconds, filling about a third of a segment per second.
-async fn go_on(world: &World, store: &Store, seconds: u32) {
+async fn append_other_messages(world: &World, store: &Store, seconds: u32) {
     for _ in 0..seconds {
         put(store, "Other", &[7; 20_000], "A\x01b").await;
         world.sleep(Duration::from_secs(1)).await;
@@ -79,7 +79,7 @@ async fn note_delivered(store: &Store, seen: &mut BTreeMap<u64, u32>) {
 /// An older hotfire version left delayed messages without a delay index. Their segments may expire
 /// before the index is rebuilt, and must be kept until then.
 #[test]
-fn a_segment_stays_until_it_is_known_what_waits_in_it() {
+fn segment_is_kept_until_its_pending_messages_are_known() {
     let world = World::new(1);
     let node = world.node("store");
     world.block_on(async {
@@ -89,7 +89,7 @@ fn a_segment_stays_until_it_is_known_what_waits_in_it() {
             let body = number.to_string();
             put(&store, "SCHEDULE_TOPIC_XXXX", body.as_bytes(), properties).await;
         }
-        go_on(&world, &store, 20).await;
+        append_other_messages(&world, &store, 20).await;
         store.shutdown().await.expect("it ends well");
         world.restart(&node);
         let disk = world.runtime(&node).disk;
@@ -110,7 +110,7 @@ fn a_segment_stays_until_it_is_known_what_waits_in_it() {
 
 /// A temporary read error must not lose a delayed message.
 #[test]
-fn a_segment_stays_while_what_waits_in_it_cannot_be_read() {
+fn segment_is_kept_while_its_pending_messages_are_unreadable() {
     let world = World::new(2);
     let node = world.node("store");
     world.block_on(async {
@@ -122,9 +122,9 @@ fn a_segment_stays_while_what_waits_in_it_cannot_be_read() {
         }
         let path = "store/commitlog/00000000000000000000";
         assert!(fault::bad_sector::page(&world, &node, path, 0));
-        go_on(&world, &store, 100).await;
+        append_other_messages(&world, &store, 100).await;
         fault::bad_sector::mend(&world, &node);
-        go_on(&world, &store, 10).await;
+        append_other_messages(&world, &store, 10).await;
         assert!(store.min_offset().0 > 0, "it has gone since");
         world.sleep(Duration::from_secs(3_600)).await;
         let mut seen = BTreeMap::new();
@@ -135,7 +135,7 @@ fn a_segment_stays_while_what_waits_in_it_cannot_be_read() {
 
 /// Messages become due while their segment is being deleted.
 #[test]
-fn what_is_delivered_while_its_segment_goes_comes_once() {
+fn message_due_during_segment_deletion_is_delivered_once() {
     for seed in 0..10 {
         let world = World::new(seed);
         let node = world.node("store");
@@ -148,7 +148,7 @@ fn what_is_delivered_while_its_segment_goes_comes_once() {
             }
             let mut seen = BTreeMap::new();
             for _ in 0..12 {
-                go_on(&world, &store, 10).await;
+                append_other_messages(&world, &store, 10).await;
                 note_delivered(&store, &mut seen).await;
             }
             assert!(store.min_offset().0 > 0, "segments went");

@@ -15,7 +15,7 @@ use runtime::{Disk, SegmentFile};
 pub(super) type Key = (u32, u64);
 
 /// The cache of open queue files.
-pub(super) struct Shelf {
+pub(super) struct OpenFiles {
     disk: Disk,
     files_open_max: usize,
     queues: AtomicU32,
@@ -39,7 +39,7 @@ struct Slot {
     dirty: bool,
 }
 
-impl Shelf {
+impl OpenFiles {
     pub(super) fn new(disk: Disk, files_open_max: u64) -> Self {
         let files_open_max = usize::try_from(files_open_max).unwrap_or(usize::MAX).max(1);
         Self { disk, files_open_max, queues: AtomicU32::new(0), open: Mutex::default() }
@@ -108,7 +108,7 @@ impl Shelf {
 
     /// Forces the next sync to cover the whole file system, because any file may have unsynced
     /// writes.
-    pub(super) fn doubt_all(&self) {
+    pub(super) fn require_full_sync(&self) {
         self.open().closed_dirty = true;
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sim::{Node, World, fault};
 use store::{AppendError, FlushMode, Store, StoreConfig};
 
-use crate::ground::{append_plain, message, open, read_all, small};
+use crate::harness::{append_plain, message, open, read_all, small};
 
 /// A body length that exceeds the initial allocation of a new segment.
 const LONG: usize = 3 << 20;
@@ -40,7 +40,7 @@ async fn start(world: &World, node: &Node) -> Store {
 }
 
 #[test]
-fn the_first_message_may_be_longer_than_the_blocks_that_are_there() {
+fn first_message_may_exceed_the_initial_allocation() {
     let world = World::new(1);
     let node = world.node("store");
     world.block_on(async {
@@ -75,7 +75,7 @@ fn short_messages_do_not_wait_for_the_blocks_of_a_long_one() {
 /// If `has_room` succeeds for a batch, all its messages can be appended, even across a segment
 /// boundary.
 #[test]
-fn a_batch_that_has_room_goes_in_whole() {
+fn batch_that_passes_has_room_is_appended_completely() {
     let world = World::new(3);
     let node = world.node("store");
     world.block_on(async {
@@ -105,7 +105,7 @@ fn a_batch_that_has_room_goes_in_whole() {
 
 /// The first segment was created with a smaller configured size.
 #[test]
-fn a_message_that_is_longer_than_an_empty_segment_gets_the_next_one() {
+fn message_too_long_for_an_old_empty_segment_goes_into_the_next() {
     let world = World::new(4);
     let node = world.node("store");
     world.block_on(async {

@@ -16,7 +16,7 @@ use crate::index::{Index, SyncError};
 use crate::layout::Layout;
 
 /// Makes dispatched data durable and then records it in the checkpoint file.
-pub(crate) struct Voucher {
+pub(crate) struct Checkpointer {
     pub(crate) disk: Disk,
     pub(crate) clock: Clock,
     pub(crate) layout: Layout,
@@ -27,7 +27,7 @@ pub(crate) struct Voucher {
     /// The interval between two checkpoints.
     pub(crate) interval: Duration,
     /// The log offset covered by the checkpoint on disk.
-    pub(crate) vouched: Watermark,
+    pub(crate) checkpointed: Watermark,
     /// Set once an fsync has failed. No further checkpoint may be written, because a retry would
     /// find no dirty pages and falsely succeed.
     pub(crate) failed: OnceLock<Closed>,
@@ -35,7 +35,7 @@ pub(crate) struct Voucher {
 
 /// An error from writing a checkpoint.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum VouchError {
+pub(crate) enum CheckpointError {
     /// The store has failed.
     #[error("{0}")]
     Closed(#[from] Closed),
@@ -49,37 +49,37 @@ pub(crate) enum VouchError {
 
 /// A checkpoint is written early once this many bytes have been dispatched since the last one,
 /// because recovery from an unclean shutdown must read them again.
-const UNVOUCHED_LEN: u64 = 64 << 20;
+const EARLY_CHECKPOINT_LEN: u64 = 64 << 20;
 /// The maximum number of checkpoints per interval, however much is dispatched.
-const HURRY_MAX: u32 = 8;
+const CHECKPOINTS_PER_INTERVAL_MAX: u32 = 8;
 
-impl Voucher {
+impl Checkpointer {
     /// Checkpoints dispatched records within one interval, until `stop` is raised or the store
     /// fails. Sets no timer while idle.
-    pub(crate) async fn keep_vouching(self: Arc<Self>, stop: Stop) {
+    pub(crate) async fn keep_checkpointing(self: Arc<Self>, stop: Stop) {
         loop {
-            let due = self.due(self.vouched.reached());
+            let due = self.due(self.checkpointed.reached());
             let Either::Right(Ok(())) = race(stop.stopped(), due).await else { return };
-            match self.vouch().await {
+            match self.write_checkpoint().await {
                 Ok(_) => {}
-                Err(VouchError::Closed(_)) => return,
+                Err(CheckpointError::Closed(_)) => return,
                 Err(error) => tracing::warn!(%error, "trying again"),
             }
         }
     }
 
     /// Returns the watermark up to which the checkpoint on disk covers the log and the queues.
-    pub(crate) fn vouched(&self) -> &Watermark {
-        &self.vouched
+    pub(crate) fn checkpointed(&self) -> &Watermark {
+        &self.checkpointed
     }
 
     /// Waits until a checkpoint is due: one interval after new records are dispatched, or sooner if
     /// there are many.
-    async fn due(&self, vouched: u64) -> Result<(), Closed> {
-        self.progress.position.wait(vouched + 1).await?;
-        let pause = self.interval / HURRY_MAX;
+    async fn due(&self, checkpointed: u64) -> Result<(), Closed> {
+        self.progress.position.wait(checkpointed + 1).await?;
+        let pause = self.interval / CHECKPOINTS_PER_INTERVAL_MAX;
         self.clock.sleep(pause).await;
-        let much = self.progress.position.wait(vouched.saturating_add(UNVOUCHED_LEN));
+        let much = self.progress.position.wait(checkpointed.saturating_add(EARLY_CHECKPOINT_LEN));
         match self.clock.timeout(self.interval - pause, much).await {
             Ok(reached) => reached,
             Err(_elapsed) => Ok(()),
@@ -92,20 +92,20 @@ impl Voucher {
     ///
     /// The order of the steps matters. If a checkpoint were ahead of the durable queue entries,
     /// recovery would start after the missing entries and never rebuild them.
-    pub(crate) async fn vouch(&self) -> Result<u64, VouchError> {
+    pub(crate) async fn write_checkpoint(&self) -> Result<u64, CheckpointError> {
         if let Some(failed) = self.failed.get() {
             return Err(failed.clone().into());
         }
-        let vouched = self.try_to_vouch().await;
-        if let Err(VouchError::Closed(closed)) = &vouched {
+        let checkpointed = self.try_write_checkpoint().await;
+        if let Err(CheckpointError::Closed(closed)) = &checkpointed {
             self.failed.get_or_init(|| closed.clone());
         }
-        vouched
+        checkpointed
     }
 
-    async fn try_to_vouch(&self) -> Result<u64, VouchError> {
+    async fn try_write_checkpoint(&self) -> Result<u64, CheckpointError> {
         let now = self.progress.snapshot();
-        if now.position < self.vouched.reached() {
+        if now.position < self.checkpointed.reached() {
             // Dispatch is only rebuilding an index here. The queues are already checkpointed beyond
             // this position.
             return Ok(now.position);
@@ -115,7 +115,7 @@ impl Voucher {
             return Err(self.log.poison(&error.to_string()).into());
         }
         let timestamp = self.index.sync().await.map_err(|error| match error {
-            SyncError::Write(error) => VouchError::Index(error),
+            SyncError::Write(error) => CheckpointError::Index(error),
             SyncError::Sync(error) => {
                 self.log.poison(&format!("IndexFile: sync failed: {error}")).into()
             }
@@ -128,11 +128,11 @@ impl Voucher {
             store_timestamp: now.store_timestamp,
         };
         // Persist the quarantined ranges and clock steps before the checkpoint that covers them.
-        self.log.quarantine().write(&self.disk).await.map_err(VouchError::Checkpoint)?;
-        self.log.clock_steps().write(&self.disk).await.map_err(VouchError::Checkpoint)?;
+        self.log.quarantine().write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
+        self.log.clock_steps().write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
         let written = self.disk.replace(&self.layout.checkpoint(), &page.encode()).await;
-        written.map_err(VouchError::Checkpoint)?;
-        self.vouched.raise_to(now.position);
+        written.map_err(CheckpointError::Checkpoint)?;
+        self.checkpointed.raise_to(now.position);
         Ok(now.position)
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Candidate {
 
 /// The inputs to one cleaning pass.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(super) struct Conditions {
     /// The node's wall clock in ms.
     pub(super) now_ms: u64,
     /// Local time minus UTC in ms.
@@ -58,20 +58,24 @@ pub(super) fn is_above(space: Option<DiskSpace>, percent: u64) -> Option<bool> {
 }
 
 /// Returns true if any rule applies, so that the segments are worth inspecting.
-pub(super) fn is_due(moment: &Moment, policy: &Retention) -> bool {
-    deletes_expired(moment, policy) || forces(moment.space, policy)
+pub(super) fn is_due(conditions: &Conditions, policy: &Retention) -> bool {
+    deletes_expired(conditions, policy) || forces(conditions.space, policy)
 }
 
 /// Selects a prefix of `candidates`, which are ordered oldest first, for deletion. Returns one
 /// reason per selected segment.
-pub(super) fn decide(candidates: &[Candidate], moment: &Moment, policy: &Retention) -> Vec<Reason> {
-    let deletes_expired = deletes_expired(moment, policy);
+pub(super) fn select_segments(
+    candidates: &[Candidate],
+    conditions: &Conditions,
+    policy: &Retention,
+) -> Vec<Reason> {
+    let deletes_expired = deletes_expired(conditions, policy);
     let mut freed = 0;
     let mut reasons = Vec::new();
     for candidate in candidates.iter().take(BATCH_MAX) {
-        let reason = if deletes_expired && is_expired(candidate, moment, policy) {
+        let reason = if deletes_expired && is_expired(candidate, conditions, policy) {
             Reason::Expired
-        } else if forces(with_freed(moment.space, freed), policy) {
+        } else if forces(with_freed(conditions.space, freed), policy) {
             Reason::Forced
         } else {
             // Stop at the first segment that must be kept, so that the log never has a gap.
@@ -83,19 +87,19 @@ pub(super) fn decide(candidates: &[Candidate], moment: &Moment, policy: &Retenti
     reasons
 }
 
-fn deletes_expired(moment: &Moment, policy: &Retention) -> bool {
-    moment.manual
-        || policy.hours.contains(moment.now_ms, moment.utc_offset_ms)
-        || is_above(moment.space, policy.disk_used_max_percent) == Some(true)
+fn deletes_expired(conditions: &Conditions, policy: &Retention) -> bool {
+    conditions.manual
+        || policy.hours.contains(conditions.now_ms, conditions.utc_offset_ms)
+        || is_above(conditions.space, policy.disk_used_max_percent) == Some(true)
 }
 
 fn forces(space: Option<DiskSpace>, policy: &Retention) -> bool {
     policy.forcible && is_above(space, policy.disk_forcible_percent) == Some(true)
 }
 
-fn is_expired(candidate: &Candidate, moment: &Moment, policy: &Retention) -> bool {
+fn is_expired(candidate: &Candidate, conditions: &Conditions, policy: &Retention) -> bool {
     let newest_ms = candidate.newest_ms;
-    newest_ms.is_some_and(|newest| newest.saturating_add(policy.reserved_ms) < moment.now_ms)
+    newest_ms.is_some_and(|newest| newest.saturating_add(policy.reserved_ms) < conditions.now_ms)
 }
 
 /// Returns `space` with `freed` bytes added to the free space. The blocks of a deleted file are
@@ -119,52 +123,54 @@ mod tests {
         Some(DiskSpace { total: 1_000, available: 1_000 - 10 * percent })
     }
 
-    fn at_noon(space: Option<DiskSpace>) -> Moment {
-        Moment { now_ms: NOW_MS, utc_offset_ms: 0, manual: false, space }
+    fn at_noon(space: Option<DiskSpace>) -> Conditions {
+        Conditions { now_ms: NOW_MS, utc_offset_ms: 0, manual: false, space }
     }
 
-    fn gone(candidates: &[Candidate], moment: &Moment) -> usize {
+    fn gone(candidates: &[Candidate], conditions: &Conditions) -> usize {
         let policy = Retention::default();
-        let reasons = decide(candidates, moment, &policy);
-        assert!(reasons.is_empty() || is_due(moment, &policy), "what goes was due");
+        let reasons = select_segments(candidates, conditions, &policy);
+        assert!(reasons.is_empty() || is_due(conditions, &policy), "what goes was due");
         reasons.len()
     }
 
     #[test]
-    fn without_a_rule_nothing_goes_however_old() {
+    fn nothing_is_deleted_unless_a_rule_applies() {
         assert_eq!(gone(&[OLD; 3], &at_noon(used(75))), 0);
         assert_eq!(gone(&[OLD; 3], &at_noon(None)), 0);
         assert!(!is_due(&at_noon(used(75)), &Retention::default()));
     }
 
     #[test]
-    fn what_is_expired_goes_in_its_hour_on_demand_and_when_the_disk_is_rather_full() {
-        let four = Moment { now_ms: NOW_MS, utc_offset_ms: -8 * 3_600_000, ..at_noon(used(1)) };
-        let asked = Moment { manual: true, ..at_noon(None) };
-        for moment in [four, asked, at_noon(used(76))] {
-            assert_eq!(gone(&[OLD, OLD, YOUNG, OLD], &moment), 2, "{moment:?}");
-            assert_eq!(gone(&[YOUNG, OLD], &moment), 0, "{moment:?}");
-            assert_eq!(gone(&[UNKNOWN, OLD], &moment), 0, "unknown is not old: {moment:?}");
-            assert_eq!(gone(&[OLD; 25], &moment), BATCH_MAX);
+    fn expired_segments_are_deleted_by_hour_request_or_disk_usage() {
+        let four = Conditions { now_ms: NOW_MS, utc_offset_ms: -8 * 3_600_000, ..at_noon(used(1)) };
+        let requested = Conditions { manual: true, ..at_noon(None) };
+        for conditions in [four, requested, at_noon(used(76))] {
+            assert_eq!(gone(&[OLD, OLD, YOUNG, OLD], &conditions), 2, "{conditions:?}");
+            assert_eq!(gone(&[YOUNG, OLD], &conditions), 0, "{conditions:?}");
+            assert_eq!(gone(&[UNKNOWN, OLD], &conditions), 0, "unknown is not old: {conditions:?}");
+            assert_eq!(gone(&[OLD; 25], &conditions), BATCH_MAX);
         }
     }
 
     #[test]
-    fn a_disk_that_is_too_full_takes_the_oldest_whatever_their_age_until_it_is_not() {
+    fn forced_deletion_removes_the_oldest_until_usage_is_below_the_limit() {
         assert_eq!(gone(&[YOUNG; 9], &at_noon(used(85))), 0);
         assert_eq!(gone(&[YOUNG; 9], &at_noon(used(86))), 1);
         assert_eq!(gone(&[YOUNG, UNKNOWN, YOUNG, YOUNG], &at_noon(used(88))), 3);
         assert_eq!(gone(&[YOUNG; 25], &at_noon(used(100))), BATCH_MAX);
         let kept = Retention { forcible: false, ..Retention::default() };
-        assert_eq!(decide(&[YOUNG; 9], &at_noon(used(100)), &kept), []);
-        assert_eq!(decide(&[OLD, YOUNG], &at_noon(used(100)), &kept), [Reason::Expired]);
+        assert_eq!(select_segments(&[YOUNG; 9], &at_noon(used(100)), &kept), []);
+        assert_eq!(select_segments(&[OLD, YOUNG], &at_noon(used(100)), &kept), [Reason::Expired]);
     }
 
     #[test]
-    fn the_expired_count_as_freed_before_the_young_are_forced() {
-        let reasons = decide(&[OLD, OLD, YOUNG], &at_noon(used(87)), &Retention::default());
+    fn expired_segments_count_as_freed_before_forced_deletion() {
+        let reasons =
+            select_segments(&[OLD, OLD, YOUNG], &at_noon(used(87)), &Retention::default());
         assert_eq!(reasons, [Reason::Expired, Reason::Expired]);
-        let reasons = decide(&[OLD, YOUNG, YOUNG], &at_noon(used(87)), &Retention::default());
+        let reasons =
+            select_segments(&[OLD, YOUNG, YOUNG], &at_noon(used(87)), &Retention::default());
         assert_eq!(reasons, [Reason::Expired, Reason::Forced]);
     }
 
@@ -181,9 +187,9 @@ mod tests {
 
     #[test]
     fn a_clock_that_runs_back_expires_nothing() {
-        let early = Moment { now_ms: 5, manual: true, ..at_noon(None) };
+        let early = Conditions { now_ms: 5, manual: true, ..at_noon(None) };
         assert_eq!(gone(&[OLD; 3], &early), 0);
         let never = Retention { reserved_ms: u64::MAX, hours: Hours::ALL, ..Retention::default() };
-        assert_eq!(decide(&[OLD], &at_noon(None), &never), []);
+        assert_eq!(select_segments(&[OLD], &at_noon(None), &never), []);
     }
 }

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use message::record::View;
 
-use crate::commit_log::{Bad, check};
+use crate::commit_log::{BadRecord, check};
 use crate::consume_queue::Queue;
 
 /// The topic prefix of RocketMQ's light message queues, whose entries point to records of other
@@ -17,37 +17,37 @@ const LIGHT_PREFIX: &str = "%LMQ%";
 
 /// A record that failed verification.
 #[derive(Debug, thiserror::Error)]
-#[error("no record of place {place} stands at offset {at} of the CommitLog: {cause}")]
-pub(crate) struct Unproven {
+#[error("no record of place {queue_offset} stands at offset {at} of the CommitLog: {cause}")]
+pub(crate) struct VerifyError {
     /// The log offset at which the record was expected.
     pub(crate) at: u64,
     /// The queue offset of the entry.
-    pub(crate) place: u64,
+    pub(crate) queue_offset: u64,
     /// A description of the problem.
     pub(crate) cause: String,
 }
 
 /// Verifies that `run`, the log bytes starting at `offset`, consists of valid, consecutive records
 /// of `queue`. The first must have `queue_offset`, and their lengths must equal `lens`.
-pub(crate) fn prove(
+pub(crate) fn verify_records(
     run: &Bytes,
     offset: u64,
     queue: &Queue,
-    place: u64,
+    queue_offset: u64,
     lens: &[u32],
-) -> Result<(), Unproven> {
+) -> Result<(), VerifyError> {
     let mut at = 0;
-    for (place, len) in (place..).zip(lens) {
+    for (queue_offset, len) in (queue_offset..).zip(lens) {
         let stands_at = offset + at as u64;
-        let unproven = |cause| Unproven { at: stands_at, place, cause };
-        let view = View::parse(&run[at..]).map_err(|error| unproven(error.to_string()))?;
-        check(&view, stands_at).map_err(|bad: Bad| unproven(bad.to_string()))?;
+        let invalid = |cause| VerifyError { at: stands_at, queue_offset, cause };
+        let view = View::parse(&run[at..]).map_err(|error| invalid(error.to_string()))?;
+        check(&view, stands_at).map_err(|bad: BadRecord| invalid(bad.to_string()))?;
         if view.store_size != *len {
-            return Err(unproven(format!("it has {} bytes and not {len}", view.store_size)));
+            return Err(invalid(format!("it has {} bytes and not {len}", view.store_size)));
         }
-        if !is_of(&view, queue, place) {
+        if !is_of(&view, queue, queue_offset) {
             let (topic, queue_id, other) = (view.topic, view.queue_id, view.queue_offset);
-            return Err(unproven(format!("it is the record of {topic}/{queue_id} at {other}")));
+            return Err(invalid(format!("it is the record of {topic}/{queue_id} at {other}")));
         }
         at += *len as usize;
     }
@@ -56,9 +56,9 @@ pub(crate) fn prove(
 
 /// Returns true if the record belongs to `queue` at `queue_offset`. Any record may belong to a
 /// light queue.
-pub(crate) fn is_of(view: &View<'_>, queue: &Queue, place: u64) -> bool {
+pub(crate) fn is_of(view: &View<'_>, queue: &Queue, queue_offset: u64) -> bool {
     let named = (view.topic, view.queue_id, view.queue_offset.0);
-    named == (queue.topic(), queue.queue_id(), place) || is_light(queue)
+    named == (queue.topic(), queue.queue_id(), queue_offset) || is_light(queue)
 }
 
 /// Returns true if `queue` is a light queue, whose entries point to records of other queues.

@@ -6,7 +6,7 @@ use message::QueueOffset;
 use sim::{World, fault};
 use store::{AppendError, FlushMode, GetRequest, GetStatus, ShutdownError};
 
-use crate::ground::{Ledger, append, open, read_all, small};
+use crate::harness::{Oracle, append, open, read_all, small};
 
 /// Fails an fsync after some messages were acknowledged. Checks that nothing is acknowledged,
 /// appended or made visible afterwards, and that a restart finds all acknowledged messages.
@@ -14,7 +14,7 @@ fn a_sync_fails(seed: u64) {
     let world = World::new(seed);
     let node = world.node("broker");
     let rng = world.stream("test");
-    let ledger = Ledger::default();
+    let oracle = Oracle::default();
     world.block_on(async {
         let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
         let queue = store.queue("Orders", 0);
@@ -28,8 +28,8 @@ fn a_sync_fails(seed: u64) {
         let visible = queue.max_offset();
 
         fault::sync_error::next(&world, &node, 1);
-        let doomed = append(&store, &queue, b"never acknowledged").await.unwrap();
-        let closed = store.promised().wait(doomed.end).await.unwrap_err();
+        let failed = append(&store, &queue, b"never acknowledged").await.unwrap();
+        let closed = store.promised().wait(failed.end).await.unwrap_err();
         assert!(closed.reason.contains("sync failed"), "seed {seed}: {closed}");
         assert_eq!(store.poisoned(), Some(closed.clone()));
         assert_eq!(store.failed().await, closed);
@@ -47,40 +47,40 @@ fn a_sync_fails(seed: u64) {
         let ended = store.shutdown().await;
         assert!(matches!(ended, Err(ShutdownError::Poisoned(_))), "seed {seed}: {ended:?}");
         let there = read_all(&store, &queue).await;
-        ledger.books().promised.extend(there);
+        oracle.state().promised.extend(there);
 
         // The range of the failed fsync must not become a hole before messages that are
         // acknowledged later.
         let writes = small(FlushMode::Sync);
         world.restart(&node);
         let store = open(&world, &node, writes.clone()).await.unwrap();
-        ledger.check(&store, &format!("seed {seed}: after the failure")).await;
+        oracle.check(&store, &format!("seed {seed}: after the failure")).await;
         let queue = store.queue("Orders", 0);
         let later = append(&store, &queue, b"after the restart").await.unwrap();
         store.promised().wait(later.end).await.unwrap();
         store.dispatched().wait(later.end).await.unwrap();
-        ledger.check(&store, &format!("seed {seed}: after the restart")).await;
+        oracle.check(&store, &format!("seed {seed}: after the restart")).await;
         world.power_fail(&node);
         world.restart(&node);
         let store = open(&world, &node, writes).await.unwrap();
-        ledger.check(&store, &format!("seed {seed}: after the power failure")).await;
+        oracle.check(&store, &format!("seed {seed}: after the power failure")).await;
         let queue = store.queue("Orders", 0);
         assert!(queue.max_offset() > QueueOffset(0));
     });
 }
 
 #[test]
-fn nothing_is_acknowledged_or_shown_after_a_failed_sync() {
+fn nothing_is_acknowledged_or_visible_after_a_failed_fsync() {
     (0..60).for_each(a_sync_fails);
 }
 
 #[test]
-fn syncs_that_fail_now_and_then_lose_nothing_that_was_promised() {
+fn intermittent_fsync_failures_lose_no_acknowledged_message() {
     let mut failures = 0;
     for seed in 0..20 {
         let world = World::new(seed);
         let node = world.node("broker");
-        let ledger = Ledger::default();
+        let oracle = Oracle::default();
         let rng = world.stream("test");
         world.block_on(async {
             for life in 0..6 {
@@ -97,14 +97,14 @@ fn syncs_that_fail_now_and_then_lose_nothing_that_was_promised() {
                         }
                     }
                 };
-                ledger.check(&store, &format!("seed {seed}, life {life}")).await;
+                oracle.check(&store, &format!("seed {seed}, life {life}")).await;
                 let chance = [0.0, 0.01, 0.1][rng.below(3) as usize];
                 fault::sync_error::chance(&world, &node, chance);
                 let clock = world.runtime(&node).clock;
                 let draws = rng.stream(&format!("writer {life}"));
-                world.spawn_on(&node, ledger.clone().keep_writing(store.clone(), clock, draws));
+                world.spawn_on(&node, oracle.clone().keep_writing(store.clone(), clock, draws));
                 world.sleep(Duration::from_millis(rng.below(3_000))).await;
-                ledger.note_promised(&store);
+                oracle.note_promised(&store);
                 failures += u64::from(store.poisoned().is_some());
                 if rng.chance(0.5) {
                     fault::sync_error::evict_clean_pages(&world, &node);
@@ -114,7 +114,7 @@ fn syncs_that_fail_now_and_then_lose_nothing_that_was_promised() {
                 } else {
                     world.kill(&node)
                 }
-                ledger.forget_unpromised();
+                oracle.forget_unpromised();
                 world.restart(&node);
             }
         });

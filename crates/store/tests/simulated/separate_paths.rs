@@ -3,7 +3,7 @@
 use sim::{Node, World};
 use store::{FlushMode, OpenError, StoreConfig, StorePaths};
 
-use crate::ground::{QUEUES, append, open, read_everything, small};
+use crate::harness::{QUEUES, append, open, read_everything, small};
 
 /// Returns a configuration in which every relocatable part is outside the root.
 fn spread() -> StoreConfig {
@@ -30,7 +30,7 @@ async fn fill(world: &World, node: &Node, config: StoreConfig, count: u64) {
 }
 
 #[test]
-fn every_part_is_where_it_is_configured_to_be_and_survives_a_power_failure() {
+fn every_part_uses_its_configured_path_and_survives_a_power_loss() {
     let world = World::new(11);
     let node = world.node("broker");
     world.block_on(async {
@@ -82,7 +82,7 @@ fn a_store_without_its_log_is_refused_and_left_as_it_is() {
 /// If the log is permanently lost, the store opens after the remaining files are moved away, as the
 /// error suggests.
 #[test]
-fn a_store_whose_log_is_lost_begins_anew_once_what_is_left_is_moved_away() {
+fn store_with_a_lost_log_starts_empty_after_the_other_files_are_removed() {
     let world = World::new(13);
     let node = world.node("broker");
     world.block_on(async {

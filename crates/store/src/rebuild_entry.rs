@@ -10,9 +10,9 @@ use bytes::Bytes;
 use message::record::View;
 use message::{property, tags_code_of, topic};
 
-use crate::commit_log::{Bad, CommitLog, Walk, sound_at};
+use crate::commit_log::{BadRecord, CommitLog, Walk, valid_record_at};
 use crate::consume_queue::{Entry, Queue};
-use crate::proof::{is_light, is_of};
+use crate::verify::{is_light, is_of};
 
 /// The maximum number of log bytes searched for one entry.
 const LOOK_LEN_MAX: u64 = 64 << 20;
@@ -28,26 +28,32 @@ const HEAD_LEN: u64 = 4096;
 ///
 /// # Errors
 /// Returns an error if an I/O operation fails.
-pub(crate) async fn mend(log: &CommitLog, queue: &Queue, place: u64) -> io::Result<bool> {
+pub(crate) async fn rebuild_entry(
+    log: &CommitLog,
+    queue: &Queue,
+    queue_offset: u64,
+) -> io::Result<bool> {
     // The entries of a light queue point to records of other topics, so they cannot be identified.
     if is_light(queue) {
         return Ok(false);
     }
-    let range = between_neighbours(log, queue, place).await?;
-    let Some(record) = look(log, queue, place, range).await? else { return Ok(false) };
+    let range = between_neighbours(log, queue, queue_offset).await?;
+    let Some(record) = find_record(log, queue, queue_offset, range).await? else {
+        return Ok(false);
+    };
     let Ok(view) = View::parse(&record) else { return Ok(false) };
-    let tags_code = match queue.entry(place).await? {
+    let tags_code = match queue.entry(queue_offset).await? {
         // Keep the due time, which is not stored in the record.
         Some(entry) if view.topic == topic::SCHEDULE => entry.tags_code,
         _ => view.property(property::TAGS).map_or(0, tags_code_of),
     };
     let physical = view.physical_offset.0;
-    queue.rewrite(place, &Entry { physical, len: view.store_size, tags_code }).await?;
+    queue.rewrite(queue_offset, &Entry { physical, len: view.store_size, tags_code }).await?;
     let (topic, queue_id) = (queue.topic(), queue.queue_id());
     tracing::error!(
         topic,
         queue_id,
-        place,
+        queue_offset,
         physical,
         "an entry of a ConsumeQueue was damaged; it is made anew from the CommitLog. The device \
          loses bits: look at it"
@@ -56,17 +62,21 @@ pub(crate) async fn mend(log: &CommitLog, queue: &Queue, place: u64) -> io::Resu
 }
 
 /// Returns the range of the log that can contain the record for `queue_offset`.
-async fn between_neighbours(log: &CommitLog, queue: &Queue, place: u64) -> io::Result<Range<u64>> {
+async fn between_neighbours(
+    log: &CommitLog,
+    queue: &Queue,
+    queue_offset: u64,
+) -> io::Result<Range<u64>> {
     let mut from = log.segments().first().map_or(0, |first| first.base);
-    for before in (place.saturating_sub(NEIGHBOURS_MAX)..place).rev() {
+    for before in (queue_offset.saturating_sub(NEIGHBOURS_MAX)..queue_offset).rev() {
         if let Some(record) = record_of(log, queue, before).await? {
             from = record.end;
             break;
         }
     }
     let mut to = log.flushed().reached().min(from.saturating_add(LOOK_LEN_MAX));
-    for behind in place + 1..=place + NEIGHBOURS_MAX {
-        if let Some(record) = record_of(log, queue, behind).await? {
+    for after in queue_offset + 1..=queue_offset + NEIGHBOURS_MAX {
+        if let Some(record) = record_of(log, queue, after).await? {
             to = to.min(record.start);
             break;
         }
@@ -75,45 +85,51 @@ async fn between_neighbours(log: &CommitLog, queue: &Queue, place: u64) -> io::R
 }
 
 /// Returns the log range of the record at `queue_offset`, if its entry points to it correctly.
-async fn record_of(log: &CommitLog, queue: &Queue, place: u64) -> io::Result<Option<Range<u64>>> {
-    if place >= queue.end() {
+async fn record_of(
+    log: &CommitLog,
+    queue: &Queue,
+    queue_offset: u64,
+) -> io::Result<Option<Range<u64>>> {
+    if queue_offset >= queue.end() {
         return Ok(None);
     }
-    let Some(entry) = queue.entry(place).await? else { return Ok(None) };
+    let Some(entry) = queue.entry(queue_offset).await? else { return Ok(None) };
     let Some(segment) = log.segments().find(entry.physical) else { return Ok(None) };
     // Load a fixed length that covers most records, because the entry's length may be corrupt.
     let head = entry.physical..(entry.physical + HEAD_LEN).min(segment.end());
     if !segment.is_loaded(head.clone()) {
         log.load(&segment, head).await;
     }
-    let record = match sound_at(&segment, entry.physical) {
-        Err(Bad::Disk(error)) => return Err(error),
+    let record = match valid_record_at(&segment, entry.physical) {
+        Err(BadRecord::Disk(error)) => return Err(error),
         record => record.ok(),
     };
-    let record = record.filter(|record| leads_to(record, queue, place));
+    let record = record.filter(|record| belongs_to(record, queue, queue_offset));
     Ok(record.map(|record| entry.physical..entry.physical + record.len() as u64))
 }
 
 /// Returns true if `record` belongs to `queue` at `queue_offset`.
-pub(crate) fn leads_to(record: &Bytes, queue: &Queue, place: u64) -> bool {
-    View::parse(record).is_ok_and(|view| is_of(&view, queue, place))
+pub(crate) fn belongs_to(record: &Bytes, queue: &Queue, queue_offset: u64) -> bool {
+    View::parse(record).is_ok_and(|view| is_of(&view, queue, queue_offset))
 }
 
 /// Searches `range` of the log for a valid record that belongs to `queue` at `queue_offset`.
-async fn look(
+async fn find_record(
     log: &CommitLog,
     queue: &Queue,
-    place: u64,
+    queue_offset: u64,
     range: Range<u64>,
 ) -> io::Result<Option<Bytes>> {
     let mut walk = Walk::new(log.segments(), log.quarantine(), range);
     loop {
         let repairs = log.repairs();
         match walk.next_loaded(log).await {
-            Ok(Some(record)) if leads_to(&record, queue, place) => return Ok(Some(record)),
+            Ok(Some(record)) if belongs_to(&record, queue, queue_offset) => {
+                return Ok(Some(record));
+            }
             Ok(Some(_)) => {}
             Ok(None) => return Ok(None),
-            Err(Bad::Disk(error)) => return Err(error),
+            Err(BadRecord::Disk(error)) => return Err(error),
             // Continue once the corrupt range is repaired or quarantined. It may contain the wanted
             // record.
             Err(_) if log.examine(walk.at).await? || log.repairs() != repairs => {}

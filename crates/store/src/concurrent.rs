@@ -11,7 +11,7 @@ const AT_ONCE_MAX: usize = 32;
 ///
 /// # Errors
 /// Returns the first error.
-pub(crate) async fn all_of<F, E>(work: impl IntoIterator<Item = F>) -> Result<(), E>
+pub(crate) async fn run_all<F, E>(work: impl IntoIterator<Item = F>) -> Result<(), E>
 where
     F: Future<Output = Result<(), E>> + Send,
 {

@@ -11,8 +11,8 @@ use store::{
     Store,
 };
 
-use crate::copies::{catch_up, copy_of};
-use crate::ground::{QUEUES, append, open, read_all, small, unique_key};
+use crate::harness::{QUEUES, append, open, read_all, small, unique_key};
+use crate::replication::{catch_up, replica_config};
 
 const COUNT: u64 = 300;
 /// The length of the segments in `small`.
@@ -43,7 +43,7 @@ fn segment_path(number: u64) -> String {
 }
 
 /// Reads all queues like a consumer. Returns the messages found and the number skipped.
-async fn read_over(store: &Store) -> (BTreeSet<(String, u32, u64)>, u64) {
+async fn read_skipping_corrupt(store: &Store) -> (BTreeSet<(String, u32, u64)>, u64) {
     let (mut found, skipped) = (BTreeSet::new(), store.skipped_count());
     for queue in store.queues() {
         let mut from = queue.min_offset();
@@ -67,7 +67,7 @@ async fn read_over(store: &Store) -> (BTreeSet<(String, u32, u64)>, u64) {
 }
 
 #[test]
-fn a_flipped_bit_in_what_is_durable_costs_one_message_and_is_on_record() {
+fn flipped_bit_in_durable_data_loses_one_message_and_is_quarantined() {
     for at in [4, 24, 300] {
         let world = World::new(4);
         let node = world.node("broker");
@@ -84,7 +84,7 @@ fn a_flipped_bit_in_what_is_durable_costs_one_message_and_is_on_record() {
             assert_eq!(ranges.len(), 1, "{ranges:?}");
             assert_eq!(ranges[0].from, SEGMENT);
             assert!(ranges[0].to - ranges[0].from < 1_000, "one record: {ranges:?}");
-            let (found, skips) = read_over(&store).await;
+            let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT - 1, 1));
             // Corruption found by dispatch is written to the file before the next checkpoint.
             world.sleep(std::time::Duration::from_secs(3)).await;
@@ -101,14 +101,14 @@ fn a_flipped_bit_in_what_is_durable_costs_one_message_and_is_on_record() {
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
             assert_eq!(store.quarantined(), ranges, "it stays on record");
-            let (found, _) = read_over(&store).await;
+            let (found, _) = read_skipping_corrupt(&store).await;
             assert_eq!(found.len() as u64, COUNT - 1 + 4);
         });
     }
 }
 
 #[test]
-fn the_place_of_a_damaged_message_is_not_given_again_also_when_it_was_the_last() {
+fn offset_of_a_corrupt_last_message_is_not_reused() {
     let world = World::new(6);
     let node = world.node("broker");
     world.block_on(async {
@@ -140,7 +140,7 @@ fn the_place_of_a_damaged_message_is_not_given_again_also_when_it_was_the_last()
 }
 
 /// Fills and reopens a store, then flips one bit in byte `at` of the file at `path`.
-async fn struck(world: &World, node: &Node, path: &str, at: u64) -> Store {
+async fn store_with_flipped_bit(world: &World, node: &Node, path: &str, at: u64) -> Store {
     filled(world, node).await;
     let store = open(world, node, small(FlushMode::Async)).await.unwrap();
     assert!(fault::bit_rot::flip(world, node, path, (at, 3)));
@@ -148,13 +148,13 @@ async fn struck(world: &World, node: &Node, path: &str, at: u64) -> Store {
 }
 
 #[test]
-fn a_quarantined_record_is_repaired_once_a_copy_answers_also_if_its_queue_was_rebuilt() {
+fn quarantined_record_is_repaired_from_a_replica_even_after_a_queue_rebuild() {
     for is_rebuilt in [false, true] {
         let world = World::new(4);
         let node = world.node("broker");
         world.block_on(async {
-            let mut store = struck(&world, &node, &segment_path(1), 300).await;
-            assert_eq!(read_over(&store).await.1, 1);
+            let mut store = store_with_flipped_bit(&world, &node, &segment_path(1), 300).await;
+            assert_eq!(read_skipping_corrupt(&store).await.1, 1);
             if is_rebuilt {
                 store.shutdown().await.unwrap();
                 let (disk, files) = (world.runtime(&node).disk, world.disk_image(&node).cache);
@@ -177,11 +177,11 @@ fn a_quarantined_record_is_repaired_once_a_copy_answers_also_if_its_queue_was_re
             assert!(!store.repair_quarantined().await.unwrap());
             assert_eq!(store.quarantined().len(), 1);
             assert_eq!(store.repair_quarantined().await.unwrap(), is_rebuilt);
-            assert_eq!(read_over(&store).await.1, u64::from(is_rebuilt));
+            assert_eq!(read_skipping_corrupt(&store).await.1, u64::from(is_rebuilt));
             store.shutdown().await.unwrap();
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
-            let (found, skips) = read_over(&store).await;
+            let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT, 0));
             assert_eq!(store.quarantined(), []);
         });
@@ -189,7 +189,7 @@ fn a_quarantined_record_is_repaired_once_a_copy_answers_also_if_its_queue_was_re
 }
 
 #[test]
-fn a_record_that_rots_while_the_store_is_open_is_never_served_and_on_record() {
+fn record_corrupted_while_the_store_is_open_is_never_served() {
     // The bytes are in the magic, queue offset, log offset, body length, body and topic.
     for at in [5, 23, 30, 86, 300, 790] {
         let world = World::new(8);
@@ -204,7 +204,7 @@ fn a_record_that_rots_while_the_store_is_open_is_never_served_and_on_record() {
                 (view.body.to_vec(), view.topic.to_owned())
             };
             assert!(fault::bit_rot::flip(&world, &node, &segment_path(1), (at, 3)));
-            let (found, skips) = read_over(&store).await;
+            let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT - 1, 1), "at {at}");
             if matches!(at, 23 | 790) {
                 // No checksum covers these fields, so the record looks valid but does not match its
@@ -234,11 +234,11 @@ fn a_record_that_rots_while_the_store_is_open_is_never_served_and_on_record() {
 }
 
 #[test]
-fn damage_that_only_a_look_up_meets_is_refused_by_name_too() {
+fn lookup_by_offset_reports_corruption() {
     let world = World::new(9);
     let node = world.node("broker");
     world.block_on(async {
-        let store = struck(&world, &node, &segment_path(1), 300).await;
+        let store = store_with_flipped_bit(&world, &node, &segment_path(1), 300).await;
         let refused = store.message_at(PhysicalOffset(SEGMENT)).await.map(|_| ());
         assert!(refused.unwrap_err().to_string().contains("restore the segment"));
         assert_eq!(store.quarantined().len(), 1);
@@ -248,7 +248,7 @@ fn damage_that_only_a_look_up_meets_is_refused_by_name_too() {
 }
 
 #[test]
-fn the_time_of_a_damaged_message_is_neither_old_nor_young() {
+fn search_by_time_skips_a_corrupt_message() {
     // Corrupt the body, or the queue offset. No checksum covers the latter, so the record then
     // appears to belong to another entry.
     for bit in [300, 27] {
@@ -259,8 +259,8 @@ fn the_time_of_a_damaged_message_is_neither_old_nor_young() {
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
             let queue = store.find_queue("Orders", 1).unwrap();
             let mut found = Vec::new();
-            for place in [10, 37, 38, 60] {
-                let time = store.store_time(&queue, QueueOffset(place)).await.unwrap();
+            for queue_offset in [10, 37, 38, 60] {
+                let time = store.store_time(&queue, QueueOffset(queue_offset)).await.unwrap();
                 found.push(time.expect("it is there"));
             }
             let before: Vec<_> = search_all(&store, &queue, &found).await;
@@ -291,7 +291,7 @@ async fn search_all(store: &Store, queue: &QueueHandle, times: &[u64]) -> Vec<Qu
 }
 
 #[test]
-fn an_entry_that_leads_astray_is_made_anew_by_who_reads_it() {
+fn corrupt_entry_is_rebuilt_on_read() {
     // The bytes are in the high and low parts of the log offset and in the length. They include the
     // first and last entry of the file.
     for at in [0, 7, 60, 66, 67, 68, 71, 386, 391] {
@@ -299,8 +299,8 @@ fn an_entry_that_leads_astray_is_made_anew_by_who_reads_it() {
         let node = world.node("broker");
         world.block_on(async {
             let file = "store/consumequeue/Orders/1/00000000000000000000";
-            let store = struck(&world, &node, file, at).await;
-            let (found, skips) = read_over(&store).await;
+            let store = store_with_flipped_bit(&world, &node, file, at).await;
+            let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT, 0), "at {at}");
             assert_eq!(store.quarantined(), [], "the log is sound");
             let image = world.disk_image(&node);
@@ -312,7 +312,7 @@ fn an_entry_that_leads_astray_is_made_anew_by_who_reads_it() {
 /// Regression test for scenario `bit_rot`, seed 91. A corrupt length made the search for the next
 /// record start past that record.
 #[test]
-fn neighbours_that_lead_astray_are_made_anew_too() {
+fn adjacent_corrupt_entries_are_rebuilt() {
     let world = World::new(14);
     let node = world.node("broker");
     world.block_on(async {
@@ -324,13 +324,13 @@ fn neighbours_that_lead_astray_are_made_anew_too() {
             assert!(fault::bit_rot::flip(&world, &node, file, at));
         }
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
-        let (found, skips) = read_over(&store).await;
+        let (found, skips) = read_skipping_corrupt(&store).await;
         assert_eq!((found.len() as u64, skips), (COUNT, 0));
     });
 }
 
 #[test]
-fn a_search_by_time_goes_by_the_log_where_an_entry_leads_astray() {
+fn search_by_time_rebuilds_a_corrupt_entry() {
     let world = World::new(12);
     let node = world.node("broker");
     world.block_on(async {
@@ -338,22 +338,22 @@ fn a_search_by_time_goes_by_the_log_where_an_entry_leads_astray() {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         let queue = store.find_queue("Orders", 1).unwrap();
         let mut found = Vec::new();
-        for place in [10, 37, 38, 60] {
-            let time = store.store_time(&queue, QueueOffset(place)).await.unwrap();
+        for queue_offset in [10, 37, 38, 60] {
+            let time = store.store_time(&queue, QueueOffset(queue_offset)).await.unwrap();
             found.push(time.expect("it is there"));
         }
         let before: Vec<_> = search_all(&store, &queue, &found).await;
         // Point the entry that a binary search probes first beyond the log, and then at another
         // entry's record.
         for target in [1 << 40, 0] {
-            lead_astray(&world, &node, 37, target);
+            redirect_entry(&world, &node, 37, target);
             assert_eq!(search_all(&store, &queue, &found).await, before, "{target}");
         }
     });
 }
 
 /// Flips bits until the entry at offset `at` of queue `Orders/1` points to `target`.
-fn lead_astray(world: &World, node: &Node, at: u64, target: u64) {
+fn redirect_entry(world: &World, node: &Node, at: u64, target: u64) {
     // In the `small` configuration, a file has 20 entries of 20 bytes.
     let file = format!("store/consumequeue/Orders/1/{:020}", at / 20 * 400);
     let from = (at % 20) as usize * 20;
@@ -368,36 +368,36 @@ fn lead_astray(world: &World, node: &Node, at: u64, target: u64) {
 /// Regression test for scenario `bit_rot`, seed 669027. The corrupt entry was trusted, so its valid
 /// message was skipped.
 #[test]
-fn an_entry_that_leads_into_damage_by_mistake_is_made_anew() {
+fn corrupt_entry_pointing_into_a_quarantined_range_is_rebuilt() {
     // Use the first, middle and last entry of a file, both before and after the corrupt range.
     for at in [20, 29, 39, 45] {
         let world = World::new(15);
         let node = world.node("broker");
         world.block_on(async {
-            let store = struck(&world, &node, &segment_path(1), 30).await;
-            let (found, skips) = read_over(&store).await;
+            let store = store_with_flipped_bit(&world, &node, &segment_path(1), 30).await;
+            let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT - 1, 1));
             let damaged = store.quarantined()[0].from;
-            let (whole, _) = read_over(&store).await;
-            lead_astray(&world, &node, at, damaged);
-            let (found, skips) = read_over(&store).await;
+            let (whole, _) = read_skipping_corrupt(&store).await;
+            redirect_entry(&world, &node, at, damaged);
+            let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found, skips), (whole, 1), "entry {at}");
         });
     }
 }
 
 #[test]
-fn a_failed_store_does_not_pass_over_an_entry_that_leads_into_damage_by_mistake() {
+fn failed_store_does_not_skip_a_corrupt_entry_pointing_into_a_quarantined_range() {
     let world = World::new(16);
     let node = world.node("broker");
     world.block_on(async {
-        let store = struck(&world, &node, &segment_path(1), 30).await;
-        let _ = read_over(&store).await;
+        let store = store_with_flipped_bit(&world, &node, &segment_path(1), 30).await;
+        let _ = read_skipping_corrupt(&store).await;
         let queue = store.queue("Orders", 1);
         fault::sync_error::next(&world.control(), &node, 1);
         let appended = append(&store, &queue, &[7; 700]).await.unwrap();
         assert!(store.flushed().wait(appended.end).await.is_err(), "the sync fails");
-        lead_astray(&world, &node, 20, store.quarantined()[0].from);
+        redirect_entry(&world, &node, 20, store.quarantined()[0].from);
         let (from, count_max, bytes_max) = (QueueOffset(20), 1, 1);
         let filter = &|_| true;
         let request = GetRequest { queue: &queue, from, count_max, bytes_max, filter };
@@ -408,7 +408,7 @@ fn a_failed_store_does_not_pass_over_an_entry_that_leads_into_damage_by_mistake(
 }
 
 #[test]
-fn an_entry_that_leads_beyond_the_checkpoint_is_made_anew() {
+fn corrupt_entry_pointing_beyond_the_checkpoint_is_rebuilt() {
     // The targets are inside a record after the checkpoint, beyond the log, and near `u64::MAX`.
     for target in [None, Some(1 << 20), Some(u64::MAX - 3)] {
         let world = World::new(13);
@@ -424,11 +424,11 @@ fn an_entry_that_leads_beyond_the_checkpoint_is_made_anew() {
             let last = append(&store, &queue, &[7; 700]).await.unwrap();
             store.promised().wait(last.end).await.unwrap();
             // The binary search for the queue's end does not probe this entry.
-            lead_astray(&world, &node, COUNT - 4, target.unwrap_or(last.physical.0 + 8));
+            redirect_entry(&world, &node, COUNT - 4, target.unwrap_or(last.physical.0 + 8));
             world.power_fail(&node);
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
-            let (found, skips) = read_over(&store).await;
+            let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT + 1, 0), "{target:?}");
             assert_eq!(store.quarantined(), [], "the log is sound");
         });
@@ -439,7 +439,7 @@ fn an_entry_that_leads_beyond_the_checkpoint_is_made_anew() {
 /// truncated and their offsets reused, so groups that had consumed the old messages skipped the new
 /// ones.
 #[test]
-fn a_start_gives_no_place_again_whose_durable_record_is_damaged() {
+fn recovery_does_not_reuse_the_offsets_of_corrupt_durable_records() {
     // Corrupt the magic, then the body.
     for at in [4, 300] {
         let world = World::new(12);
@@ -471,7 +471,7 @@ fn a_start_gives_no_place_again_whose_durable_record_is_damaged() {
                     let queue = store.queue(topic, queue_id);
                     assert_eq!(queue.max_offset().0, COUNT / 4, "{topic}/{queue_id}, byte {at}");
                 }
-                let (found, skips) = read_over(&store).await;
+                let (found, skips) = read_skipping_corrupt(&store).await;
                 assert_eq!((found.len() as u64, skips), (COUNT - 8, 8), "byte {at}");
                 world.kill(&node);
             }
@@ -480,7 +480,7 @@ fn a_start_gives_no_place_again_whose_durable_record_is_damaged() {
 }
 
 #[test]
-fn a_lost_segment_in_the_middle_costs_its_messages_only() {
+fn missing_middle_segment_loses_only_its_own_messages() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
@@ -491,14 +491,14 @@ fn a_lost_segment_in_the_middle_costs_its_messages_only() {
         let ranges: Vec<_> =
             store.quarantined().iter().map(|range| (range.from, range.to)).collect();
         assert_eq!(ranges, [(SEGMENT, 2 * SEGMENT)]);
-        let (found, skips) = read_over(&store).await;
+        let (found, skips) = read_skipping_corrupt(&store).await;
         assert_eq!(found.len() as u64 + skips, COUNT);
         assert!(skips > 50, "{skips}");
     });
 }
 
 #[test]
-fn a_log_that_lost_its_newest_segments_is_refused_by_name() {
+fn store_refuses_to_open_without_its_newest_segments() {
     let world = World::new(6);
     let node = world.node("broker");
     world.block_on(async {
@@ -519,7 +519,7 @@ fn a_log_that_lost_its_newest_segments_is_refused_by_name() {
 }
 
 #[test]
-fn without_a_checkpoint_damage_in_an_old_segment_does_not_end_the_log() {
+fn without_a_checkpoint_corruption_in_an_old_segment_does_not_truncate_the_log() {
     for unclean in [false, true] {
         let world = World::new(7);
         let node = world.node("broker");
@@ -534,7 +534,7 @@ fn without_a_checkpoint_damage_in_an_old_segment_does_not_end_the_log() {
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
             assert_eq!(store.quarantined().len(), 1);
-            let (found, _) = read_over(&store).await;
+            let (found, _) = read_skipping_corrupt(&store).await;
             assert_eq!(found.len() as u64, COUNT - 1);
         });
     }
@@ -586,7 +586,7 @@ fn recovering_twice_leaves_the_same_bytes_as_recovering_once() {
 }
 
 #[test]
-fn a_copy_of_a_damaged_log_holds_all_the_rest() {
+fn replica_of_a_corrupt_log_has_all_valid_records() {
     for at in [4, 24, 300] {
         let world = World::new(5);
         let (node, slave) = (world.node("broker"), world.node("slave"));
@@ -595,18 +595,20 @@ fn a_copy_of_a_damaged_log_holds_all_the_rest() {
             assert!(fault::bit_rot::flip(&world, &node, &segment_path(1), (at, 3)));
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
-            let copy = open(&world, &slave, copy_of(&small(FlushMode::Async))).await.unwrap();
+            let copy =
+                open(&world, &slave, replica_config(&small(FlushMode::Async))).await.unwrap();
             catch_up(&world, &store, &copy).await;
             assert_eq!(copy.copied_to(), store.copied_to());
-            let (found, _) = read_over(&copy).await;
+            let (found, _) = read_skipping_corrupt(&copy).await;
             assert_eq!(found.len() as u64, COUNT - 1, "bit 3 of byte {at}");
-            assert_eq!(found, read_over(&store).await.0);
+            assert_eq!(found, read_skipping_corrupt(&store).await.0);
             // The replica also quarantines the range, and the quarantine survives a restart.
             copy.shutdown().await.unwrap();
             world.restart(&slave);
-            let copy = open(&world, &slave, copy_of(&small(FlushMode::Async))).await.unwrap();
+            let copy =
+                open(&world, &slave, replica_config(&small(FlushMode::Async))).await.unwrap();
             assert_eq!(copy.quarantined().len(), 1);
-            assert_eq!(read_over(&copy).await.0, found);
+            assert_eq!(read_skipping_corrupt(&copy).await.0, found);
         });
     }
 }

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use message::PhysicalOffset;
 use message::record::{MAGIC_BLANK, RecordError, View};
 
-use super::append::{Appender, takes_place};
+use super::append::{Appender, has_queue_offset};
 use super::log::CommitLog;
 use super::read::{Found, check, next_at};
-use crate::consume_queue::Known;
+use crate::consume_queue::QueueCache;
 use crate::error::{AppendError, CopyError};
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
@@ -121,7 +121,7 @@ impl CommitLog {
                     Ok(Found::Record(record)) => Some(record.len() as u64),
                     Ok(Found::SegmentEnd) => None,
                     Err(_) if at > from => break,
-                    Err(bad) => return self.damaged_part(from, end, &bad.to_string()).await,
+                    Err(bad) => return self.corrupt_part(from, end, &bad.to_string()).await,
                 },
             };
             match len {
@@ -142,7 +142,7 @@ impl CommitLog {
 
     /// Quarantines the unreadable range at `from` and returns it as a part. Returns an error if the
     /// range is not durable yet, because it cannot be classified as corrupt until then.
-    async fn damaged_part(&self, from: u64, end: u64, cause: &str) -> io::Result<Option<Part>> {
+    async fn corrupt_part(&self, from: u64, end: u64, cause: &str) -> io::Result<Option<Part>> {
         if !self.examine(from).await? {
             return Err(io::Error::new(io::ErrorKind::InvalidData, cause.to_owned()));
         }
@@ -153,7 +153,7 @@ impl CommitLog {
     /// Returns the offset at which the next replicated part must start.
     pub(crate) fn copied_to(&self) -> u64 {
         let tail = self.locked();
-        behind(&tail.segment, tail.end)
+        next_record_offset(&tail.segment, tail.end)
     }
 
     /// Appends as many replicated records as there is space for, stopping at a corrupt one. `from`
@@ -163,7 +163,7 @@ impl CommitLog {
     /// Returns a [`CopyError`]. The records before the one that caused it have been appended.
     pub(crate) fn copy_some(
         &self,
-        queues: &mut Known,
+        queues: &mut QueueCache,
         from: u64,
         bytes: &[u8],
     ) -> Result<Taken, CopyError> {
@@ -174,13 +174,13 @@ impl CommitLog {
         if let Some(busy) = self.busy(&appender.tail) {
             return Err(busy.into());
         }
-        let expected = behind(&appender.tail.segment, appender.tail.end);
+        let expected = next_record_offset(&appender.tail.segment, appender.tail.end);
         if from != expected {
             return Err(misfit(expected, format!("it begins at {from}")));
         }
         let mut len = 0;
         while len < bytes.len() {
-            let damaged = far_record(queues, &bytes[len..]);
+            let damaged = implausible_record_len(queues, &bytes[len..]);
             if damaged.is_some() {
                 return Ok(Taken { len, damaged });
             }
@@ -198,7 +198,7 @@ impl CommitLog {
     ///
     /// # Errors
     /// Returns a [`CopyError`] if the range does not continue this log or cannot be recorded.
-    pub(crate) async fn copy_damage(&self, from: u64, to: u64) -> Result<(), CopyError> {
+    pub(crate) async fn skip_corrupt_range(&self, from: u64, to: u64) -> Result<(), CopyError> {
         let expected = self.copied_to();
         if from != expected || to <= from {
             return Err(misfit(expected, format!("a damaged range from {from} to {to}")));
@@ -220,7 +220,7 @@ impl CommitLog {
 
 impl Appender<'_> {
     /// Appends the record or blank marker at the start of `bytes`. Returns its length.
-    fn copy_one(&mut self, queues: &mut Known, bytes: &[u8]) -> Result<usize, CopyError> {
+    fn copy_one(&mut self, queues: &mut QueueCache, bytes: &[u8]) -> Result<usize, CopyError> {
         self.leave_full_segment()?;
         let (at, segment_end) = (self.tail.end, self.tail.segment.end());
         let view = match View::parse(bytes) {
@@ -245,7 +245,7 @@ impl Appender<'_> {
         self.check_blocks(&self.tail.segment, at, len)?;
         self.write(&[&bytes[..len as usize]])?;
         self.tail.end += len;
-        if takes_place(view.sys_flag) {
+        if has_queue_offset(view.sys_flag) {
             // Track the queue offset, so that this replica does not assign it again if it becomes
             // the master.
             let queue = queues.get(view.topic, view.queue_id);
@@ -267,14 +267,14 @@ impl Appender<'_> {
 
 /// Returns the length of the record at the start of `bytes` if its queue offset is implausibly far
 /// ahead. No checksum covers that field, so this is how its corruption is detected.
-fn far_record(queues: &mut Known, bytes: &[u8]) -> Option<u64> {
-    let view = View::parse(bytes).ok().filter(|view| takes_place(view.sys_flag))?;
+fn implausible_record_len(queues: &mut QueueCache, bytes: &[u8]) -> Option<u64> {
+    let view = View::parse(bytes).ok().filter(|view| has_queue_offset(view.sys_flag))?;
     let queue = queues.get(view.topic, view.queue_id);
-    queue.is_far(view.queue_offset.0).then_some(u64::from(view.store_size))
+    queue.is_implausible_offset(view.queue_offset.0).then_some(u64::from(view.store_size))
 }
 
 /// Returns the offset at which the log continues after a record that ends at `end`.
-fn behind(segment: &Segment, end: u64) -> u64 {
+fn next_record_offset(segment: &Segment, end: u64) -> u64 {
     if segment.end() - end < BLANK_HEAD_LEN { segment.end() } else { end }
 }
 

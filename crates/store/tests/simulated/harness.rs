@@ -48,7 +48,7 @@ pub(crate) async fn open(
     node: &Node,
     config: StoreConfig,
 ) -> Result<Store, OpenError> {
-    let store = open_behind(world, node, config).await?;
+    let store = open_without_catch_up(world, node, config).await?;
     let opened = store.clone();
     let caught_up = world.on(node, async move { opened.caught_up().await }).await;
     let caught_up = caught_up.expect("the node lives while its store catches up");
@@ -58,13 +58,13 @@ pub(crate) async fn open(
 
 /// Opens the store in the node's current process without waiting for recovered messages to be
 /// dispatched.
-pub(crate) async fn open_behind(
+pub(crate) async fn open_without_catch_up(
     world: &World,
     node: &Node,
     config: StoreConfig,
 ) -> Result<Store, OpenError> {
-    let doors = world.runtime(node);
-    let handles = StoreHandles { disk: doors.disk, clock: doors.clock, tasks: doors.tasks };
+    let runtime = world.runtime(node);
+    let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let opened = world.on(node, Store::open(handles, config)).await;
     opened.expect("the node lives while its store opens")
 }
@@ -142,11 +142,11 @@ fn word(body: &[u8]) -> String {
 }
 
 /// Identifies a message by topic, queue id and queue offset.
-pub(crate) type Place = (String, u32, u64);
+pub(crate) type Location = (String, u32, u64);
 
 /// A message that the store accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Taken {
+pub(crate) struct StoredMessage {
     pub(crate) physical: u64,
     pub(crate) end: u64,
     pub(crate) body: Bytes,
@@ -154,22 +154,22 @@ pub(crate) struct Taken {
 
 /// Tracks the messages that the store must keep. Clones share the same state.
 #[derive(Clone, Default)]
-pub(crate) struct Ledger(Arc<Mutex<Books>>);
+pub(crate) struct Oracle(Arc<Mutex<OracleState>>);
 
 #[derive(Default)]
-pub(crate) struct Books {
+pub(crate) struct OracleState {
     /// All appended messages, acknowledged or not.
-    pub(crate) taken: BTreeMap<Place, Taken>,
+    pub(crate) taken: BTreeMap<Location, StoredMessage>,
     /// The appended messages that are not known to be acknowledged, in log order.
-    waiting: VecDeque<Place>,
+    waiting: VecDeque<Location>,
     /// The messages that the `promised` watermark has passed.
-    pub(crate) promised: BTreeMap<Place, Taken>,
+    pub(crate) promised: BTreeMap<Location, StoredMessage>,
     /// The messages that a reader has seen.
-    pub(crate) seen: BTreeMap<Place, Bytes>,
+    pub(crate) seen: BTreeMap<Location, Bytes>,
 }
 
-impl Ledger {
-    pub(crate) fn books(&self) -> MutexGuard<'_, Books> {
+impl Oracle {
+    pub(crate) fn state(&self) -> MutexGuard<'_, OracleState> {
         self.0.lock().unwrap()
     }
 
@@ -184,13 +184,13 @@ impl Ledger {
                 let mut body = vec![0; rng.below(1 << rng.below(13)) as usize];
                 rng.fill(&mut body);
                 let Ok(appended) = append(&store, queue, &body).await else { return };
-                let place = place(queue, appended.queue_offset);
+                let location = location(queue, appended.queue_offset);
                 let (physical, end) = (appended.physical.0, appended.end);
-                let taken = Taken { physical, end, body: body.into() };
-                let books = &mut *self.books();
-                books.waiting.push_back(place.clone());
-                let again = books.taken.insert(place.clone(), taken);
-                assert_eq!(again, None, "{place:?} was given to two messages");
+                let taken = StoredMessage { physical, end, body: body.into() };
+                let state = &mut *self.state();
+                state.waiting.push_back(location.clone());
+                let again = state.taken.insert(location.clone(), taken);
+                assert_eq!(again, None, "{location:?} was given to two messages");
                 last = Some(appended.end);
             }
             if rng.chance(0.5) {
@@ -208,14 +208,14 @@ impl Ledger {
             for queue in store.queues() {
                 let key = (queue.topic().to_owned(), queue.queue_id());
                 let from = ends.entry(key).or_insert(queue.min_offset());
-                for (place, seen) in read_from(&store, &queue, *from).await {
+                for (location, seen) in read_from(&store, &queue, *from).await {
                     let limit = store.visible().reached();
                     assert!(
                         seen.end <= limit,
-                        "{place:?} is visible at {limit}, before it is owed"
+                        "{location:?} is visible at {limit}, before it is owed"
                     );
-                    *from = QueueOffset(place.2 + 1);
-                    self.books().seen.insert(place, seen.body);
+                    *from = QueueOffset(location.2 + 1);
+                    self.state().seen.insert(location, seen.body);
                 }
             }
             clock.sleep(Duration::from_millis(1 + rng.below(50))).await;
@@ -225,56 +225,57 @@ impl Ledger {
     /// Marks all appended messages below the `promised` watermark as acknowledged.
     pub(crate) fn note_promised(&self, store: &Store) {
         let limit = store.promised().reached();
-        let books = &mut *self.books();
-        while let Some(taken) = books.waiting.front().map(|place| &books.taken[place])
+        let state = &mut *self.state();
+        while let Some(taken) = state.waiting.front().map(|location| &state.taken[location])
             && taken.end <= limit
         {
             let taken = taken.clone();
-            let place = books.waiting.pop_front().expect("it was at the front");
-            books.promised.insert(place, taken);
+            let location = state.waiting.pop_front().expect("it was at the front");
+            state.promised.insert(location, taken);
         }
     }
 
     /// Drops the guarantees for messages after log offset `limit`, which a crash may have lost.
     pub(crate) fn forget_from(&self, limit: u64) {
-        let books = &mut *self.books();
-        books.promised.retain(|_, taken| taken.end <= limit);
-        let promised = &books.promised;
-        books.seen.retain(|place, _| promised.contains_key(place));
-        books.taken.clone_from(&books.promised);
-        books.waiting.clear();
+        let state = &mut *self.state();
+        state.promised.retain(|_, taken| taken.end <= limit);
+        let promised = &state.promised;
+        state.seen.retain(|location, _| promised.contains_key(location));
+        state.taken.clone_from(&state.promised);
+        state.waiting.clear();
     }
 
     /// Forgets the unacknowledged messages after a crash. They may be lost, and their offsets may
     /// be reused.
     pub(crate) fn forget_unpromised(&self) {
-        let books = &mut *self.books();
-        books.taken.clone_from(&books.promised);
-        books.waiting.clear();
+        let state = &mut *self.state();
+        state.taken.clone_from(&state.promised);
+        state.waiting.clear();
     }
 
     /// Checks that every acknowledged or previously read message is present, unchanged and at its
     /// offset. Any additional messages are visible, so they must be kept from now on as well.
     pub(crate) async fn check(&self, store: &Store, when: &str) {
-        let there: BTreeMap<Place, Taken> = read_everything(store).await.into_iter().collect();
+        let there: BTreeMap<Location, StoredMessage> =
+            read_everything(store).await.into_iter().collect();
         // Clone the map so that the lock is not held across an await.
-        let promised = self.books().promised.clone();
-        for (place, owed) in &promised {
-            let found = there.get(place);
-            assert_eq!(found, Some(owed), "{when}: {place:?} is owed");
-            let record = store.message_at(PhysicalOffset(owed.physical)).await.unwrap();
+        let promised = self.state().promised.clone();
+        for (location, expected) in &promised {
+            let found = there.get(location);
+            assert_eq!(found, Some(expected), "{when}: {location:?} is owed");
+            let record = store.message_at(PhysicalOffset(expected.physical)).await.unwrap();
             let record = record.expect("what is in a queue is in the log");
-            assert_eq!(View::parse(&record).unwrap().body, owed.body);
+            assert_eq!(View::parse(&record).unwrap().body, expected.body);
         }
         check_keys(store, &there, when).await;
-        let books = &mut *self.books();
-        for (place, seen) in &books.seen {
-            let found = there.get(place).map(|taken| &taken.body);
-            assert_eq!(found, Some(seen), "{when}: {place:?} had been seen");
+        let state = &mut *self.state();
+        for (location, seen) in &state.seen {
+            let found = there.get(location).map(|taken| &taken.body);
+            assert_eq!(found, Some(seen), "{when}: {location:?} had been seen");
         }
-        books.promised.clone_from(&there);
-        books.taken = there;
-        books.waiting.clear();
+        state.promised.clone_from(&there);
+        state.taken = there;
+        state.waiting.clear();
     }
 }
 
@@ -289,8 +290,8 @@ pub(crate) async fn query(store: &Store, topic: &str, key: &str) -> Vec<Bytes> {
 }
 
 /// Checks for a sample of keys that a query returns exactly the newest messages with that key.
-async fn check_keys(store: &Store, there: &BTreeMap<Place, Taken>, when: &str) {
-    let mut by_key: BTreeMap<(&str, String), Vec<&Taken>> = BTreeMap::new();
+async fn check_keys(store: &Store, there: &BTreeMap<Location, StoredMessage>, when: &str) {
+    let mut by_key: BTreeMap<(&str, String), Vec<&StoredMessage>> = BTreeMap::new();
     for ((topic, ..), taken) in there {
         for key in [unique_key(&taken.body), word(&taken.body), "common".into()] {
             by_key.entry((topic, key)).or_default().push(taken);
@@ -304,25 +305,25 @@ async fn check_keys(store: &Store, there: &BTreeMap<Place, Taken>, when: &str) {
         }
         taken.sort_by_key(|taken| taken.physical);
         let newest = &taken[taken.len().saturating_sub(QUERY_COUNT_MAX)..];
-        let owed: Vec<_> = newest.iter().map(|taken| &taken.body).collect();
+        let expected: Vec<_> = newest.iter().map(|taken| &taken.body).collect();
         let found = query(store, topic, &key).await;
-        assert!(found.iter().eq(owed), "{when}: {topic}#{key} finds {} messages", found.len());
+        assert!(found.iter().eq(expected), "{when}: {topic}#{key} finds {} messages", found.len());
     }
     assert_eq!(query(store, "Orders", "nobody").await, Vec::<Bytes>::new());
 }
 
 /// Returns the location of the message at `offset` in `queue`.
-pub(crate) fn place(queue: &QueueHandle, offset: QueueOffset) -> Place {
+pub(crate) fn location(queue: &QueueHandle, offset: QueueOffset) -> Location {
     (queue.topic().to_owned(), queue.queue_id(), offset.0)
 }
 
 /// Reads every message of a queue.
-pub(crate) async fn read_all(store: &Store, queue: &QueueHandle) -> Vec<(Place, Taken)> {
+pub(crate) async fn read_all(store: &Store, queue: &QueueHandle) -> Vec<(Location, StoredMessage)> {
     read_from(store, queue, queue.min_offset()).await
 }
 
 /// Reads every message of every queue.
-pub(crate) async fn read_everything(store: &Store) -> Vec<(Place, Taken)> {
+pub(crate) async fn read_everything(store: &Store) -> Vec<(Location, StoredMessage)> {
     let mut messages = Vec::new();
     for queue in store.queues() {
         messages.extend(read_all(store, &queue).await);
@@ -336,7 +337,7 @@ pub(crate) async fn read_from(
     store: &Store,
     queue: &QueueHandle,
     from: QueueOffset,
-) -> Vec<(Place, Taken)> {
+) -> Vec<(Location, StoredMessage)> {
     let mut messages = Vec::new();
     let mut from = from;
     loop {
@@ -358,8 +359,9 @@ pub(crate) async fn read_from(
                 assert_eq!(view.queue_offset.0, from.0 + count, "places follow each other");
                 let physical = view.physical_offset.0;
                 let end = physical + bytes.len() as u64;
-                let taken = Taken { physical, end, body: Bytes::copy_from_slice(view.body) };
-                messages.push((place(queue, view.queue_offset), taken));
+                let taken =
+                    StoredMessage { physical, end, body: Bytes::copy_from_slice(view.body) };
+                messages.push((location(queue, view.queue_offset), taken));
                 count += 1;
             }
         }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use sim::{Node, World};
 use store::{AppendError, Copies, CopyError, FlushMode, Part, Store, StoreConfig};
 
-use crate::ground::{Ledger, append, open, read_everything, small};
+use crate::harness::{Oracle, append, open, read_everything, small};
 
-pub(crate) fn copy_of(config: &StoreConfig) -> StoreConfig {
+pub(crate) fn replica_config(config: &StoreConfig) -> StoreConfig {
     StoreConfig { copies: Copies::Followed, ..config.clone() }
 }
 
@@ -38,7 +38,7 @@ pub(crate) async fn catch_up(world: &World, master: &Store, copy: &Store) {
 async fn write(world: &World, node: &Node, store: &Store, for_ms: u64) {
     let clock = world.runtime(node).clock;
     let rng = world.stream(&format!("writer/{}", store.appended().reached()));
-    let writing = Ledger::default().keep_writing(store.clone(), clock.clone(), rng);
+    let writing = Oracle::default().keep_writing(store.clone(), clock.clone(), rng);
     let _ = clock.timeout(Duration::from_millis(for_ms), writing).await;
     let end = store.appended().reached();
     store.agree(end);
@@ -55,7 +55,7 @@ fn log(world: &World, node: &Node) -> BTreeMap<String, bytes::Bytes> {
 }
 
 #[test]
-fn a_copy_holds_the_same_bytes_and_shows_the_same_messages_after_any_end() {
+fn replica_matches_its_master_after_any_kind_of_restart() {
     for seed in 0..12 {
         let world = World::new(seed);
         let flush = if seed % 2 == 0 { FlushMode::Sync } else { FlushMode::Async };
@@ -63,7 +63,7 @@ fn a_copy_holds_the_same_bytes_and_shows_the_same_messages_after_any_end() {
         world.block_on(async {
             let master = open(&world, &one, small(flush)).await.unwrap();
             for round in 0..4 {
-                let copy = open(&world, &two, copy_of(&small(flush))).await.unwrap();
+                let copy = open(&world, &two, replica_config(&small(flush))).await.unwrap();
                 write(&world, &one, &master, 400).await;
                 catch_up(&world, &master, &copy).await;
                 assert_eq!(log(&world, &two), log(&world, &one), "seed {seed}, round {round}");
@@ -83,7 +83,7 @@ fn a_copy_holds_the_same_bytes_and_shows_the_same_messages_after_any_end() {
                 world.restart(&two);
             }
             // After its promotion, the replica must not reuse any queue offset.
-            let copy = open(&world, &two, copy_of(&small(flush))).await.unwrap();
+            let copy = open(&world, &two, replica_config(&small(flush))).await.unwrap();
             catch_up(&world, &master, &copy).await;
             let queue = copy.queue("Orders", 0);
             let refused = append(&copy, &queue, b"to a slave").await;
@@ -100,7 +100,7 @@ fn a_copy_holds_the_same_bytes_and_shows_the_same_messages_after_any_end() {
 }
 
 #[test]
-fn nothing_is_promised_or_visible_before_it_is_agreed() {
+fn nothing_is_acknowledged_or_visible_before_the_commit_point() {
     for flush in [FlushMode::Sync, FlushMode::Async] {
         let world = World::new(1);
         let node = world.node("broker");
@@ -129,14 +129,14 @@ fn nothing_is_promised_or_visible_before_it_is_agreed() {
 }
 
 #[test]
-fn a_log_that_went_another_way_is_cut_there_and_what_is_cut_off_is_kept() {
+fn diverged_log_is_truncated_and_the_removed_records_are_preserved() {
     for seed in 0..12 {
         let world = World::new(seed);
         let (one, two) = (world.node("one"), world.node("two"));
         world.block_on(async {
             let config = small(if seed % 2 == 0 { FlushMode::Sync } else { FlushMode::Async });
             let master = open(&world, &one, config.clone()).await.unwrap();
-            let copy = open(&world, &two, copy_of(&config)).await.unwrap();
+            let copy = open(&world, &two, replica_config(&config)).await.unwrap();
             write(&world, &one, &master, 300).await;
             catch_up(&world, &master, &copy).await;
             let common = copy.copied_to();
@@ -156,13 +156,13 @@ fn a_log_that_went_another_way_is_cut_there_and_what_is_cut_off_is_kept() {
             world.restart(&two);
             // The power fails again at a random moment during the truncation.
             let world_again = &world;
-            let opening = open(world_again, &two, copy_of(&config));
+            let opening = open(world_again, &two, replica_config(&config));
             let moment = Duration::from_micros(world.stream("moment").below(3_000));
             let opened = world.runtime(&one).clock.timeout(moment, opening).await;
             drop(opened);
             world.power_fail(&two);
             world.restart(&two);
-            let copy = open(&world, &two, copy_of(&config)).await.unwrap();
+            let copy = open(&world, &two, replica_config(&config)).await.unwrap();
             assert!(copy.copied_to() <= common);
             catch_up(&world, &master, &copy).await;
             assert_eq!(log(&world, &two), log(&world, &one), "seed {seed}");
@@ -175,7 +175,7 @@ fn a_log_that_went_another_way_is_cut_there_and_what_is_cut_off_is_kept() {
 }
 
 #[test]
-fn an_empty_copy_begins_where_the_original_does() {
+fn empty_replica_can_start_at_a_segment_of_the_master() {
     let world = World::new(3);
     let (one, two) = (world.node("one"), world.node("two"));
     world.block_on(async {
@@ -184,29 +184,29 @@ fn an_empty_copy_begins_where_the_original_does() {
         write(&world, &one, &master, 500).await;
         let begin = 2 * config.segment_size;
         assert!(master.appended().reached() > begin);
-        let copy = open(&world, &two, copy_of(&config)).await.unwrap();
+        let copy = open(&world, &two, replica_config(&config)).await.unwrap();
         copy.begin_at_next_open(begin).await.unwrap();
         world.power_fail(&two);
         world.restart(&two);
-        let copy = open(&world, &two, copy_of(&config)).await.unwrap();
+        let copy = open(&world, &two, replica_config(&config)).await.unwrap();
         assert_eq!((copy.min_offset().0, copy.copied_to()), (begin, begin));
         catch_up(&world, &master, &copy).await;
         let there = read_everything(&copy).await;
-        let owed = read_everything(&master).await.into_iter();
-        let owed: Vec<_> = owed.filter(|(_, taken)| taken.physical >= begin).collect();
-        assert_eq!(there, owed);
+        let expected = read_everything(&master).await.into_iter();
+        let expected: Vec<_> = expected.filter(|(_, taken)| taken.physical >= begin).collect();
+        assert_eq!(there, expected);
         let refused = copy.begin_at_next_open(0).await;
         assert!(refused.is_err(), "it holds messages");
     });
 }
 
 #[test]
-fn what_does_not_continue_a_copy_is_refused_and_changes_nothing() {
+fn replica_rejects_noncontiguous_or_corrupt_data() {
     let world = World::new(4);
     let (one, two) = (world.node("one"), world.node("two"));
     world.block_on(async {
         let master = open(&world, &one, small(FlushMode::Async)).await.unwrap();
-        let copy = open(&world, &two, copy_of(&small(FlushMode::Async))).await.unwrap();
+        let copy = open(&world, &two, replica_config(&small(FlushMode::Async))).await.unwrap();
         let queue = master.queue("Orders", 0);
         let ends = [append(&master, &queue, b"one").await, append(&master, &queue, b"two").await];
         let [first, second] = ends.map(|appended| appended.unwrap().end);

@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use message::record::View;
 use message::{TransactionType, property, topic};
-use runtime::sync::give_way;
+use runtime::sync::give_way as yield_now;
 
 use super::task::Cleaner;
-use crate::commit_log::{Append, Appender, Bad, sound_at};
+use crate::commit_log::{Append, Appender, BadRecord, valid_record_at};
 use crate::consume_queue::QueueHandle;
 use crate::delay::{DelayIndex, Entry, Hold, cause_field};
 use crate::error::AppendError;
@@ -42,7 +42,7 @@ impl Held<'_> {
 
 impl Drop for Held<'_> {
     fn drop(&mut self) {
-        self.entries.iter().for_each(|entry| self.index.let_go(entry));
+        self.entries.iter().for_each(|entry| self.index.release(entry));
     }
 }
 
@@ -53,7 +53,7 @@ impl Cleaner {
     ///
     /// # Errors
     /// Returns the reason why the segment cannot be deleted yet.
-    pub(super) async fn copy_waiting(&self, range: Range<u64>) -> Result<(), String> {
+    pub(super) async fn copy_pending_delayed(&self, range: Range<u64>) -> Result<(), String> {
         let index = self.delays.index();
         if self.delays.saved_to() >= range.end && index.is_empty() {
             return Ok(());
@@ -83,7 +83,7 @@ impl Cleaner {
                 break;
             }
             if read.is_multiple_of(COPIED_AT_ONCE as u64) {
-                give_way().await;
+                yield_now().await;
             }
         }
         // Wait for the messages that were busy. Each is either delivered or becomes pending again.
@@ -115,7 +115,7 @@ impl Cleaner {
                 .map_err(|_| "the copies of delayed messages are not dispatched yet")?
                 .map_err(|closed| closed.to_string())?;
         }
-        self.wishes.unreadable_since.store(0, Ordering::Relaxed);
+        self.state.unreadable_since.store(0, Ordering::Relaxed);
         match self.delays.save().await {
             Ok(Some(saved)) if saved.position >= range.end => Ok(()),
             Ok(_) => Err("not all delayed messages are known yet".into()),
@@ -129,9 +129,9 @@ impl Cleaner {
         let mut damaged = Held { index: held.index, entries: Vec::new() };
         for entry in &held.entries {
             let segment = self.log.segments().find(entry.physical);
-            match segment.map(|segment| sound_at(&segment, entry.physical)) {
+            match segment.map(|segment| valid_record_at(&segment, entry.physical)) {
                 Some(Ok(record)) => records.push((*entry, record)),
-                Some(Err(Bad::Disk(error))) if !self.gives_up_reading() => {
+                Some(Err(BadRecord::Disk(error))) if !self.gives_up_reading() => {
                     return Err(format!("a message in it cannot be read: {error}"));
                 }
                 // Skip the unreadable message, which could not have been delivered either.
@@ -167,7 +167,7 @@ impl Cleaner {
     /// Returns true if a read error has blocked segment deletion for more than [`UNREADABLE_MAX`].
     fn gives_up_reading(&self) -> bool {
         let now_ms = self.clock.monotonic().0.as_millis() as u64;
-        let since = &self.wishes.unreadable_since;
+        let since = &self.state.unreadable_since;
         let first = since.compare_exchange(0, now_ms.max(1), Ordering::Relaxed, Ordering::Relaxed);
         first.is_err_and(|first_ms| now_ms - first_ms > UNREADABLE_MAX.as_millis() as u64)
     }

@@ -12,13 +12,13 @@ use runtime::sync::Watermark;
 
 /// The queues that the cleaner must revisit. Each queue appears at most once.
 #[derive(Default)]
-pub(super) struct Outlived {
+pub(super) struct StaleQueues {
     queues: Mutex<BTreeSet<(Arc<str>, u32)>>,
     /// The number of calls to [`StaleQueues::note`]. The cleaner waits on this watermark.
     noted: Watermark,
 }
 
-impl Outlived {
+impl StaleQueues {
     /// Adds a queue and wakes the cleaner.
     pub(super) fn note(&self, topic: &Arc<str>, queue_id: u32) {
         self.locked().insert((topic.clone(), queue_id));
