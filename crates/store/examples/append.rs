@@ -1,6 +1,7 @@
-//! How fast one core appends: `cargo run --release -p store --example append [MESSAGES] [BYTES]`.
+//! Benchmarks appends on one core: `cargo run --release -p store --example append [MESSAGES]
+//! [BYTES]`.
 //!
-//! Measures appends alone, then dispatch alone, then reading everything back by pulls.
+//! Measures appends, then dispatch, then pulls that read every message back.
 
 use std::error::Error;
 use std::io::Write;
@@ -11,7 +12,7 @@ use runtime::Clock;
 use runtime_tokio::TokioRuntime;
 use store::{Append, AppendError, GetRequest, GetStatus, Store, StoreConfig, StoreHandles};
 
-/// Messages per hold of the lock, as a busy connection has them.
+/// Messages appended per acquisition of the append lock, as on a busy connection.
 const BATCH: u64 = 32;
 const QUEUES: u32 = 8;
 
@@ -21,15 +22,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let messages = arguments.next().transpose()?.unwrap_or(2_000_000);
     let bytes = arguments.next().transpose()?.unwrap_or(1024);
     let root = tempfile::tempdir()?;
-    let doors = TokioRuntime::open(root.path())?;
+    let runtime = TokioRuntime::open(root.path())?;
     let handles = || StoreHandles {
-        disk: doors.disk.clone(),
-        clock: doors.clock.clone(),
-        tasks: doors.tasks.clone(),
+        disk: runtime.disk.clone(),
+        clock: runtime.clock.clone(),
+        tasks: runtime.tasks.clone(),
     };
-    let clock = &doors.clock;
+    let clock = &runtime.clock;
 
-    // Flow control would measure the device, not the append.
+    // Disable flow control, which would make this benchmark measure the device instead of the
+    // append.
     let config = || StoreConfig { unflushed_bytes_max: u64::MAX, ..StoreConfig::default() };
     let store = Store::open(handles(), config()).await?;
     let begun = clock.monotonic();

@@ -1,8 +1,9 @@
-//! How soon a store takes messages after `kill -9`, and when it has caught up:
+//! Measures how soon a store accepts messages after `kill -9`, and when dispatch has caught up:
 //! `cargo run --release -p store --example recovery [GIB] [BYTES] [--no-checkpoint]`.
 //!
-//! A child process writes GIB of messages and is killed in the middle of it; then this process
-//! opens what it left. `--no-checkpoint` removes the checkpoint first, so that all is read again.
+//! A child process writes GIB of messages and is killed while it is still writing. This process
+//! then opens the child's store. `--no-checkpoint` removes the checkpoint first, which forces
+//! recovery to read the whole log.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
@@ -17,10 +18,10 @@ use runtime::Clock;
 use runtime_tokio::TokioRuntime;
 use store::{Append, AppendError, QueueHandle, Store, StoreConfig, StoreHandles};
 
-/// Messages per hold of the lock, as a busy connection has them.
+/// Messages appended per acquisition of the append lock, as on a busy connection.
 const BATCH: u64 = 32;
 const QUEUES: u32 = 8;
-/// What the child says once it has written enough; it goes on writing.
+/// The line that the child prints once it has written enough. The child then keeps writing.
 const ENOUGH: &str = "enough";
 
 type Outcome = Result<(), Box<dyn Error>>;
@@ -33,7 +34,7 @@ async fn main() -> Outcome {
     let number = |at: usize| arguments.get(at).map(|number| number.parse::<u64>()).transpose();
     let (gib, bytes) = (number(0)?.unwrap_or(10), number(1)?.unwrap_or(1024));
     if let Some(root) = arguments.get(2) {
-        return write_for_ever(Path::new(root), gib << 30, bytes as usize).await;
+        return write_until_killed(Path::new(root), gib << 30, bytes as usize).await;
     }
     let root = tempfile::tempdir()?;
     write_and_kill(root.path(), gib, bytes)?;
@@ -59,12 +60,12 @@ fn write_and_kill(root: &Path, gib: u64, bytes: u64) -> Outcome {
 }
 
 async fn open(root: &Path) -> Result<Store, Box<dyn Error>> {
-    let doors = TokioRuntime::open(root)?;
-    let handles = StoreHandles { disk: doors.disk, clock: doors.clock, tasks: doors.tasks };
+    let runtime = TokioRuntime::open(root)?;
+    let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     Ok(Store::open(handles, StoreConfig::default()).await?)
 }
 
-async fn write_for_ever(root: &Path, enough: u64, bytes: usize) -> Outcome {
+async fn write_until_killed(root: &Path, enough: u64, bytes: usize) -> Outcome {
     let clock = TokioRuntime::open(root)?.clock;
     let store = open(root).await?;
     let body = vec![7; bytes];
@@ -100,7 +101,7 @@ async fn append_batch(store: &Store, clock: &Clock, count: u64, body: &[u8]) -> 
             match appended {
                 Ok(_) => break,
                 Err(AppendError::SegmentNotReady) => store.segment_ready().await?,
-                // The device is behind.
+                // The device is not keeping up, so back off.
                 Err(AppendError::Busy { .. }) => {
                     clock.sleep(Duration::from_millis(1)).await;
                 }
@@ -111,28 +112,28 @@ async fn append_batch(store: &Store, clock: &Clock, count: u64, body: &[u8]) -> 
     Ok(())
 }
 
-/// Opens what the writer left and says how long each step took.
+/// Opens the killed writer's store and prints the elapsed time after each step.
 async fn recover(root: &Path, bytes: usize) -> Outcome {
     let clock = TokioRuntime::open(root)?.clock;
     let begun = clock.monotonic();
-    let say = |what: &str| {
+    let report = |what: &str| {
         let took = clock.monotonic().since(begun).as_secs_f64();
         writeln!(std::io::stdout(), "{took:8.3} s  {what}")
     };
     let store = open(root).await?;
     let found = store.appended().reached();
-    say(&format!("open: {:.2} GiB of log", found as f64 / f64::from(1 << 30)))?;
-    say(&format!(
+    report(&format!("open: {:.2} GiB of log", found as f64 / f64::from(1 << 30)))?;
+    report(&format!(
         "behind: dispatch {} MiB, flush {} MiB",
         (found - store.dispatched().reached()) >> 20,
         (found - store.flushed().reached()) >> 20,
     ))?;
     append_batch(&store, &clock, 1, &vec![7; bytes]).await?;
-    say("the first message is taken")?;
+    report("the first message is taken")?;
     store.caught_up().await?;
-    say("caught up: everything found is visible")?;
+    report("caught up: everything found is visible")?;
     store.flushed().wait(found).await?;
-    say("everything found is durable")?;
+    report("everything found is durable")?;
     store.shutdown().await?;
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Dispatch: from the log to the queues, never past what may be visible.
+//! Dispatch: builds the ConsumeQueues and indexes from the log, up to the `visible` watermark.
 //!
-//! *Invariant:* nothing is visible before it is owed. The one limit stands in
-//! [`Dispatcher::catch_up`].
+//! *Invariant:* a message is never visible before it may be acknowledged. [`Dispatcher::catch_up`]
+//! enforces this limit.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,63 +13,64 @@ use bytes::Bytes;
 use message::delay::Levels;
 use message::record::{RecordError, View};
 use message::{PhysicalOffset, TransactionType, delay, property, tags_code_of, topic};
-use runtime::sync::{Either, Stop, Watermark, give_way, race};
+use runtime::sync::{Either, Stop, Watermark, give_way as yield_now, race};
 use runtime::{Clock, Monotonic};
 
 use crate::checkpoint::IndexMark;
-use crate::commit_log::{CommitLog, next_sound, takes_place};
-use crate::consume_queue::{Entry, Known, Put, Queue, Queues};
-use crate::crowd::all_of;
+use crate::commit_log::{CommitLog, has_queue_offset, next_valid_offset};
+use crate::concurrent::run_all;
+use crate::consume_queue::{Entry, Put, Queue, QueueCache, Queues};
 use crate::delay::{self as delayed, DelayIndex};
 use crate::deleted::Deleter;
 use crate::disk_guard::Partition;
-use crate::index::{Gather, Index};
+use crate::index::{Index, KeyCollector};
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
 
-/// How many bytes of the log are read at once.
+/// The number of log bytes read at a time.
 const CHUNK_LEN_MAX: u64 = 1 << 20;
-/// When so many entries are gathered they are written, whatever is left of the chunk …
+/// Buffered entries are written once there are this many, even in the middle of a chunk.
 const ENTRIES_AT_ONCE: u64 = 64 << 10;
-/// … or so many, 20 MiB, when they are for more queues than [`QUEUES_AT_ONCE`].
-const ENTRIES_GATHERED_MAX: u64 = 1 << 20;
-/// So many queues are written before dispatch looks for new messages.
+/// The limit on buffered entries (20 MiB) when they belong to more than [`QUEUES_AT_ONCE`] queues.
+const ENTRIES_BUFFERED_MAX: u64 = 1 << 20;
+/// The number of queues written before dispatch checks for new messages.
 const QUEUES_AT_ONCE: usize = 256;
-/// How long entries for more queues than that are gathered before they are written.
-const GATHER_TIME: Duration = Duration::from_millis(500);
-/// A busy log's entries are written so often, and shown long before: a write costs as much for hundreds of
-/// them as for one.
+/// How long entries are buffered before a write when they belong to more than [`QUEUES_AT_ONCE`]
+/// queues.
+const BUFFER_TIME: Duration = Duration::from_millis(500);
+/// The interval between writes of queue entries on a busy log. The entries are visible much
+/// earlier. Writing hundreds of entries costs about as much as writing one.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
-/// The properties that dispatch needs of every message, found in one walk.
+/// The properties that dispatch needs from every message. They are found in a single pass.
 const LOOKED_UP: [&str; 3] = [property::TAGS, property::UNIQ_KEY, property::KEYS];
-/// The pause before the disk is tried again.
+/// The backoff after an I/O error.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// How far dispatch is, for the checkpoint and for those who wait.
+/// The progress of dispatch, shared with the checkpointer and with waiters.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// The end of the last record that was dispatched.
     pub(crate) position: Watermark,
     snapshot: Mutex<Snapshot>,
-    /// Half messages whose committed messages were met while recovery was dispatched.
+    /// The log offsets of the half messages whose commits were found in the recovered records.
     committed: Mutex<BTreeSet<u64>>,
 }
 
-/// One moment of dispatch, consistent in itself.
+/// A consistent snapshot of the dispatch state.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Snapshot {
     /// The end of the last record that was dispatched.
     pub(crate) position: u64,
-    /// The sum of the ends of all queues at that moment.
+    /// The sum of all queues' end offsets at `position`.
     pub(crate) queue_entries: u64,
-    /// What the index held at that moment.
+    /// The state of the key index at `position`.
     pub(crate) index: IndexMark,
-    /// The store timestamp of that record in ms.
+    /// The store timestamp of the last dispatched record, in ms.
     pub(crate) store_timestamp: u64,
 }
 
 impl Progress {
-    /// Where dispatch is.
+    /// Returns the latest snapshot.
     pub(crate) fn snapshot(&self) -> Snapshot {
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -88,50 +89,51 @@ impl Progress {
     }
 }
 
-/// [`QUEUES_AT_ONCE`]; the simulator has no hundreds of queues.
+/// Returns [`QUEUES_AT_ONCE`], or sometimes 1 in the simulator, whose runs do not have hundreds of
+/// queues.
 fn queues_at_once() -> usize {
     if runtime::buggify!("store: two queues are many") { 1 } else { QUEUES_AT_ONCE }
 }
 
-/// Why a record was not dispatched.
+/// An error from dispatching a record.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DispatchError {
-    /// The disk refused: worth another try.
+    /// An I/O error, which can be retried.
     #[error("a ConsumeQueue or an IndexFile could not be written: {0}")]
     Disk(#[from] io::Error),
-    /// What stands in the log is no record of this log.
+    /// The log contains no valid record at `offset`.
     #[error("offset {offset} of the CommitLog cannot be dispatched: {cause}")]
     Damaged { offset: u64, cause: String },
 }
 
-/// The one writer of all queues and of the index.
+/// The only writer of the queues and the key index.
 pub(crate) struct Dispatcher {
     log: Arc<CommitLog>,
     queues: Arc<Queues>,
     deleter: Arc<Deleter>,
-    index: Gather,
+    index: KeyCollector,
     levels: Levels,
     delays: Arc<DelayIndex>,
-    /// What the gathered records change about delayed messages.
+    /// The effects of the buffered records on the delay index.
     delay_events: Vec<delayed::Event>,
     progress: Arc<Progress>,
     at: Snapshot,
-    /// The end of what recovery found; `None` once it is dispatched.
+    /// The end offset of the recovered records. `None` once they are all dispatched.
     found_to: Option<u64>,
     /// Queues with entries that are not visible yet.
-    hidden: Vec<Arc<Queue>>,
-    /// Queues with entries that are not written yet: gathered in the order of the log and written
-    /// many at a time, because a write for each would cost more than everything else here.
+    unpublished: Vec<Arc<Queue>>,
+    /// Queues with entries that are not written yet. Entries are buffered in log order and written
+    /// in batches, because one write per entry would dominate the cost of dispatch.
     unwritten: Vec<Arc<Queue>>,
-    /// Whether some of them are being written, and no others should wait for that.
+    /// Whether queues are being written. New entries must not have to wait for that write.
     is_writing: bool,
-    /// When the last of them were written.
+    /// The time of the last write of queue entries.
     written_at: Option<Monotonic>,
-    known: Known,
+    queue_cache: QueueCache,
 }
 
 impl Dispatcher {
-    /// A dispatcher that goes on at `at`.
+    /// Creates a dispatcher that resumes from `at`.
     pub(crate) fn new(
         log: Arc<CommitLog>,
         (queues, index, deleter): (Arc<Queues>, Arc<Index>, Arc<Deleter>),
@@ -143,42 +145,44 @@ impl Dispatcher {
         let found_to = Some(log.appended().reached());
         Self {
             log,
-            known: Known::new(queues.clone()),
+            queue_cache: QueueCache::new(queues.clone()),
             queues,
             deleter,
-            index: Gather::new(index),
+            index: KeyCollector::new(index),
             levels,
             delays,
             delay_events: Vec::new(),
             progress,
             at,
             found_to,
-            hidden: Vec::new(),
+            unpublished: Vec::new(),
             unwritten: Vec::new(),
             is_writing: false,
             written_at: None,
         }
     }
 
-    /// How far it is.
+    /// Returns the shared progress of this dispatcher.
     pub(crate) fn progress(&self) -> &Arc<Progress> {
         &self.progress
     }
 
-    /// Dispatches whatever becomes visible, until it is stopped or nothing more will.
+    /// Dispatches records as they become visible, until `stop` is raised or the log is closed.
     pub(crate) async fn keep_dispatching(mut self, clock: Clock, stop: Stop) {
         let visible = self.log.visible().clone();
         loop {
             self.note_caught_up();
-            // From what is written, not from what is gathered: a full disk may lie between.
+            // Wait relative to the written position, not the buffered one, so that entries left
+            // unwritten by a full disk are retried.
             let more = visible.wait(self.progress.position.reached() + 1);
             let deleter = self.deleter.clone();
-            let leaving = deleter.leaving().asked.wait(deleter.leaving().gone().reached() + 1);
-            match race(stop.stopped(), race(more, leaving)).await {
+            let removals =
+                deleter.removals().requested.wait(deleter.removals().completed().reached() + 1);
+            match race(stop.stopped(), race(more, removals)).await {
                 Either::Right(Either::Left(Ok(())) | Either::Right(Ok(()))) => {}
                 _ => return,
             }
-            let caught_up = match self.let_go().await {
+            let caught_up = match self.remove_deleted_queues().await {
                 Ok(()) => self.catch_up(&clock, &stop).await,
                 Err(error) => Err(error.into()),
             };
@@ -199,18 +203,18 @@ impl Dispatcher {
         }
     }
 
-    /// Lets the files of deleted queues go. Nobody else writes them, so here nobody is in the middle
-    /// of it.
-    async fn let_go(&mut self) -> io::Result<()> {
-        let (queues, number) = self.deleter.leaving().all();
+    /// Removes the files of deleted queues. Dispatch is their only writer, so no write can be in
+    /// flight here.
+    async fn remove_deleted_queues(&mut self) -> io::Result<()> {
+        let (queues, number) = self.deleter.removals().all();
         for (queue, first) in &queues {
             self.at.queue_entries += queue.delete_before(*first).await?;
         }
-        self.deleter.leaving().went(queues.len(), number);
+        self.deleter.removals().complete(queues.len(), number);
         Ok(())
     }
 
-    /// Tells the queues once everything that recovery found is dispatched.
+    /// Notifies the queues once all recovered records are dispatched.
     fn note_caught_up(&mut self) {
         let position = self.progress.position.reached();
         if self.found_to.take_if(|found_to| position >= *found_to).is_some() {
@@ -219,113 +223,114 @@ impl Dispatcher {
         }
     }
 
-    /// Shows everything that is visible by now, or less when it is stopped, and writes it.
+    /// Dispatches all currently visible records, or fewer if `stop` is raised, and writes their
+    /// entries.
     ///
-    /// A queue shows an entry as soon as it is gathered in memory. Scenario that this is for: 1.
-    /// producers write to 10,000 queues, and only some of their files can be open; 2. to write an
-    /// entry for each of them takes a second; 3. a message of another queue, which comes meanwhile,
-    /// must not wait for that.
+    /// An entry is published as soon as it is buffered. With 10,000 active queues and only some of
+    /// their files open, writing one entry to each takes about a second. A message that arrives for
+    /// another queue meanwhile must not wait for that.
     async fn catch_up(&mut self, clock: &Clock, stop: &Stop) -> Result<(), DispatchError> {
-        let mut gathered = self.gather(stop).await;
+        let mut buffered = self.buffer_records(stop).await;
         let now = clock.monotonic();
         let next_write = match self.written_at {
-            _ if self.is_spread() => now + GATHER_TIME,
+            _ if self.is_spread() => now + BUFFER_TIME,
             Some(last) => last + WRITE_INTERVAL,
             None => now,
         };
-        if gathered.is_ok() && next_write > now {
-            gathered = self.gather_until(next_write, clock, stop).await;
+        if buffered.is_ok() && next_write > now {
+            buffered = self.buffer_until(next_write, clock, stop).await;
         }
-        // Also after an error: what was gathered before it is complete.
-        self.write_gathered(stop, &mut gathered).await?;
+        // Write even after an error, because the entries buffered before it are complete.
+        self.write_buffered(stop, &mut buffered).await?;
         self.written_at = Some(clock.monotonic());
-        gathered
+        buffered
     }
 
-    /// Gathers what is visible by now, and shows it. Ends early when there is enough to write.
-    async fn gather(&mut self, stop: &Stop) -> Result<(), DispatchError> {
+    /// Buffers and publishes the entries of all currently visible records. Stops early if the
+    /// buffers are full.
+    async fn buffer_records(&mut self, stop: &Stop) -> Result<(), DispatchError> {
         let limit = self.log.visible().reached();
-        while self.at.position < limit && !stop.is_stopped() && !self.has_enough() {
-            let gathered = self.chunk(limit);
-            self.show();
-            match gathered {
+        while self.at.position < limit && !stop.is_stopped() && !self.is_buffer_full() {
+            let buffered = self.chunk(limit);
+            self.publish();
+            match buffered {
                 Err(DispatchError::Damaged { cause, .. }) if self.is_durable() => {
-                    self.step_over(&cause)?;
+                    self.skip_corrupt_range(&cause)?;
                 }
                 other => other?,
             }
             if self.at.position < limit {
-                // After a restart there may be gigabytes to go.
-                give_way().await;
+                // Yield between chunks, because after a restart there may be gigabytes to dispatch.
+                yield_now().await;
             }
         }
         Ok(())
     }
 
-    /// Gathers on before anything is written, unless there is enough to write.
-    async fn gather_until(
+    /// Keeps buffering entries until `end`, or until the buffers are full.
+    async fn buffer_until(
         &mut self,
         end: Monotonic,
         clock: &Clock,
         stop: &Stop,
     ) -> Result<(), DispatchError> {
         let log = self.log.clone();
-        // One timer for all turns: setting one wakes a thread.
+        // Reuse one timer for all iterations, because setting a timer wakes a thread.
         let mut time_is_up = clock.sleep_until(end);
-        while !self.has_enough() {
+        while !self.is_buffer_full() {
             let more = race(log.visible().wait(self.at.position + 1), &mut time_is_up);
             let Either::Right(Either::Left(Ok(()))) = race(stop.stopped(), more).await else {
                 break;
             };
-            self.gather(stop).await?;
+            self.buffer_records(stop).await?;
         }
         Ok(())
     }
 
-    /// Whether there are entries for more queues than are written at once.
+    /// Returns true if more queues have unwritten entries than are written in one batch.
     fn is_spread(&self) -> bool {
         self.unwritten.len() > queues_at_once()
     }
 
-    /// Whether no more may be gathered before some of it is written.
-    fn has_enough(&self) -> bool {
-        let gathered = self.queues.gathered();
+    /// Returns true if the buffers must be written before more entries are added.
+    fn is_buffer_full(&self) -> bool {
+        let buffered = self.queues.buffered();
         let is_spread = self.is_writing || self.unwritten.len() > QUEUES_AT_ONCE;
-        self.index.has_enough()
-            || gathered >= if is_spread { ENTRIES_GATHERED_MAX } else { ENTRIES_AT_ONCE }
+        self.index.is_buffer_full()
+            || buffered >= if is_spread { ENTRIES_BUFFERED_MAX } else { ENTRIES_AT_ONCE }
     }
 
-    /// Shows what was gathered and wakes who waits for it.
-    fn show(&mut self) {
-        self.hidden.drain(..).for_each(|queue| queue.show());
-        // A key is found no earlier than its message.
-        self.index.show();
+    /// Makes the buffered entries visible and wakes waiting consumers.
+    fn publish(&mut self) {
+        self.unpublished.drain(..).for_each(|queue| queue.publish());
+        // Publish keys after the queue entries, so that a key is never found before its message is
+        // visible.
+        self.index.publish();
         self.delays.apply(&mut self.delay_events, self.at.position);
     }
 
-    /// Whether what stands at the position was durable: then it is damaged, and not what a failed
-    /// sync has left.
+    /// Returns true if the current position is durable. Invalid data there is corruption, not the
+    /// result of a failed fsync.
     fn is_durable(&self) -> bool {
         self.at.position < self.log.flushed().reached()
     }
 
-    /// Goes on behind what cannot be read, which was durable once.
-    fn step_over(&mut self, cause: &str) -> io::Result<()> {
+    /// Quarantines the corrupt range at the current position and skips it.
+    fn skip_corrupt_range(&mut self, cause: &str) -> io::Result<()> {
         let (from, durable_to) = (self.at.position, self.log.flushed().reached());
-        let to = next_sound(self.log.segments(), from + 1, durable_to)?;
+        let to = next_valid_offset(self.log.segments(), from + 1, durable_to)?;
         self.log.quarantine().add(from, to, cause);
         self.at.position = to;
         Ok(())
     }
 
-    /// Writes the keys and the entries that are gathered by now; what comes meanwhile is gathered
-    /// and shown in between, unless `gathered` says that this has failed. Only when all are written
-    /// is dispatch as far as it was when this began: a checkpoint in between still says where it was
-    /// before.
-    async fn write_gathered(
+    /// Writes the currently buffered keys and entries. Between batches it buffers and publishes new
+    /// records, unless `buffered` contains an error. The shared progress advances only after all
+    /// the initial entries are written, so a concurrent checkpoint still records the old position.
+    async fn write_buffered(
         &mut self,
         stop: &Stop,
-        gathered: &mut Result<(), DispatchError>,
+        buffered: &mut Result<(), DispatchError>,
     ) -> io::Result<()> {
         let committed = self.index.commit().await;
         let mut reached = self.at;
@@ -341,15 +346,15 @@ impl Dispatcher {
                 queue.set_unwritten(false);
                 Ok(())
             };
-            written = all_of(left.iter().cloned().map(write)).await;
+            written = run_all(left.iter().cloned().map(write)).await;
             if written.is_err() {
                 left.retain(|queue| queue.is_unwritten());
                 left.extend(rest);
                 break;
             }
             left = rest;
-            if !left.is_empty() && gathered.is_ok() {
-                *gathered = self.gather(stop).await;
+            if !left.is_empty() && buffered.is_ok() {
+                *buffered = self.buffer_records(stop).await;
             }
         }
         self.is_writing = false;
@@ -361,7 +366,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Gathers the entries of records of one segment, at most to `limit`.
+    /// Buffers the entries for one chunk of records from one segment, stopping at `limit`.
     fn chunk(&mut self, limit: u64) -> Result<(), DispatchError> {
         let from = self.at.position;
         if let Some(to) = self.log.quarantine().end_of(from) {
@@ -378,7 +383,7 @@ impl Dispatcher {
         }
         let mut chunk = segment.slice(from..end.min(from + CHUNK_LEN_MAX))?;
         let mut at = 0;
-        while !self.has_enough() {
+        while !self.is_buffer_full() {
             if let Some(to) = self.log.quarantine().end_of(self.at.position) {
                 self.at.position = to.min(limit);
                 return Ok(());
@@ -405,7 +410,7 @@ impl Dispatcher {
                 }
                 Err(RecordError::Short { .. }) if at > 0 => return Ok(()),
                 Err(RecordError::Short { needed, .. }) => {
-                    chunk = self.longer(&segment, from..end, needed as u64)?;
+                    chunk = self.read_long_record(&segment, from..end, needed as u64)?;
                 }
                 Err(RecordError::Blank { .. }) => {
                     self.at.position = segment.end();
@@ -417,8 +422,8 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// The first `needed` bytes of `rest`, for a record that is longer than a chunk.
-    fn longer(
+    /// Returns the first `needed` bytes of `rest`, for a record that is longer than a chunk.
+    fn read_long_record(
         &self,
         segment: &Segment,
         rest: Range<u64>,
@@ -430,29 +435,29 @@ impl Dispatcher {
         Ok(segment.slice(rest.start..rest.start + needed)?)
     }
 
-    /// Puts one record into its queue.
+    /// Buffers the queue entry of one record.
     fn record(&mut self, view: &View<'_>, tags: Option<&[u8]>) -> Result<(), DispatchError> {
         if view.physical_offset.0 != self.at.position {
             return Err(self.damaged(&format!("it says it stands at {}", view.physical_offset)));
         }
-        if !takes_place(view.sys_flag) {
+        if !has_queue_offset(view.sys_flag) {
             return Ok(());
         }
         let tags_code = self.tags_code(view, tags);
-        let queue = self.known.get(view.topic, view.queue_id);
+        let queue = self.queue_cache.get(view.topic, view.queue_id);
         if !queue.is_storable() {
             tracing::error!(view.topic, "a record whose topic can be no directory; left out");
             return Ok(());
         }
         let entry = Entry { physical: self.at.position, len: view.store_size, tags_code };
-        let place = view.queue_offset.0;
-        match queue.put(place, &entry) {
+        let queue_offset = view.queue_offset.0;
+        match queue.put(queue_offset, &entry) {
             Put::Done(moved) => self.at.queue_entries += moved,
             Put::Already => {}
             Put::Gap => return Err(self.damaged("its place in the queue is far behind")),
         }
-        if !queue.hide() {
-            self.hidden.push(queue.clone());
+        if !queue.mark_unpublished() {
+            self.unpublished.push(queue.clone());
         }
         if !queue.set_unwritten(true) {
             self.unwritten.push(queue.clone());
@@ -460,8 +465,8 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// What filters see: the hash of the tags, or, as RocketMQ has it, the time when a delayed
-    /// message is due.
+    /// Returns the tags code of a record: the hash of its tags or, as in RocketMQ, the due time of
+    /// a delayed message.
     fn tags_code(&self, view: &View<'_>, tags: Option<&[u8]>) -> i64 {
         if view.topic == topic::SCHEDULE
             && let Some(level) = view.property(property::DELAY)

@@ -1,4 +1,4 @@
-//! Reading a queue: RocketMQ's statuses, and always a place to go on from.
+//! Reads messages from a queue. Every result has a RocketMQ status and the offset to continue from.
 
 use std::io;
 use std::ops::Range;
@@ -11,93 +11,99 @@ use crate::cold::STEP_MIN;
 use crate::commit_log::CommitLog;
 use crate::consume_queue::{Entry, Queue, QueueHandle};
 use crate::layout::ENTRY_LEN;
-use crate::mend::mend;
-use crate::proof::{Unproven, prove};
+use crate::rebuild_entry::rebuild_entry;
 use crate::segment_set::Segment;
+use crate::verify::{VerifyError, verify_records};
 
-/// How many entries one call looks at, at least, when a filter passes none of them.
+/// The number of entries that one read scans when the filter rejects them all, unless `count_max`
+/// is larger.
 const SCAN_MAX: u64 = 800;
-/// The bytes that a pull gets by default; RocketMQ's `maxTransferBytesOnMessageInMemory`.
+/// The default byte limit of a pull. RocketMQ's `maxTransferBytesOnMessageInMemory`.
 pub const BYTES_MAX: u64 = 256 << 10;
-/// The messages that a pull gets by default; RocketMQ's `maxTransferCountOnMessageInMemory`.
+/// The default message limit of a pull. RocketMQ's `maxTransferCountOnMessageInMemory`.
 pub const COUNT_MAX: u64 = 32;
 
-/// What a consumer asks for.
+/// A request to read messages from a queue.
 pub struct GetRequest<'a> {
-    /// Of which queue.
+    /// The queue to read.
     pub queue: &'a QueueHandle,
-    /// From which place on.
+    /// The queue offset to start at.
     pub from: QueueOffset,
-    /// At most so many messages.
+    /// The maximum number of messages.
     pub count_max: u64,
-    /// At most so many bytes; the first message comes whatever its length.
+    /// The maximum number of bytes. The first message is returned regardless of its length.
     pub bytes_max: u64,
-    /// Which tags codes pass.
+    /// Returns true for the tags codes that the consumer wants.
     pub filter: &'a (dyn Fn(i64) -> bool + Sync),
 }
 
-/// How a read ended; RocketMQ's `GetMessageStatus`.
+/// The outcome of a read. RocketMQ's `GetMessageStatus`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GetStatus {
-    /// At least one message.
+    /// At least one message was found.
     Found,
-    /// There is no such queue. Only a caller that found none says this; a handle has one.
+    /// The queue does not exist. The store never returns this. It is for callers whose queue lookup
+    /// failed.
     NoMatchedLogicQueue,
-    /// The queue has never held a message.
+    /// The queue has never contained a message.
     NoMessageInQueue,
-    /// The place lies before the first message still stored.
+    /// The offset is below the first message that is still stored.
     OffsetTooSmall,
-    /// The place is the end: the next message will be there.
+    /// The offset is the end of the queue, where the next message will be stored.
     OffsetOverflowOne,
-    /// The place lies behind the end.
+    /// The offset is beyond the end of the queue.
     OffsetOverflowBadly,
-    /// Messages were there but none passed the filter.
+    /// Messages were scanned, but none passed the filter.
     NoMatchedMessage,
-    /// The messages looked at are no longer stored.
+    /// The scanned messages are no longer stored.
     MessageWasRemoving,
-    /// The queue's file with the place is gone; the next one may be there.
+    /// The queue file that contains the offset is missing. A later file may exist.
     OffsetFoundNull,
-    /// The disk refused to read; the log says more. Nothing is known about the messages.
+    /// The read failed, and the broker's log has the details. The state of the messages is unknown.
     ReadFailed,
 }
 
-/// What a consumer gets.
+/// The result of reading from a queue.
 #[derive(Clone, Debug)]
 pub struct GetResult {
-    /// How the read ended.
+    /// The outcome of the read.
     pub status: GetStatus,
-    /// Where to go on: following it skips no matching message and never loops.
+    /// The offset for the next read. Following it never skips a matching message and never loops.
     pub next_begin: QueueOffset,
-    /// The first message that is still stored.
+    /// The offset of the first message that is still stored.
     pub min_offset: QueueOffset,
-    /// The place behind the last visible message.
+    /// The offset after the last visible message.
     pub max_offset: QueueOffset,
-    /// The records, in order; those that are neighbours in the log share a slice of it.
+    /// The records in queue order. Records that are adjacent in the log share one slice.
     pub messages: Vec<Bytes>,
-    /// How many records there are.
+    /// The number of records.
     pub count: u64,
-    /// Their length in bytes.
+    /// The total length of the records in bytes.
     pub bytes: u64,
 }
 
-/// Which records a consumer wants, by their properties; see [`GetRequest::filter`] for the codes.
+/// A filter that selects records by their contents. [`GetRequest::filter`] selects by tags code
+/// instead.
 pub type RecordFilter<'a> = &'a (dyn Fn(&View<'_>) -> bool + Sync);
 
-/// Reads messages of a queue. Sees nothing that is not owed: dispatch stops at what is promised.
+/// Reads messages from a queue. Returns only messages that may be acknowledged, because dispatch
+/// never passes that point.
 pub(crate) async fn get(
     log: &CommitLog,
     request: &GetRequest<'_>,
     wants: Option<RecordFilter<'_>>,
 ) -> GetResult {
     let queue = request.queue.queue();
-    // Before the end: what is not visible by then will be.
+    // Read this before the visible end. Any recovered message that is not visible by then will
+    // become visible later.
     let found = queue.found_end();
-    // The end first: a minimum read later can only be higher, and then the answer is too small.
+    // Read the end before the minimum. A minimum that is read later can only be higher, which
+    // results in `OffsetTooSmall`.
     let max = queue.dispatched().reached();
     let (from, min) = (request.from.0, queue.min_offset());
     let (status, next_begin) = match from {
-        // Dispatch is still catching up with what recovery found. Whether the place lies behind
-        // the end is not known before, and a consumer must not be sent back for a guess.
+        // Dispatch is still catching up after recovery, so it is not yet known whether the offset
+        // is beyond the end. Do not reset the consumer on a guess.
         _ if from >= max && max < found => (GetStatus::OffsetOverflowOne, from),
         _ if max == 0 => (GetStatus::NoMessageInQueue, 0),
         _ if from < min => (GetStatus::OffsetTooSmall, min),
@@ -107,11 +113,11 @@ pub(crate) async fn get(
             return scan(log, request, wants, (min, max)).await;
         }
     };
-    Gathered::new(log, request, wants).result(status, next_begin, min, max)
+    Batch::new(log, request, wants).result(status, next_begin, min, max)
 }
 
-/// Looks at the entries of one file from the place asked for. What turns out to be damaged is put
-/// on record, and the next look passes over it.
+/// Scans the entries of one queue file, starting at the requested offset. If it finds corruption,
+/// it repairs or records it and scans again.
 async fn scan(
     log: &CommitLog,
     request: &GetRequest<'_>,
@@ -120,99 +126,104 @@ async fn scan(
 ) -> GetResult {
     let (queue, from) = (request.queue.queue(), request.from.0);
     let budget = SCAN_MAX.max(request.count_max).min(max - from);
-    for _look in 0..=budget {
+    for _attempt in 0..=budget {
         let repairs = log.repairs();
-        let mut gathered = Gathered::new(log, request, wants);
-        let Some(scanned) = gathered.take_from(queue, budget).await.transpose() else {
-            return without_file(gathered, max);
+        let mut batch = Batch::new(log, request, wants);
+        let Some(scanned) = batch.take_from(queue, budget).await.transpose() else {
+            return without_file(batch, max);
         };
         let status = match scanned {
-            // The queue has not followed the log yet. A reader that was handed what comes behind
-            // would never hear that something is missing.
-            Ok(_) if gathered.gone_to > from => {
-                let next = gathered.gone_to;
+            // Retention has deleted these records, but the queue has not been cleaned yet. Report
+            // that explicitly, because a consumer that received the later messages would not notice
+            // the gap.
+            Ok(_) if batch.gone_to > from => {
+                let next = batch.gone_to;
                 queue.raise_min(next);
-                return gathered.result(GetStatus::OffsetTooSmall, next, min.max(next), max);
+                return batch.result(GetStatus::OffsetTooSmall, next, min.max(next), max);
             }
-            Ok(_) if gathered.count > 0 => GetStatus::Found,
-            Ok(_) if gathered.removed > 0 => GetStatus::MessageWasRemoving,
+            Ok(_) if batch.count > 0 => GetStatus::Found,
+            Ok(_) if batch.removed > 0 => GetStatus::MessageWasRemoving,
             Ok(_) => GetStatus::NoMatchedMessage,
-            Err(unread) => match is_on_record(log, queue, &unread, repairs).await {
+            Err(scan_error) => match resolve_corruption(log, queue, &scan_error, repairs).await {
                 Ok(true) => continue,
                 known => {
                     let queue = request.queue;
-                    tracing::error!(?queue, from, %unread, ?known, "a message cannot be read");
-                    return gathered.result(GetStatus::ReadFailed, from, min, max);
+                    tracing::error!(?queue, from, %scan_error, ?known, "a message cannot be read");
+                    return batch.result(GetStatus::ReadFailed, from, min, max);
                 }
             },
         };
         let next = scanned.unwrap_or(from);
-        return gathered.result(status, next, min, max);
+        return batch.result(status, next, min, max);
     }
-    Gathered::new(log, request, wants).result(GetStatus::ReadFailed, from, min, max)
+    Batch::new(log, request, wants).result(GetStatus::ReadFailed, from, min, max)
 }
 
-/// Whether it is known now what is damaged: the record, or the entry that should lead to it. False
-/// where nobody can tell, because it is not durable, or the store has failed and the cache may show
-/// what a failed sync has left. `repairs` is their count from before the read.
-async fn is_on_record(
+/// Handles a failed scan by repairing or recording the corrupt record or queue entry. Returns true
+/// if the scan can be retried. Returns false if the cause cannot be determined, because the data is
+/// not durable or the store has failed and its page cache is unreliable. `repairs` is the repair
+/// count from before the scan.
+async fn resolve_corruption(
     log: &CommitLog,
     queue: &Queue,
-    unread: &Unread,
+    scan_error: &ScanError,
     repairs: u64,
 ) -> io::Result<bool> {
-    let Unread::Record(Unproven { at, place, cause }) = unread else { return Ok(false) };
+    let ScanError::Record(VerifyError { at, queue_offset, cause }) = scan_error else {
+        return Ok(false);
+    };
     if log.examine(*at).await? || log.repairs() != repairs {
         return Ok(true);
     }
-    // The log is sound there, or ends before: then it is the entry.
-    let is_told = *at < log.flushed().reached() || *at >= log.appended().reached();
-    if !is_told || log.refusal().is_some() || !queue.is_durable(*place) {
+    // The log is valid at that offset or ends before it, so the queue entry must be corrupt.
+    let is_conclusive = *at < log.flushed().reached() || *at >= log.appended().reached();
+    if !is_conclusive || log.refusal().is_some() || !queue.is_durable(*queue_offset) {
         return Ok(false);
     }
-    if !mend(log, queue, *place).await? {
-        log.quarantine().note_stray(queue, *place, cause);
+    if !rebuild_entry(log, queue, *queue_offset).await? {
+        log.quarantine().note_corrupt_entry(queue, *queue_offset, cause);
     }
     Ok(true)
 }
 
-/// The answer when the place lies between the bounds and no file holds it: retention took it just
-/// now, or somebody took a file out of the middle.
-fn without_file(gathered: Gathered<'_>, max: u64) -> GetResult {
-    let request = gathered.request;
+/// Builds the result for an offset that is within the queue's bounds but not in any file. Either
+/// retention has just removed the file, or a file in the middle was removed externally.
+fn without_file(batch: Batch<'_>, max: u64) -> GetResult {
+    let request = batch.request;
     let (queue, from) = (request.queue.queue(), request.from.0);
     let min = queue.min_offset();
     if from < min {
-        return gathered.result(GetStatus::OffsetTooSmall, min, min, max);
+        return batch.result(GetStatus::OffsetTooSmall, min, min, max);
     }
     let next = queue.next_file_after(from).unwrap_or(max);
     tracing::error!(queue = ?request.queue, from, next, "a file of the queue is missing");
-    gathered.result(GetStatus::OffsetFoundNull, next.min(max), min, max)
+    batch.result(GetStatus::OffsetFoundNull, next.min(max), min, max)
 }
 
-/// Why a scan ended early.
+/// The reason why a scan failed.
 #[derive(Debug, thiserror::Error)]
-enum Unread {
-    /// The disk refused.
+enum ScanError {
+    /// An I/O operation failed.
     #[error(transparent)]
     Disk(#[from] io::Error),
-    /// What an entry leads to is not its record.
+    /// A queue entry does not point to its valid record.
     #[error(transparent)]
-    Record(#[from] Unproven),
+    Record(#[from] VerifyError),
 }
 
-/// Whether the record passes the filter. One that is damaged does: the check of its run says so. One that
-/// the disk does not give now is an error: it may be sound, and unwanted, when it is read again.
+/// Returns true if the record passes the filter. A corrupt record passes, so that the later
+/// verification reports it. An I/O error is propagated, because a second read could succeed and
+/// deliver a record that the filter would have rejected.
 fn is_wanted(segment: &Segment, range: &Range<u64>, wants: RecordFilter<'_>) -> io::Result<bool> {
     let record = segment.slice(range.clone())?;
     Ok(View::parse(&record).map_or(true, |view| wants(&view)))
 }
 
-/// Reads a byte of each cache line. These reads wait for memory side by side; those of the records' checks
-/// would wait one after the other.
+/// Reads one byte of each cache line. These loads overlap in the CPU, whereas the cache misses
+/// during verification would happen sequentially.
 fn prefetch(slices: &[Bytes]) {
     const CACHE_LINE: usize = 64;
-    /// In a longer slice the processor reads ahead by itself.
+    /// Beyond this length, the hardware prefetcher takes over.
     const LEN_MAX: usize = 4096;
     for slice in slices {
         let lines = slice[..slice.len().min(LEN_MAX)].iter().step_by(CACHE_LINE);
@@ -220,18 +231,18 @@ fn prefetch(slices: &[Bytes]) {
     }
 }
 
-/// Neighbours, in the log and in the queue.
+/// A sequence of records that are adjacent in both the log and the queue.
 struct Run {
     segment: Segment,
     range: Range<u64>,
-    /// The place of the first in the queue.
-    place: u64,
-    /// How many they are.
+    /// The queue offset of the first record.
+    queue_offset: u64,
+    /// The number of records.
     count: usize,
 }
 
-/// What a scan has gathered so far.
-struct Gathered<'a> {
+/// The messages and counters that a scan has collected so far.
+struct Batch<'a> {
     log: &'a CommitLog,
     request: &'a GetRequest<'a>,
     wants: Option<RecordFilter<'a>>,
@@ -239,21 +250,23 @@ struct Gathered<'a> {
     count: u64,
     bytes: u64,
     removed: u64,
-    /// The place behind the first ones whose records retention has deleted; 0 where it has not.
+    /// The queue offset after the leading entries whose records retention has deleted, or 0 if
+    /// there are none.
     gone_to: u64,
-    /// Some of it had to be read from the device, so the smaller bounds hold.
+    /// Whether any record had to be read from the device, in which case the smaller size limits
+    /// apply.
     on_disk: bool,
-    /// Messages passed over because nothing can be read where they stood.
+    /// The number of messages skipped because they are corrupt or lost.
     skipped: u64,
-    /// A part of the log that is in memory.
+    /// A range of the log that is known to be in memory.
     loaded: Range<u64>,
-    /// What will be handed out, once it has proven what it is.
+    /// The records to return after they are verified.
     runs: Vec<Run>,
-    /// The lengths of all its records, as the queue's entries say.
+    /// The length of each record in `runs`, according to its queue entry.
     lens: Vec<u32>,
 }
 
-impl<'a> Gathered<'a> {
+impl<'a> Batch<'a> {
     fn new(
         log: &'a CommitLog,
         request: &'a GetRequest<'a>,
@@ -276,11 +289,13 @@ impl<'a> Gathered<'a> {
         }
     }
 
-    /// Looks at up to `budget` entries of one file; gives the place behind the last one, `None`
-    /// when there is no such file. Reads more than are wanted only when a filter has left room.
-    async fn take_from(&mut self, queue: &Queue, budget: u64) -> Result<Option<u64>, Unread> {
+    /// Scans up to `budget` entries of one file. Returns the offset after the last scanned entry,
+    /// or `None` if no file contains the start offset. Reads more than `count_max` entries only if
+    /// the first read did not fill the batch.
+    async fn take_from(&mut self, queue: &Queue, budget: u64) -> Result<Option<u64>, ScanError> {
         let from = self.request.from.0;
-        // In the simulator a file has fewer entries than a pull wants: no second look without this.
+        // Queue files in the simulator have fewer entries than a pull requests, so the second read
+        // would never run without this.
         let short = runtime::buggify!("store: a read looks at one entry first");
         let first = if short { 1 } else { self.request.count_max.clamp(1, budget) };
         let entries = queue.entries(from, first).await?;
@@ -290,11 +305,11 @@ impl<'a> Gathered<'a> {
         let count = entries.len() / ENTRY_LEN as usize;
         self.runs.reserve(count);
         self.lens.reserve(count);
-        let behind = from + count as u64;
+        let end_offset = from + count as u64;
         let mut next = self.take(from, &entries).await?;
-        let is_file_end = queue.span(from).is_none_or(|span| span.behind() == behind);
+        let is_file_end = queue.span(from).is_none_or(|span| span.end_offset() == end_offset);
         let has_room = first < budget && self.count < self.request.count_max;
-        if next == behind && !is_file_end && has_room {
+        if next == end_offset && !is_file_end && has_room {
             let entries = queue.entries(next, budget - first).await?;
             next = self.take(next, &entries).await?;
         }
@@ -302,14 +317,15 @@ impl<'a> Gathered<'a> {
         Ok(Some(next))
     }
 
-    /// Gathers from the entries at `next` on; gives the place behind the last one looked at.
-    async fn take(&mut self, mut next: u64, entries: &[u8]) -> Result<u64, Unread> {
+    /// Collects the records of `entries`, which start at queue offset `next`. Returns the offset
+    /// after the last scanned entry.
+    async fn take(&mut self, mut next: u64, entries: &[u8]) -> Result<u64, ScanError> {
         let queue = self.request.queue.queue();
         for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
             let entry = bytes.first_chunk().and_then(Entry::decode);
             let lost = entry.is_some_and(|entry| entry.is_filler());
-            if lost || self.log.quarantine().is_stray(queue, next) {
-                // The message that stood here is lost.
+            if lost || self.log.quarantine().is_corrupt_entry(queue, next) {
+                // The message at this offset is lost.
                 self.skip();
             } else if let Some(entry) = entry {
                 if (self.request.filter)(entry.tags_code) && !self.offer(&entry, next).await? {
@@ -317,42 +333,43 @@ impl<'a> Gathered<'a> {
                 }
             } else {
                 let cause = "the entry was never written".into();
-                return Err(Unproven { at: u64::MAX, place: next, cause }.into());
+                return Err(VerifyError { at: u64::MAX, queue_offset: next, cause }.into());
             }
             next += 1;
         }
         Ok(next)
     }
 
-    /// Takes the record of an entry, if it is wanted; false when there is no room for it.
-    async fn offer(&mut self, entry: &Entry, place: u64) -> Result<bool, Unread> {
+    /// Adds the record of `entry` to the batch if it passes the filter. Returns false if the scan
+    /// must stop before this entry.
+    async fn offer(&mut self, entry: &Entry, queue_offset: u64) -> Result<bool, ScanError> {
         let mut entry = *entry;
         if self.log.quarantine().end_of(entry.physical).is_some() {
-            let Some(mended) = self.mended(&entry, place).await? else {
+            let Some(rebuilt_entry) = self.rebuilt_entry(&entry, queue_offset).await? else {
                 self.skip();
                 return Ok(true);
             };
-            entry = mended;
+            entry = rebuilt_entry;
         }
         let range = entry.physical..entry.end();
         let Some(segment) = self.segment_of(&entry) else {
-            if self.is_gone(&entry, place).await? {
+            if self.is_gone(&entry, queue_offset).await? {
                 self.removed += 1;
-                // Whatever stood before it, lost or not wanted, is gone, too.
+                // All earlier records, including lost and filtered ones, have been deleted as well.
                 if self.count == 0 {
-                    self.gone_to = place + 1;
+                    self.gone_to = queue_offset + 1;
                 }
                 return Ok(true);
             }
             let cause = format!("no segment holds {range:?}");
-            return Err(Unproven { at: range.start, place, cause }.into());
+            return Err(VerifyError { at: range.start, queue_offset, cause }.into());
         };
         if self.gone_to > 0 {
             return Ok(false);
         }
         if range.end > segment.end() {
             let cause = format!("{range:?} ends behind its segment");
-            return Err(Unproven { at: range.start, place, cause }.into());
+            return Err(VerifyError { at: range.start, queue_offset, cause }.into());
         }
         let is_cold = self.is_cold(&segment, &range);
         self.on_disk |= is_cold;
@@ -367,72 +384,79 @@ impl<'a> Gathered<'a> {
             None => true,
         };
         if is_wanted {
-            self.add(segment, range, place);
+            self.add(segment, range, queue_offset);
         }
         Ok(true)
     }
 
-    /// What the entry at `place` should be, where it leads into damage by mistake: a log's entries
-    /// rise, and this one does not. An error where nobody can tell what it should be.
-    async fn mended(&self, entry: &Entry, place: u64) -> io::Result<Option<Entry>> {
+    /// Handles an entry that points into a quarantined range. If it is out of order relative to its
+    /// neighbours, the entry itself is corrupt, and this returns the rebuilt entry. Returns `None`
+    /// if the message must be skipped, and an error if the entry cannot be rebuilt safely right
+    /// now.
+    async fn rebuilt_entry(&self, entry: &Entry, queue_offset: u64) -> io::Result<Option<Entry>> {
         let queue = self.request.queue.queue();
         let falls = |one: &Entry, next: &Entry| {
             !one.is_filler() && !next.is_filler() && one.physical >= next.physical
         };
-        let before = match place.checked_sub(1) {
+        let before = match queue_offset.checked_sub(1) {
             Some(before) => queue.entry(before).await?,
             None => None,
         };
-        let behind = if queue.is_durable(place + 1) { queue.entry(place + 1).await? } else { None };
-        let is_astray = before.is_some_and(|before| falls(&before, entry))
-            || behind.is_some_and(|behind| falls(entry, &behind));
-        if !is_astray {
+        let after = if queue.is_durable(queue_offset + 1) {
+            queue.entry(queue_offset + 1).await?
+        } else {
+            None
+        };
+        let is_out_of_order = before.is_some_and(|before| falls(&before, entry))
+            || after.is_some_and(|after| falls(entry, &after));
+        if !is_out_of_order {
             return Ok(None);
         }
-        if self.log.refusal().is_some() || !queue.is_durable(place) {
-            let cause = format!("the entry at {place} leads into damage, maybe by mistake");
+        if self.log.refusal().is_some() || !queue.is_durable(queue_offset) {
+            let cause = format!("the entry at {queue_offset} leads into damage, maybe by mistake");
             return Err(io::Error::other(cause));
         }
-        if mend(self.log, queue, place).await? {
-            return queue.entry(place).await;
+        if rebuild_entry(self.log, queue, queue_offset).await? {
+            return queue.entry(queue_offset).await;
         }
         let cause = "it leads into a damaged part of the log, and its neighbours do not agree";
-        self.log.quarantine().note_stray(queue, place, cause);
+        self.log.quarantine().note_corrupt_entry(queue, queue_offset, cause);
         Ok(None)
     }
 
-    /// Whether retention took the record of the entry at `place`: it lies before the log, and the
-    /// one before it does not lie within. Bits of one that does not stand in order have turned.
-    async fn is_gone(&self, entry: &Entry, place: u64) -> io::Result<bool> {
+    /// Returns true if retention has deleted the record of `entry`: it points below the start of
+    /// the log, and the previous entry does not point into the log. If the previous entry does,
+    /// this entry is out of order and therefore corrupt.
+    async fn is_gone(&self, entry: &Entry, queue_offset: u64) -> io::Result<bool> {
         let Some(first) = self.log.segments().first() else { return Ok(true) };
         if entry.physical >= first.base {
             return Ok(false);
         }
         let queue = self.request.queue.queue();
-        // The one before is gone, or was never here.
-        if self.gone_to == place || place <= queue.min_offset() {
+        // The previous message was deleted or never stored here.
+        if self.gone_to == queue_offset || queue_offset <= queue.min_offset() {
             return Ok(true);
         }
-        let before = queue.entry(place - 1).await?.filter(|before| !before.is_filler());
+        let before = queue.entry(queue_offset - 1).await?.filter(|before| !before.is_filler());
         let within = first.base..self.log.visible().reached();
         Ok(before.is_none_or(|before| !within.contains(&before.physical)))
     }
 
-    /// Passes over a message that is lost.
+    /// Counts a lost message as skipped.
     fn skip(&mut self) {
         self.skipped += 1;
         self.removed += 1;
     }
 
-    /// The segment with the record: most often that of the one before.
+    /// Returns the segment that contains the record, trying the previous record's segment first.
     fn segment_of(&self, entry: &Entry) -> Option<Segment> {
         let last = self.runs.last().map(|run| &run.segment);
         let last = last.filter(|last| last.base <= entry.physical && entry.end() <= last.end());
         last.cloned().or_else(|| self.log.segments().find(entry.physical))
     }
 
-    /// Whether reading the range would wait for the device. The kernel is asked about more than
-    /// one record at a time, and never about what was just appended.
+    /// Returns true if reading `range` would wait for the device. One residency check covers many
+    /// records, and recently appended data is not checked at all.
     fn is_cold(&mut self, segment: &Segment, range: &Range<u64>) -> bool {
         if self.loaded.start <= range.start && range.end <= self.loaded.end {
             return false;
@@ -461,27 +485,27 @@ impl<'a> Gathered<'a> {
                 || self.on_disk && disk_is_full)
     }
 
-    /// Adds one record: to the last run if it is the neighbour of its last one, else as a new run.
-    fn add(&mut self, segment: Segment, record: Range<u64>, place: u64) {
-        // As the entry has it, whose length is a u32.
+    /// Adds a record to the last run if it is adjacent to it, or starts a new run.
+    fn add(&mut self, segment: Segment, record: Range<u64>, queue_offset: u64) {
+        // The cast is safe because the length comes from the entry's `u32` field.
         let len = (record.end - record.start) as u32;
         self.count += 1;
         self.bytes += u64::from(len);
         self.lens.push(len);
         match self.runs.last_mut() {
-            Some(Run { segment, range, place: first, count })
-                if (range.end, *first + *count as u64) == (record.start, place)
+            Some(Run { segment, range, queue_offset: first, count })
+                if (range.end, *first + *count as u64) == (record.start, queue_offset)
                     && record.end <= segment.end() =>
             {
                 range.end = record.end;
                 *count += 1;
             }
-            _ => self.runs.push(Run { segment, range: record, place, count: 1 }),
+            _ => self.runs.push(Run { segment, range: record, queue_offset, count: 1 }),
         }
     }
 
-    /// Slices the runs, once every record of them has proven what it is.
-    fn end_runs(&mut self) -> Result<(), Unread> {
+    /// Reads the runs from the log and verifies every record in them.
+    fn end_runs(&mut self) -> Result<(), ScanError> {
         let mut slices = Vec::with_capacity(self.runs.len());
         for run in &self.runs {
             slices.push(run.segment.slice(run.range.clone())?);
@@ -490,7 +514,7 @@ impl<'a> Gathered<'a> {
         let (queue, mut lens) = (self.request.queue.queue(), &self.lens[..]);
         for (run, slice) in self.runs.iter().zip(&slices) {
             let (own, others) = lens.split_at(run.count);
-            prove(slice, run.range.start, queue, run.place, own)?;
+            verify_records(slice, run.range.start, queue, run.queue_offset, own)?;
             lens = others;
         }
         self.messages = slices;
@@ -499,7 +523,8 @@ impl<'a> Gathered<'a> {
 
     fn result(self, status: GetStatus, next: u64, min: u64, max: u64) -> GetResult {
         self.log.quarantine().note_skipped(self.skipped);
-        // A read that failed hands out nothing: its gathered half may lack the last slice.
+        // Return messages only on success, because a failed read may have collected an incomplete
+        // batch.
         let found = status == GetStatus::Found;
         GetResult {
             status,

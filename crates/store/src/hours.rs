@@ -3,15 +3,15 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// A set of hours of the local day, 0 to 23. Written as RocketMQ does: `04`, or `04;16`.
+/// A set of local hours from 0 to 23, in RocketMQ's syntax: `04` or `04;16`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Hours(u32);
 
-/// Why a text is no set of hours.
+/// An error from parsing a set of hours.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is no list of hours; write numbers from 00 to 23, separated by a semicolon")]
 pub struct HoursError {
-    /// As it was given.
+    /// The rejected string.
     text: String,
 }
 
@@ -19,7 +19,7 @@ impl Hours {
     /// Every hour of the day.
     pub const ALL: Self = Self((1 << 24) - 1);
 
-    /// Whether it is time in the hour that local time (UTC time and its offset, in ms) shows.
+    /// Returns true if the set contains the local hour at UTC time `now_ms`.
     pub(crate) fn contains(self, now_ms: u64, utc_offset_ms: i64) -> bool {
         const HOUR_MS: u64 = 3_600_000;
         let local_ms = now_ms.saturating_add_signed(utc_offset_ms);
@@ -28,7 +28,7 @@ impl Hours {
 }
 
 impl Default for Hours {
-    /// RocketMQ's `04`.
+    /// Returns RocketMQ's default, `04`.
     fn default() -> Self {
         Self(1 << 4)
     }
@@ -69,7 +69,7 @@ mod tests {
     const HOUR_MS: u64 = 3_600_000;
 
     #[test]
-    fn a_list_of_hours_reads_back_and_others_are_refused() {
+    fn hours_round_trip_and_invalid_lists_are_rejected() {
         for (text, shown) in [("04", "04"), ("4", "04"), (" 16 ;04;", "04;16"), ("23;0", "00;23")] {
             let hours: Hours = text.parse().expect("it is one");
             assert_eq!(hours.to_string(), shown);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_hour_counts_and_it_is_the_local_one() {
+    fn matching_covers_the_whole_local_hour() {
         let four = Hours::default();
         let day = 20_000 * 24 * HOUR_MS;
         assert!(four.contains(day + 4 * HOUR_MS, 0));

@@ -1,4 +1,5 @@
-//! CommitLog, ConsumeQueue, dispatch, flush and recovery: messages kept, in RocketMQ's format.
+//! The message store in RocketMQ's file format: CommitLog, ConsumeQueues, key index, flushing and
+//! recovery.
 //!
 //! ```text
 //! append ──► appended ──commit──► committed ──flush──► flushed
@@ -11,20 +12,22 @@
 //!                  IndexFiles ─────────────────────────────► query
 //! ```
 //!
-//! *Invariant:* this package is handed a disk and never a socket. It knows no client, no request
-//! and no topic's configuration. What it acknowledges is what `promised` has reached; it never
-//! moves back, and a failed sync ends it for ever.
+//! *Invariant:* this crate has access to a disk but never to the network. It knows nothing about
+//! clients, requests or topic configuration. A message may be acknowledged once the `promised`
+//! watermark has reached its end. That watermark never decreases, and a failed fsync closes it
+//! permanently.
 //!
-//! The formats stand in `FORMAT.md` beside the manifest.
+//! The file formats are documented in this crate's `FORMAT.md`.
 
 mod checkpoint;
+mod checkpointer;
 mod clean;
 mod clock_steps;
 mod cold;
 mod commit_log;
+mod concurrent;
 mod config;
 mod consume_queue;
-mod crowd;
 mod delay;
 mod delayed;
 mod deleted;
@@ -39,9 +42,8 @@ mod hours;
 mod index;
 pub mod inspect;
 mod layout;
-mod mend;
-mod proof;
 mod quarantine;
+mod rebuild_entry;
 mod recovery;
 mod recovery_watch;
 mod restore;
@@ -49,7 +51,7 @@ mod retention;
 mod search;
 mod segment_set;
 mod store;
-mod vouch;
+mod verify;
 
 pub use commit_log::{Append, Appended, Appender, Damage, Part};
 pub use config::{Copies, FlushMode, PoolConfig, StoreConfig};

@@ -1,4 +1,4 @@
-//! The one task that deletes, and that looks at the disk's space.
+//! The background task that deletes old files and monitors disk usage.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use message::record::View;
 use runtime::sync::{Closed, Either, Stop, Watermark, race};
 use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
-use super::decide::{BATCH_MAX, Candidate, Moment, decide, is_above, is_due};
+use super::policy::{BATCH_MAX, Candidate, Conditions, is_above, is_due, select_segments};
+use crate::checkpointer::Checkpointer;
 use crate::commit_log::{CommitLog, Found, next_at};
 use crate::consume_queue::Queues;
 use crate::delay::Saver;
@@ -18,14 +19,14 @@ use crate::index::Index;
 use crate::layout::Layout;
 use crate::retention::Retention;
 use crate::segment_set::{RemoveError, Segment};
-use crate::vouch::Voucher;
 
-/// How many passes an operator's wish lasts; RocketMQ's number.
+/// The number of passes for which a manual deletion request stays active, as in RocketMQ.
 const MANUAL_PASSES: u32 = 20;
-/// How often the disk is looked at while it refuses appends: how late they are taken again.
-const LOOK_WHILE_FULL: Duration = Duration::from_secs(1);
+/// How often disk usage is checked while appends are rejected. This bounds the delay until they are
+/// accepted again.
+const POLL_WHILE_FULL: Duration = Duration::from_secs(1);
 
-/// What cleans one open store.
+/// Enforces retention for one open store.
 pub(crate) struct Cleaner {
     pub(crate) disk: Disk,
     pub(crate) layout: Layout,
@@ -35,35 +36,35 @@ pub(crate) struct Cleaner {
     pub(crate) index: Arc<Index>,
     pub(crate) delays: Arc<Saver>,
     pub(crate) dispatched: Watermark,
-    pub(crate) voucher: Arc<Voucher>,
+    pub(crate) checkpointer: Arc<Checkpointer>,
     pub(crate) policy: Retention,
-    pub(crate) wishes: Wishes,
+    pub(crate) state: CleanerState,
 }
 
-/// What operators asked for.
+/// The cleaner's mutable state, including manual deletion requests.
 #[derive(Default)]
-pub(crate) struct Wishes {
-    /// Passes that are still to delete what is expired, whatever the hour.
+pub(crate) struct CleanerState {
+    /// The number of remaining passes that delete expired segments regardless of the hour.
     passes: AtomicU32,
-    /// How often somebody asked.
-    asked: Watermark,
-    /// Since when, in ms of the node's monotonic clock, segments stay for a delayed message that the
-    /// disk does not give; 0 when none does.
+    /// The number of manual deletion requests so far.
+    requested: Watermark,
+    /// When an unreadable delayed message first blocked the deletion of a segment, in ms of the
+    /// node's monotonic clock. 0 if no deletion is blocked.
     pub(super) unreadable_since: AtomicU64,
-    /// The lowest offset that the queues have followed. One at a time lets them follow: files go
-    /// oldest first.
+    /// The minimum log offset to which the queues have been cleaned. The mutex serializes queue
+    /// cleaning, because files must be removed oldest first.
     followed: tokio::sync::Mutex<u64>,
 }
 
 impl Cleaner {
-    /// Deletes what is expired in the next passes, whatever the hour. Returns at once.
+    /// Makes the next passes delete expired segments regardless of the hour. Returns immediately.
     pub(crate) fn delete_expired(&self) {
-        self.wishes.passes.store(MANUAL_PASSES, Ordering::Relaxed);
-        self.wishes.asked.raise_to(self.wishes.asked.reached() + 1);
+        self.state.passes.store(MANUAL_PASSES, Ordering::Relaxed);
+        self.state.requested.raise_to(self.state.requested.reached() + 1);
     }
 
-    /// Passes, again and again, until it is stopped or the store fails. A pass that finds nothing
-    /// to do asks the disk for its space and touches no file.
+    /// Runs cleaning passes until `stop` is raised or the store fails. A pass with nothing to do
+    /// only queries the free space and touches no file.
     pub(crate) async fn keep_cleaning(self: Arc<Self>, stop: Stop) {
         self.guard(self.space());
         self.guard_elsewhere();
@@ -73,54 +74,55 @@ impl Cleaner {
             if self.log.refusal().is_some() || self.pass(&stop).await.is_err() {
                 return;
             }
-            // Also what an earlier process left undone, or a removal that failed.
-            if self.follow().await.is_err() {
+            // Run this even if the pass deleted nothing, to finish the work of an earlier process
+            // or retry a failed removal.
+            if self.clean_derived().await.is_err() {
                 return;
             }
         }
     }
 
-    /// Waits until the next pass is due, and lets queues follow meanwhile that left a stale file
-    /// behind. False when it is stopped, or the store has failed. The interval counts from when the last
-    /// pass `began`: freeing its files may have taken all of it.
+    /// Waits until the next pass is due, and meanwhile cleans queues that report a stale file.
+    /// Returns false if the task was stopped or the store has failed. The interval is measured from
+    /// when the last pass `began`, because deleting its files may have taken the whole interval.
     async fn until_due(&self, began: Monotonic, stop: &Stop) -> bool {
-        let asked = self.wishes.asked.wait(self.wishes.asked.reached() + 1);
+        let requested = self.state.requested.wait(self.state.requested.reached() + 1);
         let is_full = self.log.guard().full().is_some();
         let interval = Duration::from_millis(self.policy.interval_ms);
-        let pause = if is_full { LOOK_WHILE_FULL.min(interval) } else { interval };
-        let mut due = pin!(race(asked, self.clock.sleep_until(began + pause)));
-        let outlived = self.queues.outlived();
-        let mut seen = outlived.reached();
+        let pause = if is_full { POLL_WHILE_FULL.min(interval) } else { interval };
+        let mut due = pin!(race(requested, self.clock.sleep_until(began + pause)));
+        let stale = self.queues.stale();
+        let mut seen = stale.reached();
         loop {
-            let outlived_more = outlived.wait(seen + 1);
-            match race(stop.stopped(), race(due.as_mut(), outlived_more)).await {
+            let more_stale = stale.wait(seen + 1);
+            match race(stop.stopped(), race(due.as_mut(), more_stale)).await {
                 Either::Left(()) => return false,
                 Either::Right(Either::Left(_)) => return true,
-                Either::Right(Either::Right(_)) => seen = outlived.reached(),
+                Either::Right(Either::Right(_)) => seen = stale.reached(),
             }
-            if self.log.refusal().is_some() || self.follow().await.is_err() {
+            if self.log.refusal().is_some() || self.clean_derived().await.is_err() {
                 return false;
             }
         }
     }
 
-    /// Looks once and deletes what must go.
+    /// Runs one cleaning pass and deletes the segments that the policy selects.
     ///
     /// # Errors
-    /// The removal of a file could not be made durable: the store has failed.
+    /// Returns an error if the removal of a file could not be made durable, which fails the store.
     async fn pass(&self, stop: &Stop) -> Result<(), Closed> {
-        let moment = self.moment();
-        self.guard(moment.space);
+        let conditions = self.conditions();
+        self.guard(conditions.space);
         self.guard_elsewhere();
-        if !is_due(&moment, &self.policy) {
+        if !is_due(&conditions, &self.policy) {
             return Ok(());
         }
-        let going = decide(&self.candidates(), &moment, &self.policy);
+        let selected = select_segments(&self.candidates(), &conditions, &self.policy);
         let pause = Duration::from_millis(self.policy.delete_pause_ms);
         let mut removed = 0;
-        for reason in &going {
+        for reason in &selected {
             let Some(first) = self.log.segments().first() else { break };
-            if let Err(cause) = self.copy_waiting(first.base..first.end()).await {
+            if let Err(cause) = self.copy_pending_delayed(first.base..first.end()).await {
                 tracing::warn!(base = first.base, cause, "a segment of the log stays for now");
                 break;
             }
@@ -141,14 +143,14 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Lets the queues and the index follow the log's lowest offset.
+    /// Removes the queue and index files that only refer to offsets below the log's minimum offset.
     ///
     /// # Errors
-    /// The store has failed.
-    pub(crate) async fn follow(&self) -> Result<(), Closed> {
-        let mut followed = self.wishes.followed.lock().await;
+    /// Returns an error if the store has failed.
+    pub(crate) async fn clean_derived(&self) -> Result<(), Closed> {
+        let mut followed = self.state.followed.lock().await;
         let (min, durable_to) = (self.log.min_offset(), self.log.flushed().reached());
-        if let Err(error) = self.queues.clean_outlived(min, durable_to).await {
+        if let Err(error) = self.queues.clean_stale(min, durable_to).await {
             return self.failed("a file of a ConsumeQueue", error);
         }
         if *followed == min {
@@ -164,7 +166,8 @@ impl Cleaner {
         Ok(())
     }
 
-    /// What became of a removal that failed: tried again in the next pass, or final.
+    /// Handles a failed removal. A failed unlink is retried in the next pass, but a failed
+    /// directory fsync fails the store.
     fn failed(&self, what: &str, error: RemoveError) -> Result<(), Closed> {
         match error {
             RemoveError::Remove(error) => {
@@ -177,16 +180,16 @@ impl Cleaner {
         }
     }
 
-    fn moment(&self) -> Moment {
+    fn conditions(&self) -> Conditions {
         let now_ms = self.clock.now_ms();
-        let passes = &self.wishes.passes;
+        let passes = &self.state.passes;
         let left = passes.load(Ordering::Relaxed);
         passes.store(left.saturating_sub(1), Ordering::Relaxed);
         let utc_offset_ms = self.clock.utc_offset_ms(now_ms);
-        Moment { now_ms, utc_offset_ms, manual: left > 0, space: self.space() }
+        Conditions { now_ms, utc_offset_ms, manual: left > 0, space: self.space() }
     }
 
-    /// The space of the log's disk; `None` when it does not say.
+    /// Returns the space of the CommitLog's disk, or `None` if it cannot be determined.
     fn space(&self) -> Option<DiskSpace> {
         self.space_at(&self.layout.commit_log())
     }
@@ -201,8 +204,8 @@ impl Cleaner {
         }
     }
 
-    /// Lets appends be refused or taken by how full the disks are that hold other parts of the
-    /// store. No segment goes for them: that would make no room there.
+    /// Blocks or unblocks appends according to the usage of the disks that store the other parts of
+    /// the store. No segment is deleted for these disks, because that would not free space on them.
     fn guard_elsewhere(&self) {
         let elsewhere = self.layout.elsewhere();
         if elsewhere.is_empty() {
@@ -221,17 +224,18 @@ impl Cleaner {
         }
     }
 
-    /// Lets appends be refused or taken. Space that nobody knows changes nothing.
+    /// Blocks or unblocks appends according to the usage of the CommitLog's disk. Unknown usage
+    /// leaves the state unchanged.
     fn guard(&self, space: Option<DiskSpace>) {
         if let Some(is_full) = is_above(space, self.policy.disk_warning_percent) {
             self.log.guard().set(Partition::Log, is_full);
         }
     }
 
-    /// The oldest segments that are not written any more, and of which everything is dispatched
-    /// and vouched for: a start would otherwise look for records that are gone.
+    /// Returns the oldest segments that are no longer written and are fully dispatched and
+    /// checkpointed. Deleting any other segment would remove records that recovery needs.
     fn candidates(&self) -> Vec<Candidate> {
-        let end = self.log.active_base().min(self.voucher.vouched().reached());
+        let end = self.log.active_base().min(self.checkpointer.checkpointed().reached());
         let segments = self.log.segments().all();
         let closed = segments.iter().take_while(|segment| segment.end() <= end);
         let candidates = closed.take(BATCH_MAX).enumerate().map(|(at, segment)| Candidate {
@@ -242,8 +246,9 @@ impl Cleaner {
     }
 }
 
-/// The store time of the first record from these segments on: no record before them was stored
-/// later, as far as the node's clock did not step back. `None` when none can be read.
+/// Returns the store time of the first readable record at the start of one of `segments`, or `None`
+/// if there is no such record. Unless the clock stepped back, this is an upper bound on the store
+/// times in all earlier segments.
 fn first_time(segments: &[Segment]) -> Option<u64> {
     segments.iter().find_map(|segment| match next_at(segment, segment.base) {
         Ok(Found::Record(record)) => View::parse(&record).ok().map(|view| view.store_timestamp),

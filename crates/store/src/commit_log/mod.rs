@@ -1,10 +1,9 @@
-//! The CommitLog: every message of every topic, one behind the other, in segments.
+//! The CommitLog: an append-only sequence of segments that stores the messages of all topics.
 
 mod allocate;
 mod append;
 mod commit;
-mod copy;
-mod damage;
+mod corruption;
 mod examine;
 mod flush;
 mod log;
@@ -13,23 +12,24 @@ mod pool;
 mod prepare;
 mod read;
 mod repair;
-mod settle;
-mod sound;
+mod replicate;
+mod scan;
 mod staged;
+mod unsynced_tail;
 mod walk;
 mod warm;
 
 pub(crate) use allocate::{ALLOCATED_MIN, keep_allocated};
-pub(crate) use append::takes_place;
+pub(crate) use append::has_queue_offset;
 pub use append::{Append, Appended, Appender};
 pub(crate) use commit::keep_committing;
-pub use copy::Part;
-pub use damage::Damage;
+pub use corruption::Damage;
 pub(crate) use flush::keep_flushing;
 pub(crate) use log::{CommitLog, Opened};
 pub(crate) use prepare::keep_prepared;
-pub(crate) use read::{Bad, Found, check, next_at, record_at, sound_at};
-pub(crate) use settle::{DOUBT_LEN, Unsettled};
-pub(crate) use sound::next_sound;
+pub(crate) use read::{BadRecord, Found, check, next_at, record_at, valid_record_at};
+pub use replicate::Part;
+pub(crate) use scan::next_valid_offset;
+pub(crate) use unsynced_tail::{SUSPECT_LEN, UnsyncedTail};
 pub(crate) use walk::Walk;
 pub(crate) use warm::keep_warm;

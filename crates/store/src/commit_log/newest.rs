@@ -1,18 +1,19 @@
-//! The newest records of the log, found from its end.
+//! Finds the most recent records by searching backwards from the end of the log.
 
 use std::io;
 
 use message::record::View;
 
-use super::copy::Part;
 use super::log::CommitLog;
-use super::sound::next_sound;
+use super::replicate::Part;
+use super::scan::next_valid_offset;
 
-/// The first step back from the end, and how much is read at once, in bytes.
+/// The size of the first backward step and of each read, in bytes.
 const STEP_LEN: u64 = 256 << 10;
 
 impl CommitLog {
-    /// Shows, in order, the records stored since `since_ms`, visible or not, within the last `len_max` bytes.
+    /// Calls `seen`, in log order, for each record stored since `since_ms` within the last
+    /// `len_max` bytes. Includes records that are not visible yet.
     pub(crate) async fn each_since(
         &self,
         since_ms: u64,
@@ -29,14 +30,15 @@ impl CommitLog {
         Ok(())
     }
 
-    /// The offset of a record that is older than `since_ms`, or of the first within the last `len_max` bytes.
+    /// Returns the offset of a record older than `since_ms`, or of the first record within the last
+    /// `len_max` bytes.
     async fn offset_before(&self, since_ms: u64, len_max: u64) -> io::Result<u64> {
         let end = self.committed.reached();
         let lowest = end.saturating_sub(len_max).max(self.min_offset());
         let mut back = STEP_LEN;
         loop {
             let from = end.saturating_sub(back).max(lowest);
-            let at = next_sound(&self.segments, from, end)?;
+            let at = next_valid_offset(&self.segments, from, end)?;
             let is_older = |part| records(&part).any(|record| record.store_timestamp < since_ms);
             if from == lowest || self.part(at, 0).await?.is_some_and(is_older) {
                 return Ok(at);

@@ -1,4 +1,4 @@
-//! One pass over the log that holds everything else against it.
+//! Checks a store by reading the log once and comparing all other files with it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,59 +15,59 @@ use super::trust::{Page, Trust};
 use super::walk::{Bad, Cause, Step, Walk};
 use crate::deleted::Deleted;
 
-/// How a check is made.
+/// The options of a check.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CheckOptions {
-    /// How many slots an IndexFile has, where its length does not tell: RocketMQ's
-    /// `maxHashSlotNum`.
+    /// The number of slots in an IndexFile (RocketMQ's `maxHashSlotNum`), for files whose length
+    /// does not imply it.
     pub index_slots: Option<u64>,
 }
 
-/// What a store holds, as far as it could be read.
+/// Statistics about the readable contents of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Segments of the CommitLog.
+    /// The number of CommitLog segments.
     pub log_files: u64,
     /// The offset of the first record.
     pub log_start: u64,
-    /// The offset behind the last record.
+    /// The end offset of the last record.
     pub log_end: u64,
-    /// Whole records.
+    /// The number of complete records.
     pub records: u64,
-    /// Their bytes.
+    /// The total length of the records in bytes.
     pub record_bytes: u64,
-    /// ConsumeQueues.
+    /// The number of ConsumeQueues.
     pub queues: u64,
-    /// Their files.
+    /// The number of ConsumeQueue files.
     pub queue_files: u64,
-    /// Entries whose record is there.
+    /// The number of queue entries whose record exists.
     pub queue_entries: u64,
-    /// Entries whose record was cleaned away, and fillers.
+    /// The number of filler entries and of queue entries whose record retention has deleted.
     pub queue_entries_gone: u64,
-    /// IndexFiles.
+    /// The number of IndexFiles.
     pub index_files: u64,
-    /// Entries whose record is there.
+    /// The number of index entries whose record exists.
     pub index_entries: u64,
-    /// Entries whose record was cleaned away.
+    /// The number of index entries whose record retention has deleted.
     pub index_entries_gone: u64,
-    /// Up to where hotfire's checkpoint vouches for everything, if it does.
+    /// The log offset that hotfire's checkpoint covers, if there is a valid checkpoint.
     pub durable_to: Option<u64>,
     /// The store times of the first and the last record, in ms.
     pub times: Option<[u64; 2]>,
 }
 
-/// What a check came to.
+/// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// What the store holds.
+    /// Statistics about the store's contents.
     pub summary: Summary,
-    /// What was found.
+    /// The problems and notes that the check found.
     pub findings: Findings,
     pub(super) broken_queues: Vec<BrokenQueue>,
 }
 
 impl Report {
-    /// Whether nothing was found that is an error.
+    /// Returns true if no finding has error severity.
     pub fn is_sound(&self) -> bool {
         self.findings.count(Severity::Error) == 0
     }
@@ -83,11 +83,12 @@ impl Report {
     }
 }
 
-/// Checks a store from end to end and changes nothing. `done` counts the bytes of the log that
-/// were read, of [`Survey::log_bytes`].
+/// Checks a whole store without modifying it. `done` reports progress as the number of log bytes
+/// read, out of [`Survey::log_bytes`].
 ///
 /// # Errors
-/// [`InspectError`] when the checkpoint cannot be read; what else cannot be read is a finding.
+/// Returns an [`InspectError`] if the checkpoint cannot be read. Other read errors are reported
+/// as findings.
 pub async fn check(
     disk: &Disk,
     survey: &Survey,
@@ -95,13 +96,14 @@ pub async fn check(
     done: &AtomicU64,
 ) -> Result<Report, InspectError> {
     let mut report = Report::default();
-    // Before the log: in a store that runs, the log is then never behind its checkpoint.
+    // Read the checkpoint before the log, so that the log of a running store never appears shorter
+    // than its checkpoint.
     let page = check_page(disk, survey, &mut report).await?;
     let trust = Trust { page, unclean: survey.unclean };
     check_names(survey, &mut report);
     check_configs(disk, survey, &mut report).await;
-    let log_start = survey.log.first().map_or(0, |piece| piece.base);
-    // One that cannot be read is among the tables that are checked above.
+    let log_start = survey.log.first().map_or(0, |segment| segment.base);
+    // A corrupt `deleted.json` has already been reported by `check_configs`.
     let deleted = Deleted::read(disk, &survey.layout.deleted()).await.unwrap_or_default();
     let mut pass = Pass {
         trust,
@@ -131,7 +133,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// Takes one step along the log; false at its end.
+    /// Checks the next record of the log. Returns false at the end of the log.
     async fn step(&mut self) -> bool {
         let at = self.walk.at();
         match self.walk.step().await {
@@ -140,7 +142,7 @@ impl Pass<'_> {
             Step::Bad(bad) => return self.bad(at, &bad),
             Step::Record(record) => match View::parse(&record) {
                 Ok(view) => return self.record(&view).await,
-                // The walk has parsed it before.
+                // This is not expected, because the walk has already parsed the record.
                 Err(error) => {
                     let bad = Bad { cause: error.into(), next: None, residue: None };
                     return self.bad(at, &bad);
@@ -155,27 +157,27 @@ impl Pass<'_> {
         let (at, time) = (view.physical_offset.0, view.store_timestamp);
         let (torn, is_whole) = (view.properties.contains(&0), view.crc_holds());
         if (torn || !is_whole) && !self.trust.covers(at, self.last_ms) {
-            // What an unclean end leaves half written.
+            // This is a record that an unclean shutdown left half written.
             self.tail(at, "the record there is torn").await;
             return false;
         }
-        let place = |walk: &Walk<'_>| {
+        let location = |walk: &Walk<'_>| {
             let (file, byte) = walk.file_of(at);
             (file, Some(byte))
         };
-        let whose = || format!("{}/{} place {}", view.topic, view.queue_id, view.queue_offset);
+        let message = || format!("{}/{} place {}", view.topic, view.queue_id, view.queue_offset);
         if !is_whole {
-            let what = format!("the body of {} at offset {at} is not what was stored", whose());
-            self.report.add(Severity::Error, Kind::LogCrc, place(&self.walk), what);
+            let what = format!("the body of {} at offset {at} is not what was stored", message());
+            self.report.add(Severity::Error, Kind::LogCrc, location(&self.walk), what);
         }
         if torn {
-            let what = format!("the properties of {} at offset {at} hold zero bytes", whose());
-            self.report.add(Severity::Warning, Kind::LogProperties, place(&self.walk), what);
+            let what = format!("the properties of {} at offset {at} hold zero bytes", message());
+            self.report.add(Severity::Warning, Kind::LogProperties, location(&self.walk), what);
         }
         if time < self.last_ms {
             let back = self.last_ms - time;
-            let what = format!("{} at offset {at} is {back} ms older", whose());
-            self.report.add(Severity::Warning, Kind::LogTime, place(&self.walk), what);
+            let what = format!("{} at offset {at} is {back} ms older", message());
+            self.report.add(Severity::Warning, Kind::LogTime, location(&self.walk), what);
         }
         self.last_ms = time;
         let summary = &mut self.report.summary;
@@ -188,13 +190,13 @@ impl Pass<'_> {
         true
     }
 
-    /// No record stands at `at`. Says whether the log goes on behind.
+    /// Reports invalid data at `at`. Returns true if the log continues after it.
     fn bad(&mut self, at: u64, bad: &Bad) -> bool {
         let (file, byte) = self.walk.file_of(at);
-        let place = (file, Some(byte));
+        let location = (file, Some(byte));
         let covered = self.trust.covers(at, self.last_ms);
         let Some(next) = bad.next else {
-            return self.ends(at, bad, place);
+            return self.ends(at, bad, location);
         };
         let cause = &bad.cause;
         if !covered {
@@ -202,34 +204,34 @@ impl Pass<'_> {
                 "the log ends at offset {at} ({cause}) and the next start cuts it there, though a \
                  whole record follows at {next}"
             );
-            self.report.add(Severity::Warning, Kind::LogTail, place, what);
+            self.report.add(Severity::Warning, Kind::LogTail, location, what);
             return false;
         }
         let lost = next - at;
         let what = format!("offset {at}: {cause}; {lost} bytes are lost, up to offset {next}");
-        self.report.add(Severity::Error, kind_of(cause), place, what);
+        self.report.add(Severity::Error, kind_of(cause), location, what);
         true
     }
 
-    /// No record stands at `at` or behind it.
-    fn ends(&mut self, at: u64, bad: &Bad, place: (String, Option<u64>)) -> bool {
+    /// Reports the end of the log at `at`, after which no record follows. Always returns false.
+    fn ends(&mut self, at: u64, bad: &Bad, location: (String, Option<u64>)) -> bool {
         let cause = &bad.cause;
-        let vouched = self.trust.page.mark.is_some_and(|mark| at < mark.durable_to);
-        if vouched || matches!(cause, Cause::Disk(_)) {
+        let checkpointed = self.trust.page.mark.is_some_and(|mark| at < mark.durable_to);
+        if checkpointed || matches!(cause, Cause::Disk(_)) {
             let what = format!("offset {at}: {cause}; no record follows");
-            self.report.add(Severity::Error, kind_of(cause), place, what);
+            self.report.add(Severity::Error, kind_of(cause), location, what);
         } else if let Some(residue) = bad.residue {
             let (severity, kind) = match self.trust.unclean {
                 true => (Severity::Note, Kind::LogTail),
                 false => (Severity::Warning, Kind::LogResidue),
             };
             let what = format!("the log ends at offset {at} ({cause}); bytes stand at {residue}");
-            self.report.add(severity, kind, place, what);
+            self.report.add(severity, kind, location, what);
         }
         false
     }
 
-    /// A torn record at `at` ends the log.
+    /// Reports a torn record at `at` that ends the log.
     async fn tail(&mut self, at: u64, cause: &str) {
         let (next, _) = self.walk.search(self.walk.at().saturating_sub(1)).await;
         let (file, byte) = self.walk.file_of(at);
@@ -259,7 +261,7 @@ impl Pass<'_> {
         self.report
     }
 
-    /// The checkpoint against the end of the log.
+    /// Compares the checkpoint with the end of the log.
     fn check_ends(&mut self) {
         let Summary { log_start, log_end, records, .. } = self.report.summary;
         let end = log_end.max(log_start);
@@ -300,29 +302,29 @@ async fn check_page(
     report: &mut Report,
 ) -> Result<Page, InspectError> {
     let path = survey.layout.checkpoint();
-    let place = || (path.clone(), None);
+    let location = || (path.clone(), None);
     let page = match disk.read(&path).await {
         Ok(page) => Page::read(&page),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let what = "there is no such file";
-            report.add(Severity::Note, Kind::CheckpointAbsent, place(), what);
+            report.add(Severity::Note, Kind::CheckpointAbsent, location(), what);
             return Ok(Page::default());
         }
         Err(error) => return Err(InspectError::disk(&path, error)),
     };
     if page.is_void {
         let what = "the checksum of hotfire's mark does not hold";
-        report.add(Severity::Warning, Kind::CheckpointVoid, place(), what);
+        report.add(Severity::Warning, Kind::CheckpointVoid, location(), what);
     }
     Ok(page)
 }
 
-/// What the names of the files say.
+/// Reports the findings that follow from file names and lengths alone.
 fn check_names(survey: &Survey, report: &mut Report) {
     if survey.unclean {
-        let place = (survey.layout.abort(), None);
+        let location = (survey.layout.abort(), None);
         let what = "the abort file is there: the broker runs, or its process was killed";
-        report.add(Severity::Note, Kind::Unclean, place, what);
+        report.add(Severity::Note, Kind::Unclean, location, what);
     }
     if survey.has_ring {
         let what = "the newest messages may be only here (directIo): if no broker runs, start and stop \
@@ -331,13 +333,13 @@ fn check_names(survey: &Survey, report: &mut Report) {
     }
     for pair in survey.log.windows(2) {
         let (end, next) = (pair[0].end(), pair[1].base);
-        let place = (pair[1].path.clone(), None);
+        let location = (pair[1].path.clone(), None);
         if end != next {
             let what = format!("the segments before it end at {end}, it starts at {next}");
-            report.add(Severity::Error, Kind::LogMissing, place, what);
+            report.add(Severity::Error, Kind::LogMissing, location, what);
         } else if pair[0].len != pair[1].len {
             let what = format!("{} bytes, the one before it {}", pair[1].len, pair[0].len);
-            report.add(Severity::Warning, Kind::LogLength, place, what);
+            report.add(Severity::Warning, Kind::LogLength, location, what);
         }
     }
     for path in &survey.empty {
@@ -362,7 +364,7 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
                 Err(error) => Err(error.to_string()),
             })
         };
-        let place = || (path.to_owned(), None);
+        let location = || (path.to_owned(), None);
         let saved = readable(backup.map(|entry| entry.name.clone())).await;
         let saved = match &saved {
             Some(Ok(())) => "its .bak reads",
@@ -373,11 +375,11 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
             Some(Ok(())) => {}
             Some(Err(why)) => {
                 let what = format!("{why}; {saved}");
-                report.add(Severity::Error, Kind::ConfigText, place(), what);
+                report.add(Severity::Error, Kind::ConfigText, location(), what);
             }
             None => {
                 let what = format!("there is no such file; {saved}");
-                report.add(Severity::Error, Kind::ConfigMissing, place(), what);
+                report.add(Severity::Error, Kind::ConfigMissing, location(), what);
             }
         }
     }

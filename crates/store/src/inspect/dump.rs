@@ -1,4 +1,4 @@
-//! Records one after the other, out of the log or out of a queue.
+//! Dumps records sequentially from the log or from one queue.
 
 use message::record::View;
 use runtime::Disk;
@@ -10,42 +10,42 @@ use super::window::Window;
 use crate::consume_queue::Entry;
 use crate::layout::ENTRY_LEN;
 
-/// Which records are wanted; each part that is given narrows it.
+/// Selects the records to dump. Each field that is set narrows the selection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DumpRequest {
-    /// Only of this topic.
+    /// The topic to dump.
     pub topic: Option<String>,
-    /// Only of this queue; with a topic it is read through its ConsumeQueue.
+    /// The queue id to dump. If `topic` is also set, records are read through the ConsumeQueue.
     pub queue: Option<u32>,
-    /// Only places in the queue from here on …
+    /// The first queue offset to dump.
     pub from: Option<u64>,
-    /// … and before this one.
+    /// The queue offset at which to stop (exclusive).
     pub to: Option<u64>,
-    /// The offset in the log to begin at; a record starts there.
+    /// The log offset to start at. It must be the start of a record.
     pub offset: Option<u64>,
 }
 
-/// What a dump comes across.
+/// An item produced by a dump.
 #[derive(Debug)]
 pub enum Dumped<'a> {
     /// A record.
     Record(&'a View<'a>),
-    /// A place without one: damage in the log, an entry that points astray.
+    /// A location without a valid record, because the log or a queue entry is corrupt.
     Bad {
         /// The offset in the log.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the problem.
         why: String,
     },
 }
 
-/// Takes what a dump comes across; false when it has seen enough.
+/// A callback that receives the items of a dump. It returns false to stop the dump.
 pub type Sink<'a> = &'a mut (dyn FnMut(Dumped<'_>) -> bool + Send);
 
-/// Shows the records that are asked for, in the order of the log or of the queue.
+/// Passes the requested records to `sink`, in log order or queue order.
 ///
 /// # Errors
-/// [`InspectError`] when there is no such queue, or no record at the offset.
+/// Returns an [`InspectError`] if the queue does not exist or no record starts at the offset.
 pub async fn dump(
     disk: &Disk,
     survey: &Survey,
@@ -114,20 +114,21 @@ async fn dump_queue(
         return Err(InspectError::NoQueue { topic: topic.into(), queue_id });
     };
     let mut walk = Walk::new(disk, &survey.log, 0);
-    for piece in &queue.pieces {
-        let failed = |error| InspectError::disk(&piece.path, error);
-        let mut window = Window::open(disk, &piece.path).await.map_err(failed)?;
-        let first = piece.base / ENTRY_LEN;
+    for segment in &queue.segments {
+        let failed = |error| InspectError::disk(&segment.path, error);
+        let mut window = Window::open(disk, &segment.path).await.map_err(failed)?;
+        let first = segment.base / ENTRY_LEN;
         let from = request.from.unwrap_or(0).max(first);
         let to = request.to.unwrap_or(u64::MAX).min(first + window.len() / ENTRY_LEN);
-        for place in from..to {
-            let bytes = window.get((place - first) * ENTRY_LEN, ENTRY_LEN).map_err(failed)?;
+        for queue_offset in from..to {
+            let bytes =
+                window.get((queue_offset - first) * ENTRY_LEN, ENTRY_LEN).map_err(failed)?;
             let Some(entry) = bytes.first_chunk().and_then(Entry::decode) else {
                 return Ok(());
             };
-            // Of a filler and of what was cleaned away there is nothing to show.
+            // Skip fillers and entries whose records retention has deleted.
             let is_gone = entry.is_filler() || entry.physical < walk.start();
-            if !is_gone && !show(&mut walk, place, entry.physical, sink).await {
+            if !is_gone && !show(&mut walk, queue_offset, entry.physical, sink).await {
                 return Ok(());
             }
         }
@@ -135,30 +136,33 @@ async fn dump_queue(
     Ok(())
 }
 
-/// Shows the record at `offset`, which has that place; false when the sink has seen enough.
+/// Passes the record at `offset`, which should have `queue_offset`, to `sink`. Returns false if the
+/// sink stops the dump.
 async fn show(
     walk: &mut Walk<'_>,
-    place: u64,
+    queue_offset: u64,
     offset: u64,
     sink: &mut (dyn FnMut(Dumped<'_>) -> bool + Send),
 ) -> bool {
     let why = match walk.record_at(offset).await {
         Ok(record) => match View::parse(&record) {
-            Ok(view) if view.queue_offset.0 == place => return sink(Dumped::Record(&view)),
-            Ok(view) => format!("the record there has place {}, not {place}", view.queue_offset),
+            Ok(view) if view.queue_offset.0 == queue_offset => return sink(Dumped::Record(&view)),
+            Ok(view) => {
+                format!("the record there has place {}, not {queue_offset}", view.queue_offset)
+            }
             Err(error) => error.to_string(),
         },
         Err(cause) => cause.to_string(),
     };
-    sink(Dumped::Bad { offset, why: format!("place {place} of the queue: {why}") })
+    sink(Dumped::Bad { offset, why: format!("place {queue_offset} of the queue: {why}") })
 }
 
 impl DumpRequest {
     fn wants(&self, view: &View<'_>) -> bool {
-        let place = view.queue_offset.0;
+        let queue_offset = view.queue_offset.0;
         self.topic.as_ref().is_none_or(|topic| topic == view.topic)
             && self.queue.is_none_or(|queue| queue == view.queue_id)
-            && place >= self.from.unwrap_or(0)
-            && place < self.to.unwrap_or(u64::MAX)
+            && queue_offset >= self.from.unwrap_or(0)
+            && queue_offset < self.to.unwrap_or(u64::MAX)
     }
 }

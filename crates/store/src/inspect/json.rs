@@ -1,9 +1,9 @@
-//! Whether a text is JSON as RocketMQ writes it: keys may be bare numbers.
+//! Validates JSON in RocketMQ's dialect, in which object keys may be unquoted numbers.
 
-/// How deep values may lie in each other.
+/// The maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
-/// Says where and why a text is no JSON.
+/// Validates `text`. The error describes the first syntax error and its position.
 pub(super) fn check(text: &[u8]) -> Result<(), String> {
     let mut scan = Scan { text, at: 0 };
     scan.value(0)?;
@@ -47,7 +47,7 @@ impl Scan<'_> {
         }
     }
 
-    /// Items with commas between, up to `close`.
+    /// Parses comma-separated items up to the `close` delimiter.
     fn items(
         &mut self,
         close: u8,
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_rocketmq_writes_is_taken() {
+    fn rocketmq_json_is_accepted() {
         for text in [
             "{}",
             "{\"offsetTable\":{\"TopicA@cg\":{0:7,1:4,2:3,3:1\n\t\t},\n\t}}"
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_or_overwritten_is_not() {
+    fn truncated_or_overwritten_json_is_rejected() {
         for text in ["", "{", "{\"a\":1", "{\"a\" 1}", "{a:1}", "[1 2]", "nul", "{}x", "\0\0\0"] {
             assert!(check(text.as_bytes()).is_err(), "{text}");
         }

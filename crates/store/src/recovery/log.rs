@@ -1,4 +1,5 @@
-//! Recovery of the log: find its end, cut off what is behind it, make what is left durable.
+//! CommitLog recovery: finds the end of the log, truncates everything after it, and makes the rest
+//! durable.
 
 use std::io;
 use std::ops::Range;
@@ -7,48 +8,52 @@ use message::record::{RecordError, View};
 use runtime::Disk;
 
 use crate::clock_steps::ClockSteps;
-use crate::commit_log::{ALLOCATED_MIN, Bad, DOUBT_LEN, Found, Opened, Unsettled, Walk, next_at};
+use crate::commit_log::{
+    ALLOCATED_MIN, BadRecord, Found, Opened, SUSPECT_LEN, UnsyncedTail, Walk, next_at,
+};
 use crate::config::StoreConfig;
 use crate::error::OpenError;
 use crate::layout::{join, segment_name};
 use crate::quarantine::Quarantine;
 use crate::segment_set::{Segment, SegmentSet};
 
-/// What is known and what is not.
-pub(super) struct Doubt {
-    /// The checkpoint vouches for everything below this offset.
+/// What recovery knows about the durability of the log.
+pub(super) struct Durability {
+    /// The checkpoint covers everything below this offset.
     pub(super) durable_to: u64,
-    /// The log went on at least to here, whatever stands before it: behind this a record that is
-    /// not whole is a torn tail, before it is damage.
-    pub(super) proven_to: u64,
-    /// Whether the last process ended without saying so.
+    /// The log is known to extend at least to this offset. An invalid record before it is
+    /// corruption, and one after it is a torn tail.
+    pub(super) known_end: u64,
+    /// Whether the previous process ended without a graceful shutdown.
     pub(super) unclean: bool,
 }
 
-/// Where a walk along the log ended.
+/// The end of the log as found by the recovery scan.
 pub(super) struct End {
-    /// The offset behind the last record.
+    /// The end offset of the last record.
     pub(super) offset: u64,
-    /// What stands there instead of a record.
+    /// The reason why no record follows.
     cause: String,
-    /// Whether nothing was ever written there: how every valid log ends.
+    /// Whether nothing was ever written at `offset`, which is how an intact log ends.
     is_plain: bool,
 }
 
-/// Opens the log's segments, of which none is read yet.
+/// Opens the log's segments without reading them.
 pub(super) async fn open(disk: &Disk, directory: &str) -> Result<SegmentSet, OpenError> {
     let failed = |error| OpenError::disk(directory, error);
     disk.create_dir(directory).await.map_err(failed)?;
     SegmentSet::open(disk, directory.into()).await.map_err(failed)
 }
 
-/// How far the log surely went on, of a store without a checkpoint of ours. After a clean end all
-/// of it was durable before its last segment was begun. After an unclean one, one segment of slack:
-/// nobody leaves that much to the page cache.
+/// Returns the offset up to which the log is known to extend, for a store without a hotfire
+/// checkpoint. After a graceful shutdown, that is the start of the last non-empty segment. After an
+/// unclean one it is one segment earlier, assuming that the page cache never contains more than a
+/// segment of unflushed data.
 ///
 /// # Errors
-/// A segment's start cannot be read: whether it was begun is unknown then, and not no.
-pub(super) fn proven_without_checkpoint(
+/// Returns an error if the start of a segment cannot be read. Such a segment must not be
+/// treated as empty.
+pub(super) fn known_end_without_checkpoint(
     segments: &SegmentSet,
     unclean: bool,
 ) -> Result<u64, OpenError> {
@@ -57,15 +62,15 @@ pub(super) fn proven_without_checkpoint(
         match next_at(segment, segment.base) {
             Ok(Found::Record(_)) if slack == 0 => return Ok(segment.base),
             Ok(Found::Record(_)) => slack -= 1,
-            Err(Bad::Disk(error)) => return Err(unread(segments, segment.base, error)),
+            Err(BadRecord::Disk(error)) => return Err(unread(segments, segment.base, error)),
             Ok(Found::SegmentEnd) | Err(_) => {}
         }
     }
     Ok(0)
 }
 
-/// What the disk says where the log cannot be read, by file, byte and offset. It is never the end
-/// of the log: what stands there is unknown.
+/// Creates the error for a failed log read, naming the file, byte position and log offset. A read
+/// error must never be treated as the end of the log.
 fn unread(segments: &SegmentSet, offset: u64, source: io::Error) -> OpenError {
     let base = segments.find(offset).map_or(offset, |segment| segment.base);
     let path = join(segments.directory(), &segment_name(base));
@@ -73,30 +78,30 @@ fn unread(segments: &SegmentSet, offset: u64, source: io::Error) -> OpenError {
     OpenError::Disk { what, source }
 }
 
-/// Finds the end of the log, walking from the start of `range`, which is the end of a record; the
-/// log ends where `range` does, or before. `seen` is shown every record on the way. What is damaged is
-/// quarantined.
+/// Finds the end of the log by scanning `range`, which must start on a record boundary. The log
+/// ends at the end of `range` or earlier. Calls `seen` for every record and quarantines corrupt
+/// ranges.
 pub(super) fn find_end(
     segments: &SegmentSet,
-    doubt: &Doubt,
+    durability: &Durability,
     quarantine: &Quarantine,
     range: Range<u64>,
     seen: impl FnMut(&View<'_>),
 ) -> Result<End, OpenError> {
-    check_chain(segments, doubt, quarantine)?;
+    check_chain(segments, durability, quarantine)?;
     let last = segments.last().map_or(0, |segment| segment.end());
-    if last < doubt.durable_to {
+    if last < durability.durable_to {
         let cause = "the newest segments are missing".to_owned();
-        return Err(OpenError::damaged(last, doubt.durable_to, cause));
+        return Err(OpenError::damaged(last, durability.durable_to, cause));
     }
     let (from, limit) = (range.start, range.end);
-    let end = walk(segments, doubt, quarantine, range, seen)?;
+    let end = walk(segments, durability, quarantine, range, seen)?;
     if end.offset > limit {
         let cause = "no record begins where the log is to be cut".to_owned();
-        return Err(OpenError::damaged(limit, doubt.durable_to, cause));
+        return Err(OpenError::damaged(limit, durability.durable_to, cause));
     }
-    if end.offset < doubt.durable_to {
-        return Err(OpenError::damaged(end.offset, doubt.durable_to, end.cause));
+    if end.offset < durability.durable_to {
+        return Err(OpenError::damaged(end.offset, durability.durable_to, end.cause));
     }
     let first = segments.first().map_or(0, |segment| segment.base);
     quarantine.keep_within(first..end.offset);
@@ -110,56 +115,57 @@ pub(super) fn find_end(
     Ok(end)
 }
 
-/// Ends the log: nothing stands behind `end` afterwards, durably. What stands before it is made
-/// durable now, or, when that would take long, is left to the task that flushes.
-pub(super) async fn settle(
+/// Durably truncates the log at `end`. The records before `end` are made durable now or, if there
+/// are more than `settle_len_max` bytes, later by the flush task.
+pub(super) async fn truncate_and_sync(
     disk: &Disk,
     config: &StoreConfig,
     segments: SegmentSet,
-    (doubt, end): (&Doubt, &End),
+    (durability, end): (&Durability, &End),
     quarantine: Quarantine,
 ) -> Result<Opened, OpenError> {
     let directory = segments.directory().to_owned();
     let failed = |error| OpenError::disk(&directory, error);
-    let from = doubt.durable_to.min(end.offset);
+    let from = durability.durable_to.min(end.offset);
     let tail = match segments.find(end.offset) {
         Some(tail) => {
             cut(disk, &segments, &tail, end).await.map_err(failed)?;
             make_room(&tail, end.offset).await.map_err(failed)?;
-            clear(&tail, end.offset, doubt).await.map_err(failed)?;
+            clear(&tail, end.offset, durability).await.map_err(failed)?;
             tail
         }
-        // A new one is zero by the disk's promise; looking at all of it would cost seconds.
+        // A new segment is guaranteed to be zero-filled. Checking all of it would take seconds.
         None => {
             let len = (config.segment_size, ALLOCATED_MIN);
             let created = segments.create_durably(disk, end.offset, len).await;
             created.map_err(|error| failed(error.into()))?
         }
     };
-    let unsettled = Unsettled { from, to: end.offset, in_doubt: doubt.unclean };
+    let unsynced_tail = UnsyncedTail { from, to: end.offset, in_doubt: durability.unclean };
     let mut opened = Opened {
         segments,
         segment: tail,
         end: end.offset,
         flushed: end.offset,
         shown: end.offset,
-        unsettled: None,
+        unsynced_tail: None,
         quarantine,
         clock_steps: ClockSteps::default(),
     };
-    if end.offset - unsettled.from > config.settle_len_max {
-        opened.flushed = unsettled.from;
-        opened.unsettled = Some(unsettled);
+    if end.offset - unsynced_tail.from > config.settle_len_max {
+        opened.flushed = unsynced_tail.from;
+        opened.unsynced_tail = Some(unsynced_tail);
     } else {
-        unsettled.settle(&opened.segments).await.map_err(failed)?;
+        unsynced_tail.make_durable(&opened.segments).await.map_err(failed)?;
     }
     Ok(opened)
 }
 
-/// Gives blocks to what follows the end of the log.
+/// Allocates blocks after the end of the log.
 async fn make_room(tail: &Segment, end: u64) -> io::Result<()> {
     match tail.file.allocate(end + ALLOCATED_MIN - tail.base).await {
-        // Nothing is appended before there is room; until then messages can be read.
+        // Open the store anyway. Messages can be read, and appends are rejected until there is
+        // space.
         Err(error) if error.kind() == io::ErrorKind::StorageFull => {
             tracing::warn!(%error, "the CommitLog finds no room to grow");
             Ok(())
@@ -168,14 +174,14 @@ async fn make_room(tail: &Segment, end: u64) -> io::Result<()> {
     }
 }
 
-/// Makes everything behind the end zero, durably, before anything is appended: a stale byte there
-/// must never read as a record again.
-async fn clear(tail: &Segment, end: u64, doubt: &Doubt) -> io::Result<()> {
-    if !doubt.unclean && end == doubt.durable_to {
-        // After a clean end nothing was ever written behind it.
+/// Durably zeroes everything after `end` before the first append, so that stale bytes can never be
+/// mistaken for a record.
+async fn clear(tail: &Segment, end: u64, durability: &Durability) -> io::Result<()> {
+    if !durability.unclean && end == durability.durable_to {
+        // After a graceful shutdown, nothing was written beyond the checkpoint.
         return Ok(());
     }
-    let in_doubt = if doubt.unclean { end + DOUBT_LEN } else { end };
+    let in_doubt = if durability.unclean { end + SUSPECT_LEN } else { end };
     let written_to = (tail.base + tail.file.data_end()?).max(end).min(tail.end());
     tail.file.allocate(written_to - tail.base).await?;
     if tail.zero(end..written_to, in_doubt)? {
@@ -184,12 +190,12 @@ async fn clear(tail: &Segment, end: u64, doubt: &Doubt) -> io::Result<()> {
     Ok(())
 }
 
-/// Each segment must start where the one before it ends: they are created and removed one by one
-/// and durably, so no crash leaves a hole. One in what was durable is a lost file; behind that
-/// nothing is known, and nothing is touched.
+/// Checks that the segments are contiguous. They are created and removed durably, one at a time, so
+/// a crash cannot leave a gap. A gap in the durable part of the log is a lost file and is
+/// quarantined. Any other gap or overlap is an error, and nothing is changed.
 fn check_chain(
     segments: &SegmentSet,
-    doubt: &Doubt,
+    durability: &Durability,
     quarantine: &Quarantine,
 ) -> Result<(), OpenError> {
     for pair in segments.all().windows(2) {
@@ -197,19 +203,19 @@ fn check_chain(
         if end == next || quarantine.end_of(end).is_some_and(|to| to >= next) {
             continue;
         }
-        if end > next || next > doubt.proven_to {
+        if end > next || next > durability.known_end {
             let cause = format!("no segment starts here; the next one starts at {next}");
-            return Err(OpenError::damaged(end, doubt.durable_to, cause));
+            return Err(OpenError::damaged(end, durability.durable_to, cause));
         }
         quarantine.add(end, next, "the segment is missing");
     }
     Ok(())
 }
 
-/// Walks from record to record. A read that fails is no end: what stands there is unknown.
+/// Scans the records in `range`. A failed read is an error, not the end of the log.
 fn walk(
     segments: &SegmentSet,
-    doubt: &Doubt,
+    durability: &Durability,
     quarantine: &Quarantine,
     range: Range<u64>,
     mut seen: impl FnMut(&View<'_>),
@@ -223,26 +229,26 @@ fn walk(
             Ok(None) => {
                 return Ok(End { offset, cause: "no segment follows".into(), is_plain: true });
             }
-            Err(Bad::Disk(error)) => return Err(unread(segments, offset, error)),
-            Err(bad) if offset < doubt.proven_to => walk
-                .pass(&bad, doubt.proven_to)
+            Err(BadRecord::Disk(error)) => return Err(unread(segments, offset, error)),
+            Err(bad) if offset < durability.known_end => walk
+                .pass(&bad, durability.known_end)
                 .map_err(|error| unread(segments, offset + 1, error))?,
             Err(bad) => {
-                let is_plain = matches!(bad, Bad::Record(RecordError::Magic(0)));
+                let is_plain = matches!(bad, BadRecord::Record(RecordError::Magic(0)));
                 return Ok(End { offset, cause: bad.to_string(), is_plain });
             }
         }
     }
 }
 
-/// Cuts off the segments behind the one that the log ends in.
+/// Removes the segments after the one in which the log ends.
 async fn cut(disk: &Disk, segments: &SegmentSet, tail: &Segment, end: &End) -> io::Result<()> {
     report_what_is_lost(segments, tail, end);
     segments.remove_from(disk, tail.end()).await
 }
 
-/// A record at the start of a later segment means that the log went on behind the end: pages of
-/// an unsynced tail that a power failure took, or damage. Never silently.
+/// Logs an error if the next segment starts with a record. The log then continued beyond `end`, so
+/// either a power loss dropped unsynced pages or the log is corrupt.
 fn report_what_is_lost(segments: &SegmentSet, tail: &Segment, end: &End) {
     let Some(next) = segments.find(tail.end()) else { return };
     if let Ok(Found::Record(_)) = next_at(&next, next.base) {

@@ -1,5 +1,5 @@
-//! After an unclean end: messages are taken at once, what was found becomes visible behind, and
-//! nobody is told an end that is too low.
+//! Tests the period after an unclean shutdown: appends are accepted immediately, recovered messages
+//! become visible in the background, and no consumer is given an end offset that is too low.
 
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -10,9 +10,9 @@ use store::{
     FlushMode, GetRequest, GetResult, GetStatus, QueueHandle, Store, StoreConfig, StoreHandles,
 };
 
-use crate::ground::{QUEUES, append, message, open, open_behind, read_all, small};
+use crate::harness::{QUEUES, append, message, open, open_without_catch_up, read_all, small};
 
-/// A store that was killed with so many messages in each queue, of which the checkpoint knows none.
+/// Writes `each` messages to every queue and kills the store before any checkpoint covers them.
 async fn killed(world: &World, node: &Node, each: u64) {
     let store = open(world, node, small(FlushMode::Async)).await.unwrap();
     for number in 0..each * QUEUES.len() as u64 {
@@ -35,7 +35,7 @@ async fn get(store: &Store, queue: &QueueHandle, from: u64) -> GetResult {
     store.get(&request).await
 }
 
-/// What needs no turn of any other task.
+/// Polls a future once and returns its output. Panics if it would have to wait.
 fn now<T>(future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -44,14 +44,14 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-/// Opens the store and looks at it before any of its tasks had a turn.
+/// Opens the store and calls `look` before any background task has run.
 async fn at_once<T: Send + 'static>(
     world: &World,
     node: &Node,
     look: impl FnOnce(&Store) -> T + Send + 'static,
 ) -> (Store, T) {
-    let doors = world.runtime(node);
-    let handles = StoreHandles { disk: doors.disk, clock: doors.clock, tasks: doors.tasks };
+    let runtime = world.runtime(node);
+    let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let looked = async move {
         let store = Store::open(handles, small(FlushMode::Async)).await.expect("it opens");
         let seen = look(&store);
@@ -61,12 +61,12 @@ async fn at_once<T: Send + 'static>(
 }
 
 #[test]
-fn messages_are_taken_before_the_old_ones_are_visible_and_take_the_next_places() {
+fn appends_get_the_next_offsets_before_recovered_messages_are_visible() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
         killed(&world, &node, 30).await;
-        let (store, places) = at_once(&world, &node, |store| {
+        let (store, queue_offsets) = at_once(&world, &node, |store| {
             assert_eq!(store.dispatched().reached(), 0, "nothing was dispatched yet");
             QUEUES.map(|(topic, queue_id)| {
                 let queue = store.queue(topic, queue_id);
@@ -75,7 +75,7 @@ fn messages_are_taken_before_the_old_ones_are_visible_and_take_the_next_places()
             })
         })
         .await;
-        assert_eq!(places, [(0, 30); 4]);
+        assert_eq!(queue_offsets, [(0, 30); 4]);
         store.caught_up().await.unwrap();
         store.dispatched().wait(store.appended().reached()).await.unwrap();
         for queue in store.queues() {
@@ -85,7 +85,7 @@ fn messages_are_taken_before_the_old_ones_are_visible_and_take_the_next_places()
 }
 
 #[test]
-fn a_consumer_beyond_what_is_visible_waits_and_is_not_reset() {
+fn consumer_beyond_the_visible_end_is_not_reset_during_catch_up() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -114,7 +114,7 @@ fn a_consumer_beyond_what_is_visible_waits_and_is_not_reset() {
 }
 
 #[test]
-fn a_clean_start_has_nothing_to_catch_up_with() {
+fn startup_after_graceful_shutdown_needs_no_catch_up() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
@@ -161,28 +161,28 @@ fn a_store_killed_while_it_catches_up_catches_up_the_next_time() {
 }
 
 #[test]
-fn what_is_made_durable_behind_is_flushed_only_then() {
+fn recovered_tail_counts_as_flushed_only_after_its_background_fsync() {
     for seed in 40..60 {
         let world = World::new(seed);
         let node = world.node("broker");
         let rng = world.stream("test");
         world.block_on(async {
             killed(&world, &node, 60).await;
-            // Nothing at once: all of it behind.
+            // Defer the fsync of the whole recovered tail to the background.
             let behind = || StoreConfig { settle_len_max: 0, ..small(FlushMode::Async) };
-            let store = open_behind(&world, &node, behind()).await.unwrap();
+            let store = open_without_catch_up(&world, &node, behind()).await.unwrap();
             let (flushed, found) = (store.flushed().reached(), store.appended().reached());
             assert!(flushed < found, "{flushed} of {found}");
             if rng.chance(0.5) {
                 store.flushed().wait(found).await.unwrap();
             }
-            let owed = store.flushed().reached();
+            let expected = store.flushed().reached();
             world.power_fail(&node);
             drop(store);
             world.restart(&node);
             let store = open(&world, &node, behind()).await.unwrap();
             let end = store.appended().reached();
-            assert!(end >= owed, "seed {seed}: {end} of {owed} were left");
+            assert!(end >= expected, "seed {seed}: {end} of {expected} were left");
         });
     }
 }
@@ -195,7 +195,7 @@ fn a_store_whose_dispatch_stalls_keeps_its_abort_file_when_it_is_shut_down() {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         append(&store, &store.queue("Orders", 0), &[1; 100]).await.unwrap();
         store.dispatched().wait(store.appended().reached()).await.unwrap();
-        // A file where the directory of another queue would be.
+        // Block dispatch with a file at the path of another topic's directory.
         let disk = world.runtime(&node).disk;
         disk.write("store/consumequeue/Bills", b"in the way").await.unwrap();
         let appended = append(&store, &store.queue("Bills", 0), &[2; 100]).await.unwrap();

@@ -1,4 +1,5 @@
-//! Reads of what is not in memory: the smaller bounds, the budget, and what is left behind.
+//! Tests reads of data that is not in the page cache: the smaller size limits, the rate limit and
+//! read-ahead.
 
 use std::time::Duration;
 
@@ -7,21 +8,22 @@ use runtime::SegmentFile;
 use sim::{Node, World};
 use store::{FlushMode, GetRequest, GetResult, GetStatus, QueueHandle, Store, StoreConfig};
 
-use crate::ground::{append, open, small};
+use crate::harness::{append, open, small};
 
-/// The first segment of the log, as the operating system has it.
+/// Opens the first segment of the log directly, bypassing the store.
 async fn first_segment(world: &World, node: &Node) -> SegmentFile {
     let disk = world.runtime(node).disk;
     disk.open_segment("store/commitlog/00000000000000000000").await.unwrap()
 }
 
-/// Takes the segment out of memory, and waits until what the kernel said before no longer counts.
+/// Evicts the segment from the page cache and waits for the store's cached residency checks to
+/// expire.
 async fn evict(world: &World, segment: &SegmentFile) {
     segment.release(0..segment.len());
     world.control().sleep(Duration::from_millis(100)).await;
 }
 
-/// A store with `count` messages of `len` bytes that another process wrote.
+/// Returns a reopened store with `count` messages of `len` bytes that an earlier process wrote.
 async fn written(
     world: &World,
     node: &Node,
@@ -53,7 +55,7 @@ async fn get(store: &Store, queue: &QueueHandle, from: u64) -> GetResult {
 }
 
 #[test]
-fn what_is_read_from_the_device_comes_in_smaller_pieces() {
+fn cold_reads_return_smaller_batches() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -72,7 +74,7 @@ fn what_is_read_from_the_device_comes_in_smaller_pieces() {
 }
 
 #[test]
-fn the_bytes_of_a_cold_read_are_bounded_but_for_the_first_message() {
+fn cold_read_byte_limit_exempts_the_first_message() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -95,11 +97,11 @@ fn the_bytes_of_a_cold_read_are_bounded_but_for_the_first_message() {
 }
 
 #[test]
-fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
+fn rate_limit_applies_to_cold_reads_but_not_hot_reads() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
-        // A segment in a minute.
+        // This rate allows about one segment per minute.
         let config = StoreConfig { cold_read_bytes_per_s_max: 1_000, ..small(FlushMode::Async) };
         let store = written(&world, &node, &config, (100, 1_000)).await;
         let queue = store.queue("Orders", 0);
@@ -115,7 +117,7 @@ fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
         evict(&world, &first).await;
         let paid = read(0).await;
         assert!(paid > Duration::from_secs(60), "the second pays for the first: {paid:?}");
-        // Whoever appends and reads at the end does not notice.
+        // Appending and reading at the tail are not affected by the rate limit.
         first.release(0..first.len());
         let end = append(&store, &queue, b"new").await.unwrap().end;
         store.dispatched().wait(end).await.unwrap();
@@ -124,7 +126,7 @@ fn cold_reads_keep_to_the_budget_and_hot_ones_do_not_wait_for_it() {
 }
 
 #[test]
-fn what_a_ring_keeps_out_of_the_page_cache_is_read_outside_the_budget() {
+fn recent_data_bypassed_by_direct_io_is_exempt_from_the_rate_limit() {
     // The log has 110 KB.
     for (unbudgeted_len, is_paid_for) in [(100_000, true), (200_000, false)] {
         let world = World::new(6);
@@ -148,7 +150,7 @@ fn what_a_ring_keeps_out_of_the_page_cache_is_read_outside_the_budget() {
 }
 
 #[test]
-fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
+fn sequential_reader_gets_bounded_read_ahead() {
     let world = World::new(7);
     let node = world.node("broker");
     world.block_on(async {
@@ -158,7 +160,7 @@ fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
             queue_segment_entries: 1_000,
             ..small(FlushMode::Async)
         };
-        // Four of them fit into an answer, one into that of a read which waits for the device.
+        // Four messages fit into a response, but only one if the read has to wait for the device.
         let store = written(&world, &node, &config, (600, 60_000)).await;
         let (queue, disk) = (store.queue("Orders", 0), world.runtime(&node).disk);
         let mut segments = Vec::new();
@@ -167,7 +169,7 @@ fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
         }
         segments.iter().for_each(|segment| segment.release(0..segment.len()));
         let mut next = 0;
-        // To 21 MiB, across the end of a segment.
+        // Read up to 21 MiB, which crosses a segment boundary.
         while next < 370 {
             let read = get(&store, &queue, next).await;
             assert!(read.count == 4 || next < 70, "the read at {next} waited for the device");
@@ -182,7 +184,7 @@ fn a_reader_that_goes_on_in_order_finds_its_next_step_loaded_and_no_more() {
 }
 
 #[test]
-fn what_several_readers_want_is_loaded_once() {
+fn concurrent_readers_share_one_load() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
@@ -210,7 +212,7 @@ fn what_several_readers_want_is_loaded_once() {
 }
 
 #[test]
-fn a_filter_of_records_passes_over_what_it_does_not_want() {
+fn record_filter_skips_unwanted_messages() {
     let world = World::new(4);
     let node = world.node("broker");
     world.block_on(async {

@@ -1,5 +1,5 @@
-//! Delayed messages in a store: each comes at its time and stands in the log once, whatever ends the
-//! store in between.
+//! Tests that each delayed message is delivered exactly once and never early, despite crashes and
+//! shutdowns.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use store::{
     AppendError, DelayProgress, FlushMode, GetRequest, Hours, Retention, Store, StoreConfig,
 };
 
-use crate::ground::{message, open, small};
+use crate::harness::{message, open, small};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -21,7 +21,7 @@ fn config() -> StoreConfig {
     StoreConfig { delays_in_memory_max: 256, ..small(FlushMode::Sync) }
 }
 
-/// Opens the store and lets it deliver.
+/// Opens the store and starts its delivery task.
 async fn start(world: &World, node: &Node, config: StoreConfig) -> Store {
     let store = open(world, node, config).await.expect("it opens");
     let delivering = store.clone();
@@ -31,8 +31,8 @@ async fn start(world: &World, node: &Node, config: StoreConfig) -> Store {
     store
 }
 
-/// Parks a message for topic `Real`, due at `due_ms`, with its number as its body. Gives the offset
-/// at which it waits.
+/// Appends a delayed message for topic `Real` that is due at `due_ms` and has `number` as its body.
+/// Returns its log offset.
 async fn park(store: &Store, number: u32, due_ms: u64) -> PhysicalOffset {
     let queue = store.queue("rmq_sys_wheel_timer", 0);
     let properties =
@@ -52,7 +52,7 @@ async fn park(store: &Store, number: u32, due_ms: u64) -> PhysicalOffset {
     }
 }
 
-/// Everything in queue 0 of `Real`.
+/// Returns all records in queue 0 of `Real`.
 async fn delivered(store: &Store) -> Vec<Bytes> {
     let (queue, mut all) = (store.queue("Real", 0), Vec::new());
     let mut from = queue.min_offset();
@@ -66,7 +66,7 @@ async fn delivered(store: &Store) -> Vec<Bytes> {
         };
         let got = store.get(&request).await;
         from = got.next_begin;
-        // Records that are neighbours in the log come in one piece.
+        // Records that are adjacent in the log share one slice, so split it.
         for mut run in got.messages {
             while let Ok(view) = View::parse(&run) {
                 let len = view.store_size as usize;
@@ -83,7 +83,7 @@ fn number(record: &Bytes) -> u32 {
 }
 
 #[test]
-fn each_message_stands_in_the_log_once_whatever_ends_the_store() {
+fn each_message_is_delivered_once_across_crashes_and_shutdowns() {
     for seed in 0..40 {
         let world = World::new(seed);
         let node = world.node("store");
@@ -128,7 +128,7 @@ fn each_message_stands_in_the_log_once_whatever_ends_the_store() {
 }
 
 #[test]
-fn a_log_that_power_failures_cut_delivers_all_that_is_left_in_it() {
+fn messages_that_survive_power_losses_are_all_delivered() {
     for seed in 0..100 {
         let world = World::new(seed);
         let node = world.node("store");
@@ -166,7 +166,7 @@ fn a_log_that_power_failures_cut_delivers_all_that_is_left_in_it() {
 }
 
 #[test]
-fn a_waiting_message_outlives_the_segment_it_stands_in() {
+fn pending_message_survives_the_deletion_of_its_segment() {
     for seed in 0..10 {
         let world = World::new(seed);
         let node = world.node("store");
@@ -213,7 +213,7 @@ fn a_waiting_message_outlives_the_segment_it_stands_in() {
 }
 
 #[test]
-fn a_message_that_cannot_be_delivered_holds_up_no_other() {
+fn undeliverable_message_does_not_block_others() {
     let world = World::new(1);
     let node = world.node("store");
     world.block_on(async {

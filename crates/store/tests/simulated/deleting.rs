@@ -1,4 +1,4 @@
-//! A topic is deleted: none of its messages is ever shown again, whatever happens meanwhile.
+//! Tests that the messages of a deleted topic are never served again, even after a crash.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use sim::{Node, World};
 use store::inspect::{CheckOptions, Severity, Survey, check};
 use store::{FlushMode, GetRequest, GetStatus, Store};
 
-use crate::ground::{append, open, read_all, small};
+use crate::harness::{append, open, read_all, small};
 
 /// Appends one message and waits until it is visible.
 async fn put(store: &Store, topic: &str, body: &str) -> u64 {
@@ -37,7 +37,7 @@ async fn bodies(store: &Store, topic: &str) -> Vec<String> {
     read.into_iter().map(|(_, taken)| text(&taken.body)).collect()
 }
 
-/// What `hotfire store check` finds wrong.
+/// Returns the warnings and errors that `hotfire store check` would report.
 async fn errors(world: &World, node: &Node) -> Vec<String> {
     let disk = world.runtime(node).disk;
     let found = world.on(node, async move {
@@ -53,7 +53,7 @@ async fn errors(world: &World, node: &Node) -> Vec<String> {
 }
 
 #[test]
-fn a_deleted_topic_shows_nothing_and_goes_on_with_its_numbers_through_any_end() {
+fn deleted_topic_stays_empty_and_keeps_its_offsets_across_restarts() {
     for end in ["none", "clean", "kill", "power"] {
         let world = World::new(1);
         let node = world.node("broker");
@@ -96,8 +96,8 @@ fn a_deleted_topic_shows_nothing_and_goes_on_with_its_numbers_through_any_end() 
                 bytes_max: 1 << 18,
                 filter: &filter,
             };
-            let told = store.get(&get).await;
-            assert!(told.messages.is_empty() && told.status != GetStatus::Found);
+            let outcome = store.get(&get).await;
+            assert!(outcome.messages.is_empty() && outcome.status != GetStatus::Found);
             assert_eq!(put(&store, "Gone", "new").await, 30, "{end}");
             assert_eq!(put(&store, "Gone", "newer").await, 31);
             assert_eq!(bodies(&store, "Gone").await, ["new", "newer"], "{end}");
@@ -110,9 +110,10 @@ fn a_deleted_topic_shows_nothing_and_goes_on_with_its_numbers_through_any_end() 
     }
 }
 
-/// A crash at any moment of a deletion leaves all messages or none, and none once it was answered.
+/// A crash during a deletion leaves either all messages or none, and none if the deletion had
+/// returned.
 #[test]
-fn a_deletion_that_a_crash_cuts_short_is_done_or_was_not_begun() {
+fn deletion_interrupted_by_a_crash_is_atomic() {
     let (mut done, mut begun) = (0, 0);
     for seed in 0..60 {
         let world = World::new(seed);

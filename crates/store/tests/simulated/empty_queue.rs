@@ -1,20 +1,20 @@
-//! Queues of which nothing is left, and queues whose head is gone: the first place is never above
-//! the end (RocketMQ #10417), and no damaged entry moves it.
+//! Tests queues that have lost some or all of their messages. The minimum offset must never exceed
+//! the end offset (RocketMQ #10417), and a corrupt entry must not move it.
 
 use std::time::Duration;
 
 use sim::{Node, World, fault};
 use store::{FlushMode, Hours, QueueHandle, Retention, Store, StoreConfig};
 
-use crate::ground::{append, open, read_all, small};
+use crate::harness::{append, open, read_all, small};
 
-/// So long is a record kept in these tests.
+/// The retention time in these tests.
 const KEPT: Duration = Duration::from_secs(600);
-/// Where the only queue's files are.
+/// The directory of the only queue.
 const QUEUE: &str = "store/consumequeue/Orders/0";
 
-/// A store whose messages expire at any hour.
-fn forgetful() -> StoreConfig {
+/// Returns a configuration that deletes expired segments at any hour.
+fn expiring() -> StoreConfig {
     let retention = Retention {
         reserved_ms: KEPT.as_millis() as u64,
         hours: Hours::ALL,
@@ -23,7 +23,7 @@ fn forgetful() -> StoreConfig {
     StoreConfig { retention, ..small(FlushMode::Sync) }
 }
 
-/// Appends so many messages of 4,000 bytes, some 16 to a segment.
+/// Appends `count` messages of 4,000 bytes. About 16 fit into a segment.
 async fn fill(store: &Store, queue: &QueueHandle, count: usize) {
     for _ in 0..count {
         let appended = append(store, queue, &[1; 4_000]).await.unwrap();
@@ -32,9 +32,10 @@ async fn fill(store: &Store, queue: &QueueHandle, count: usize) {
     store.dispatched().wait(store.appended().reached()).await.unwrap();
 }
 
-/// A store of one queue whose first file is gone, with the bounds of the queue.
+/// Returns a store with one queue whose first file retention has deleted, and the queue's minimum
+/// and end offsets.
 async fn headless(world: &World, node: &Node) -> (Store, QueueHandle, (u64, u64)) {
-    let store = open(world, node, forgetful()).await.unwrap();
+    let store = open(world, node, expiring()).await.unwrap();
     let queue = store.queue("Orders", 0);
     fill(&store, &queue, 40).await;
     world.sleep(KEPT).await;
@@ -53,19 +54,20 @@ async fn remove_all(world: &World, node: &Node, directory: &str) {
 }
 
 #[test]
-fn a_queue_that_is_cut_to_nothing_has_no_first_place_above_its_end() {
+fn fully_truncated_queue_has_no_minimum_offset_above_its_end() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
         let _store = headless(&world, &node).await;
         world.kill(&node);
         world.restart(&node);
-        // The log has lost all its pages, and no checkpoint covers it: all entries lead nowhere.
+        // Replace the log with an empty one and remove the checkpoint, so that no entry has a
+        // record.
         remove_all(&world, &node, "store/commitlog").await;
         let disk = world.runtime(&node).disk;
         disk.create_segment("store/commitlog/00000000000000000000", 64 << 10).await.unwrap();
         world.runtime(&node).disk.remove_file("store/checkpoint").await.unwrap();
-        let store = open(&world, &node, forgetful()).await.unwrap();
+        let store = open(&world, &node, expiring()).await.unwrap();
         let queue = store.queue("Orders", 0);
         assert_eq!((queue.min_offset().0, queue.max_offset().0), (0, 0));
         let appended = append(&store, &queue, b"the first again").await.unwrap();
@@ -77,7 +79,7 @@ fn a_queue_that_is_cut_to_nothing_has_no_first_place_above_its_end() {
 }
 
 #[test]
-fn a_queue_whose_files_vanished_has_the_bounds_that_the_log_gives_it() {
+fn queue_without_files_recovers_its_offsets_from_the_log() {
     for is_clean in [true, false] {
         let world = World::new(2);
         let node = world.node("broker");
@@ -91,7 +93,7 @@ fn a_queue_whose_files_vanished_has_the_bounds_that_the_log_gives_it() {
             }
             world.restart(&node);
             remove_all(&world, &node, QUEUE).await;
-            let store = open(&world, &node, forgetful()).await.unwrap();
+            let store = open(&world, &node, expiring()).await.unwrap();
             store.caught_up().await.unwrap();
             let queue = store.queue("Orders", 0);
             assert_eq!((queue.min_offset().0, queue.max_offset().0), (min, max), "{is_clean}");
@@ -102,10 +104,10 @@ fn a_queue_whose_files_vanished_has_the_bounds_that_the_log_gives_it() {
     }
 }
 
-/// Found by reading: halving for the first place met an entry whose bits led before the log, and
-/// took everything before it for gone.
+/// Regression test. The binary search for the minimum offset hit a corrupt entry that pointed below
+/// the log, and treated all earlier messages as deleted.
 #[test]
-fn a_damaged_entry_takes_no_message_before_it_with_it() {
+fn corrupt_entry_does_not_hide_earlier_messages() {
     for is_reopened in [false, true] {
         let world = World::new(3);
         let node = world.node("broker");
@@ -116,10 +118,11 @@ fn a_damaged_entry_takes_no_message_before_it_with_it() {
                 world.kill(&node);
                 world.restart(&node);
             }
-            // In each file but the first one: lead them before the log, which is beyond 2^16.
-            for place in (min + 1..max).filter(|place| place % 20 == 7) {
-                let file = format!("{QUEUE}/{:020}", place / 20 * 400);
-                let at = place % 20 * 20;
+            // Make one entry per file point below the log, which starts beyond 2^16, by clearing
+            // its high bytes.
+            for queue_offset in (min + 1..max).filter(|queue_offset| queue_offset % 20 == 7) {
+                let file = format!("{QUEUE}/{:020}", queue_offset / 20 * 400);
+                let at = queue_offset % 20 * 20;
                 let entry = world.disk_image(&node).cache[&file].slice(at as usize..);
                 for (byte, bits) in entry[..6].iter().enumerate() {
                     for bit in (0..8).filter(|bit| bits >> bit & 1 == 1) {
@@ -133,12 +136,12 @@ fn a_damaged_entry_takes_no_message_before_it_with_it() {
                 }
             }
             let (store, queue) = if is_reopened {
-                let store = open(&world, &node, forgetful()).await.unwrap();
+                let store = open(&world, &node, expiring()).await.unwrap();
                 store.caught_up().await.unwrap();
                 let queue = store.queue("Orders", 0);
                 (store, queue)
             } else {
-                // Long enough for a look at what is to be cleaned.
+                // Wait long enough for a cleaning pass.
                 world.sleep(Duration::from_secs(30)).await;
                 (store, queue)
             };

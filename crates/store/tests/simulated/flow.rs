@@ -1,11 +1,11 @@
-//! Flow control: refusals by name, and their end.
+//! Tests that flow control rejects appends with the right cause and stops when the cause clears.
 
 use std::time::Duration;
 
 use sim::{World, fault};
 use store::{AppendError, Busy, FlushMode, StoreConfig};
 
-use crate::ground::{append, open, small};
+use crate::harness::{append, open, small};
 
 fn cause<T>(result: Result<T, AppendError>) -> Option<Busy> {
     match result {
@@ -15,19 +15,19 @@ fn cause<T>(result: Result<T, AppendError>) -> Option<Busy> {
 }
 
 #[test]
-fn an_append_that_stands_still_refuses_the_others_and_no_longer() {
+fn stalled_append_rejects_others_only_while_it_holds_the_lock() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         let held = store.appender();
         world.sleep(Duration::from_millis(999)).await;
-        // Waiting for the lock would end this test for ever; only the refusal can be looked at.
+        // Only the rejection can be tested, because waiting for the lock would deadlock this test.
         world.sleep(Duration::from_millis(2)).await;
         assert_eq!(cause(store.admit()), Some(Busy::PageCache));
         drop(held);
         assert!(store.admit().is_ok());
-        // It held the lock and appended nothing; that leaves no lock-start behind.
+        // Holding the lock without appending must also reset the lock's stopwatch.
         world.sleep(Duration::from_secs(60)).await;
         assert!(store.admit().is_ok());
         let queue = store.queue("Orders", 0);
@@ -39,7 +39,7 @@ fn an_append_that_stands_still_refuses_the_others_and_no_longer() {
 }
 
 #[test]
-fn a_device_that_does_not_keep_up_refuses_and_takes_again_when_it_has_caught_up() {
+fn slow_device_rejects_appends_until_it_catches_up() {
     for stuck in [false, true] {
         let world = World::new(2);
         let node = world.node("broker");

@@ -1,18 +1,20 @@
-//! A disk without room: refusals with a name, and on again when there is room.
+//! Tests that a full disk rejects appends with cause `DISK`, and that appends resume when space is
+//! freed.
 
 use std::time::Duration;
 
 use sim::{World, fault};
 use store::{AppendError, Busy, FlushMode, StoreConfig};
 
-use crate::ground::{append, open, read_all, small};
+use crate::harness::{append, open, read_all, small};
 
 #[test]
-fn a_full_disk_refuses_what_needs_a_segment_and_recovers_when_there_is_room() {
+fn full_disk_rejects_appends_that_need_a_segment_until_space_is_freed() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
-        // The small IndexFiles of these tests are full in no time, and a new one needs room.
+        // Disable the index, because the small IndexFiles fill quickly and each new one needs
+        // space.
         let config = StoreConfig { index_enabled: false, ..small(FlushMode::Sync) };
         let store = open(&world, &node, config).await.unwrap();
         let queue = store.queue("Orders", 0);

@@ -1,4 +1,5 @@
-//! The index: its bytes, what it finds, and what it makes of files that are not what they were.
+//! Tests the key index: its file format, its query results, and its recovery from corrupt or
+//! missing files.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use message::record::View;
 use sim::{Node, World, fault};
 use store::{FlushMode, QueryRequest, Store, StoreConfig};
 
-use crate::ground::{append, message, open, query, small, unique_key};
+use crate::harness::{append, message, open, query, small, unique_key};
 
 /// Appends a message with these properties to queue 0 of a topic and waits until it is indexed.
 async fn put(store: &Store, topic: &str, body: &[u8], properties: &str) -> u64 {
@@ -26,7 +27,7 @@ fn index_files(world: &World, node: &Node) -> Vec<(String, Bytes)> {
 }
 
 #[test]
-fn the_bytes_are_those_of_rocketmq() {
+fn index_file_matches_the_rocketmq_format() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -77,7 +78,7 @@ fn the_bytes_are_those_of_rocketmq() {
 }
 
 #[test]
-fn a_key_is_found_as_soon_as_its_message_is_and_written_with_others() {
+fn key_is_found_as_soon_as_its_message_is_visible_and_written_in_batches() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
@@ -100,12 +101,12 @@ fn a_key_is_found_as_soon_as_its_message_is_and_written_with_others() {
 }
 
 #[test]
-fn a_key_is_a_word_of_its_topic_and_a_rollback_has_none() {
+fn keys_are_matched_exactly_per_topic_and_rollbacks_are_not_indexed() {
     let world = World::new(2);
     let node = world.node("broker");
     world.block_on(async {
         let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
-        // "Aa" and "BB" have one hash.
+        // "Aa" and "BB" have the same Java hash.
         put(&store, "T", b"one", "KEYS\x01Aa two  words\x02UNIQ_KEY\x01u1").await;
         put(&store, "T", b"two", "KEYS\x01BB two two").await;
         put(&store, "U", b"other", "KEYS\x01Aa").await;
@@ -129,7 +130,7 @@ fn a_key_is_a_word_of_its_topic_and_a_rollback_has_none() {
 }
 
 #[test]
-fn only_what_was_stored_in_the_time_asked_for_is_found_and_the_newest_first() {
+fn query_returns_the_newest_matches_in_the_time_range() {
     let world = World::new(3);
     let node = world.node("broker");
     world.block_on(async {
@@ -180,10 +181,10 @@ fn a_clock_that_steps_back_hides_nothing() {
     });
 }
 
-/// How many messages [`filled`] stores.
+/// The number of messages that [`filled`] stores.
 const COUNT: u16 = 120;
 
-/// Stores messages and ends the store well.
+/// Stores [`COUNT`] messages and shuts the store down gracefully.
 async fn filled(world: &World, node: &Node) {
     let store = open(world, node, small(FlushMode::Sync)).await.unwrap();
     for number in 0..COUNT {
@@ -194,7 +195,7 @@ async fn filled(world: &World, node: &Node) {
     world.restart(node);
 }
 
-/// Opens the store and checks that every message is found. Gives the store.
+/// Opens the store, checks that every message is found by key, and returns the store.
 async fn found_all(world: &World, node: &Node, config: StoreConfig, when: &str) -> Store {
     let store = open(world, node, config).await.unwrap();
     store.dispatched().wait(store.appended().reached()).await.unwrap();
@@ -206,7 +207,7 @@ async fn found_all(world: &World, node: &Node, config: StoreConfig, when: &str) 
 }
 
 #[test]
-fn a_clean_end_leaves_files_that_are_believed_and_not_touched() {
+fn index_files_are_reused_unchanged_after_a_graceful_shutdown() {
     let world = World::new(5);
     let node = world.node("broker");
     world.block_on(async {
@@ -220,7 +221,7 @@ fn a_clean_end_leaves_files_that_are_believed_and_not_touched() {
 }
 
 #[test]
-fn files_that_are_missing_short_or_damaged_are_made_anew() {
+fn missing_short_or_corrupt_index_files_are_rebuilt() {
     for case in 0..24 {
         let world = World::new(100 + case);
         let node = world.node("broker");
@@ -239,7 +240,8 @@ fn files_that_are_missing_short_or_damaged_are_made_anew() {
                 5 => disk.write("store/index/99990101000000000", &bytes).await.unwrap(),
                 6 => disk.remove_file("store/checkpoint").await.unwrap(),
                 _ => {
-                    // As after a crash: the slots are not believed, and neither is this entry.
+                    // Simulate a crash, so that recovery rebuilds the slots and detects this
+                    // corrupt entry.
                     disk.write("store/abort", &[]).await.unwrap();
                     let (path, last) = &files[files.len() - 1];
                     bytes = last.to_vec();
@@ -258,7 +260,7 @@ fn files_that_are_missing_short_or_damaged_are_made_anew() {
 }
 
 #[test]
-fn another_size_of_files_makes_all_of_them_anew() {
+fn changing_the_file_size_rebuilds_all_index_files() {
     let world = World::new(6);
     let node = world.node("broker");
     world.block_on(async {
@@ -271,7 +273,7 @@ fn another_size_of_files_makes_all_of_them_anew() {
 }
 
 #[test]
-fn a_store_that_had_no_index_for_a_while_is_indexed_as_a_whole() {
+fn reenabling_the_index_covers_messages_stored_while_it_was_disabled() {
     for ends_well in [true, false] {
         let world = World::new(7);
         let node = world.node("broker");
@@ -294,7 +296,7 @@ fn a_store_that_had_no_index_for_a_while_is_indexed_as_a_whole() {
     }
 }
 
-/// Makes the checkpoint one of RocketMQ's, with this time for the index.
+/// Turns the checkpoint into a RocketMQ checkpoint with the given index timestamp.
 async fn forget_mark(world: &World, node: &Node, index_timestamp: u64) {
     let disk = world.runtime(node).disk;
     let mut page = disk.read("store/checkpoint").await.unwrap().to_vec();
@@ -305,7 +307,7 @@ async fn forget_mark(world: &World, node: &Node, index_timestamp: u64) {
 }
 
 #[test]
-fn files_of_a_rocketmq_that_ended_well_are_believed_by_what_they_say() {
+fn rocketmq_index_files_are_trusted_after_a_graceful_shutdown() {
     let world = World::new(8);
     let node = world.node("broker");
     world.block_on(async {
@@ -321,7 +323,7 @@ fn files_of_a_rocketmq_that_ended_well_are_believed_by_what_they_say() {
 }
 
 #[test]
-fn of_a_rocketmq_that_was_killed_only_files_that_its_checkpoint_covers_are_believed() {
+fn after_a_rocketmq_crash_only_checkpointed_index_files_are_trusted() {
     let world = World::new(9);
     let node = world.node("broker");
     world.block_on(async {
@@ -341,7 +343,7 @@ fn of_a_rocketmq_that_was_killed_only_files_that_its_checkpoint_covers_are_belie
     });
 }
 
-/// Each message has some ten thousand keys. The store says itself when it holds too many in memory.
+/// Each message has 7,000 keys. An assertion in the store fails if it buffers too many of them.
 #[test]
 fn messages_with_thousands_of_keys_are_found_and_do_not_fill_the_memory() {
     let world = World::new(5);

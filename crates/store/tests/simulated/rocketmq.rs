@@ -1,5 +1,6 @@
-//! A small store as RocketMQ 4.9 writes one, made byte by byte: no mark of hotfire's, a segment of
-//! zeros prepared ahead, cleaned segments, fillers, an index, integer keys without quotes.
+//! Builds a small store byte by byte, as RocketMQ 4.9 would write it. It has no hotfire mark, a
+//! preallocated empty segment, a deleted first segment, fillers, an index, and JSON with unquoted
+//! integer keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,9 +9,9 @@ use message::record::{Fields, MAGIC_BLANK, body_crc};
 use message::{PhysicalOffset, QueueOffset, SysFlag, java_hash, tags_code};
 use runtime::Disk;
 
-/// The length of a segment; the first one that is left starts here, too.
+/// The segment length, which is also the start offset of the first remaining segment.
 pub(crate) const SEGMENT: u64 = 16 << 10;
-/// The entries of a queue file, the slots and the entries of an IndexFile.
+/// The number of entries in a queue file, and the numbers of slots and entries in an IndexFile.
 const QUEUE_ENTRIES: usize = 20;
 pub(crate) const SLOTS: usize = 16;
 const INDEX_ENTRIES: usize = 20;
@@ -19,22 +20,24 @@ const QUEUES: [(&str, u32); 3] = [("Orders", 0), ("Orders", 1), ("Bills", 0)];
 /// The files of the store, by path.
 pub(crate) struct Image {
     pub(crate) files: BTreeMap<String, Vec<u8>>,
-    /// Where each record stands, its length, and its queue and place.
+    /// The log offset, length, queue and queue offset of each record.
     pub(crate) records: Vec<(u64, u64, (&'static str, u32), u64)>,
 }
 
 impl Image {
-    /// A store with so many messages, of which the first segment was cleaned away.
+    /// Builds a store with `count` messages whose first segment retention has deleted.
     pub(crate) fn new(count: u64) -> Self {
         let mut image = Self { files: BTreeMap::new(), records: Vec::new() };
         let mut log: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
         let mut at = 0;
-        let (mut places, mut keys) = (BTreeMap::new(), Vec::new());
+        let (mut queue_offsets, mut keys) = (BTreeMap::new(), Vec::new());
         for number in 0..count {
             let queue = QUEUES[(number % 3) as usize];
-            // Of the second queue the first messages were cleaned away with their file.
-            let place = places.entry(queue).or_insert(if queue.1 == 1 { 25 } else { 0 });
-            let mut record = record(number, queue, *place, 0);
+            // The second queue starts at offset 25, because its first messages and file were
+            // deleted.
+            let queue_offset =
+                queue_offsets.entry(queue).or_insert(if queue.1 == 1 { 25 } else { 0 });
+            let mut record = record(number, queue, *queue_offset, 0);
             if at % SEGMENT + record.len() as u64 + 8 > SEGMENT {
                 let left = SEGMENT - at % SEGMENT;
                 let mut blank = (left as u32).to_be_bytes().to_vec();
@@ -44,11 +47,11 @@ impl Image {
             }
             record[28..36].copy_from_slice(&at.to_be_bytes());
             put(&mut log, at, &record);
-            image.records.push((at, record.len() as u64, queue, *place));
+            image.records.push((at, record.len() as u64, queue, *queue_offset));
             for key in [format!("uniq{number}"), format!("key{number}"), "all".to_owned()] {
                 keys.push((java_hash(&format!("{}#{key}", queue.0)), at, time(number)));
             }
-            *place += 1;
+            *queue_offset += 1;
             at += record.len() as u64;
         }
         let last = at / SEGMENT * SEGMENT;
@@ -57,7 +60,7 @@ impl Image {
         for (base, bytes) in log {
             image.files.insert(format!("commitlog/{base:020}"), bytes);
         }
-        image.add_queues(&places);
+        image.add_queues(&queue_offsets);
         image.add_index(&keys);
         let mut page = vec![0; 4096];
         for word in 0..2 {
@@ -72,8 +75,8 @@ impl Image {
         image
     }
 
-    fn add_queues(&mut self, places: &BTreeMap<(&'static str, u32), u64>) {
-        for ((topic, queue_id), end) in places {
+    fn add_queues(&mut self, queue_offsets: &BTreeMap<(&'static str, u32), u64>) {
+        for ((topic, queue_id), end) in queue_offsets {
             let files = (*end as usize).div_ceil(QUEUE_ENTRIES);
             let mut bytes = vec![0; files * QUEUE_ENTRIES * 20];
             let first = if *queue_id == 1 { QUEUE_ENTRIES } else { 0 };
@@ -84,8 +87,8 @@ impl Image {
                 at += 1;
             }
             let of_queue = |record: &&(u64, u64, (&str, u32), u64)| record.2 == (*topic, *queue_id);
-            for (at, len, _, place) in self.records.iter().filter(of_queue) {
-                let entry = &mut bytes[*place as usize * 20..][..20];
+            for (at, len, _, queue_offset) in self.records.iter().filter(of_queue) {
+                let entry = &mut bytes[*queue_offset as usize * 20..][..20];
                 entry[0..8].copy_from_slice(&at.to_be_bytes());
                 entry[8..12].copy_from_slice(&(*len as u32).to_be_bytes());
                 entry[12..20].copy_from_slice(&tags_code("TagA").to_be_bytes());
@@ -134,16 +137,16 @@ impl Image {
         }
     }
 
-    /// The file of an offset of the log, and the byte in it.
+    /// Returns the byte at log offset `at`.
     pub(crate) fn log_byte(&mut self, at: u64) -> &mut u8 {
         let base = at / SEGMENT * SEGMENT;
         let file = self.files.get_mut(&format!("commitlog/{base:020}")).unwrap();
         &mut file[(at - base) as usize]
     }
 
-    /// The entry of a place.
-    pub(crate) fn entry(&mut self, (topic, queue_id): (&str, u32), place: u64) -> &mut [u8] {
-        let byte = place as usize * 20;
+    /// Returns the bytes of the queue entry at `queue_offset`.
+    pub(crate) fn entry(&mut self, (topic, queue_id): (&str, u32), queue_offset: u64) -> &mut [u8] {
+        let byte = queue_offset as usize * 20;
         let base = byte / (QUEUE_ENTRIES * 20) * QUEUE_ENTRIES * 20;
         let path = format!("consumequeue/{topic}/{queue_id}/{base:020}");
         &mut self.files.get_mut(&path).unwrap()[byte - base..][..20]
@@ -159,14 +162,14 @@ fn put(log: &mut BTreeMap<u64, Vec<u8>>, at: u64, bytes: &[u8]) {
     file[(at % SEGMENT) as usize..][..bytes.len()].copy_from_slice(bytes);
 }
 
-fn record(number: u64, (topic, queue_id): (&str, u32), place: u64, at: u64) -> Vec<u8> {
+fn record(number: u64, (topic, queue_id): (&str, u32), queue_offset: u64, at: u64) -> Vec<u8> {
     let host = SocketAddr::from(([10, 0, 0, 1], 10_911));
     let body = format!("message {number} ").repeat(1 + number as usize % 17);
     let properties = format!("KEYS\x01key{number} all\x02UNIQ_KEY\x01uniq{number}\x02TAGS\x01TagA");
     let fields = Fields {
         queue_id,
         flag: 0,
-        queue_offset: QueueOffset(place),
+        queue_offset: QueueOffset(queue_offset),
         physical_offset: PhysicalOffset(at),
         sys_flag: SysFlag(0),
         born_timestamp: 1,

@@ -1,31 +1,32 @@
-//! The queues that dispatch used last, found without asking a map.
+//! A cache of recently used queues, which saves dispatch a map lookup per record.
 
 use std::sync::Arc;
 
 use super::queue::Queue;
 use super::table::Queues;
 
-/// Queues with a higher number share the last place.
-const KNOWN_MAX: usize = 1024;
+/// Queues with this id or a higher one share the last cache slot.
+const CACHED_ID_MAX: usize = 1024;
 
-/// This many topics are kept: a transaction alone has records of three.
+/// The number of cached topics. A transaction alone writes records to three topics.
 const TOPICS_MAX: usize = 4;
 
-/// The queues of the last few topics, by number: messages of one topic tend to follow each other.
-pub(crate) struct Known {
+/// The queues of the last few topics, indexed by queue id. Consecutive messages often have the same
+/// topic.
+pub(crate) struct QueueCache {
     queues: Arc<Queues>,
     topics: [(String, Vec<Option<Arc<Queue>>>); TOPICS_MAX],
-    /// The one that was replaced last.
+    /// The index of the most recently replaced topic.
     newest: usize,
 }
 
-impl Known {
-    /// Knows none yet.
+impl QueueCache {
+    /// Creates an empty cache.
     pub(crate) fn new(queues: Arc<Queues>) -> Self {
         Self { queues, topics: Default::default(), newest: 0 }
     }
 
-    /// The queue, made if there was none.
+    /// Returns the queue, creating it if necessary.
     pub(crate) fn get(&mut self, topic: &str, queue_id: u32) -> &Arc<Queue> {
         let at = self.topics.iter().position(|(name, _)| name == topic).unwrap_or_else(|| {
             self.newest = (self.newest + 1) % TOPICS_MAX;
@@ -34,11 +35,11 @@ impl Known {
             found.clear();
             self.newest
         });
-        let (found, place) = (&mut self.topics[at].1, KNOWN_MAX.min(queue_id as usize));
-        if found.len() <= place {
-            found.resize(place + 1, None);
+        let (found, slot) = (&mut self.topics[at].1, CACHED_ID_MAX.min(queue_id as usize));
+        if found.len() <= slot {
+            found.resize(slot + 1, None);
         }
-        let found = &mut found[place];
+        let found = &mut found[slot];
         found.take_if(|queue| queue.queue_id() != queue_id);
         found.get_or_insert_with(|| self.queues.get(topic, queue_id))
     }

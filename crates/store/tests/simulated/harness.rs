@@ -1,5 +1,5 @@
-//! The ground the store's tests stand on: a world with one node, a writer, and a ledger of what
-//! the store has promised.
+//! The shared test harness: helpers to open, write and read a store, and an oracle that tracks
+//! which messages the store must keep.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,14 +15,14 @@ use store::{
     QUERY_COUNT_MAX, QueryRequest, QueueHandle, Store, StoreConfig, StoreHandles,
 };
 
-/// Unique keys that a check asks for, about.
+/// The approximate number of unique keys that a check queries.
 const KEYS_CHECKED: usize = 20;
 
 /// The topics and queues that the writers use.
 pub(crate) const QUEUES: [(&str, u32); 4] =
     [("Orders", 0), ("Orders", 1), ("Bills", 0), ("%RETRY%g", 3)];
 
-/// Small files, so that every boundary is met often.
+/// Returns a configuration with small files, so that tests cross file boundaries often.
 pub(crate) fn small(flush: FlushMode) -> StoreConfig {
     StoreConfig {
         segment_size: 64 << 10,
@@ -36,19 +36,19 @@ pub(crate) fn small(flush: FlushMode) -> StoreConfig {
     }
 }
 
-/// The same with the off-heap pool.
+/// Returns the [`small`] configuration with the transient store pool.
 pub(crate) fn pooled() -> StoreConfig {
     StoreConfig { pool: Some(PoolConfig::default()), ..small(FlushMode::Async) }
 }
 
-/// Opens the store in a process of the node that runs now, and waits until everything that
-/// recovery found is visible.
+/// Opens the store in the node's current process and waits until all recovered messages are
+/// visible.
 pub(crate) async fn open(
     world: &World,
     node: &Node,
     config: StoreConfig,
 ) -> Result<Store, OpenError> {
-    let store = open_behind(world, node, config).await?;
+    let store = open_without_catch_up(world, node, config).await?;
     let opened = store.clone();
     let caught_up = world.on(node, async move { opened.caught_up().await }).await;
     let caught_up = caught_up.expect("the node lives while its store catches up");
@@ -56,20 +56,20 @@ pub(crate) async fn open(
     Ok(store)
 }
 
-/// Opens the store in a process of the node that runs now; what recovery found is dispatched
-/// behind.
-pub(crate) async fn open_behind(
+/// Opens the store in the node's current process without waiting for recovered messages to be
+/// dispatched.
+pub(crate) async fn open_without_catch_up(
     world: &World,
     node: &Node,
     config: StoreConfig,
 ) -> Result<Store, OpenError> {
-    let doors = world.runtime(node);
-    let handles = StoreHandles { disk: doors.disk, clock: doors.clock, tasks: doors.tasks };
+    let runtime = world.runtime(node);
+    let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let opened = world.on(node, Store::open(handles, config)).await;
     opened.expect("the node lives while its store opens")
 }
 
-/// One message as it was handed to the store.
+/// Builds a message to append, with fixed flags and hosts.
 pub(crate) fn message<'a>(
     queue: &'a QueueHandle,
     body: &'a [u8],
@@ -91,7 +91,7 @@ pub(crate) fn message<'a>(
     }
 }
 
-/// Appends one message, waiting for a segment if it must.
+/// Appends one message with keys, waiting for the next segment if necessary.
 pub(crate) async fn append(
     store: &Store,
     queue: &QueueHandle,
@@ -101,7 +101,8 @@ pub(crate) async fn append(
     append_with(store, queue, body, &[b"TAGS\x01TagA", keys.as_bytes()]).await
 }
 
-/// The same without keys: a record as long as its body and what is fixed.
+/// Like [`append`], but without keys, so that the record's length depends only on the body and
+/// topic.
 pub(crate) async fn append_plain(
     store: &Store,
     queue: &QueueHandle,
@@ -127,7 +128,7 @@ async fn append_with(
     }
 }
 
-/// The unique key of a message with this body; equal bodies have equal ones.
+/// Derives a message's unique key from its body, so equal bodies have equal keys.
 pub(crate) fn unique_key(body: &[u8]) -> String {
     let hash = body.iter().fold(body.len() as u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3).rotate_left(5)
@@ -135,44 +136,45 @@ pub(crate) fn unique_key(body: &[u8]) -> String {
     format!("{hash:016X}")
 }
 
-/// A word of KEYS that messages share.
+/// Returns a key for the KEYS property that several messages share.
 fn word(body: &[u8]) -> String {
     format!("word{}", body.len() % 11)
 }
 
-/// Where a message stands: its topic, its queue, its place.
-pub(crate) type Place = (String, u32, u64);
+/// Identifies a message by topic, queue id and queue offset.
+pub(crate) type Location = (String, u32, u64);
 
-/// A message that the store took.
+/// A message that the store accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Taken {
+pub(crate) struct StoredMessage {
     pub(crate) physical: u64,
     pub(crate) end: u64,
     pub(crate) body: Bytes,
 }
 
-/// What the store owes. Clones are the same ledger.
+/// Tracks the messages that the store must keep. Clones share the same state.
 #[derive(Clone, Default)]
-pub(crate) struct Ledger(Arc<Mutex<Books>>);
+pub(crate) struct Oracle(Arc<Mutex<OracleState>>);
 
 #[derive(Default)]
-pub(crate) struct Books {
-    /// Appended, whether promised or not.
-    pub(crate) taken: BTreeMap<Place, Taken>,
-    /// Appended and not known to be promised, in the order of the log.
-    waiting: VecDeque<Place>,
-    /// Waited for at `promised`, with success.
-    pub(crate) promised: BTreeMap<Place, Taken>,
-    /// Read by somebody.
-    pub(crate) seen: BTreeMap<Place, Bytes>,
+pub(crate) struct OracleState {
+    /// All appended messages, acknowledged or not.
+    pub(crate) taken: BTreeMap<Location, StoredMessage>,
+    /// The appended messages that are not known to be acknowledged, in log order.
+    waiting: VecDeque<Location>,
+    /// The messages that the `promised` watermark has passed.
+    pub(crate) promised: BTreeMap<Location, StoredMessage>,
+    /// The messages that a reader has seen.
+    pub(crate) seen: BTreeMap<Location, Bytes>,
 }
 
-impl Ledger {
-    pub(crate) fn books(&self) -> MutexGuard<'_, Books> {
+impl Oracle {
+    pub(crate) fn state(&self) -> MutexGuard<'_, OracleState> {
         self.0.lock().unwrap()
     }
 
-    /// Appends random messages to random queues in batches, with pauses, until the store refuses.
+    /// Appends batches of random messages to random queues, with pauses, until the store rejects an
+    /// append.
     pub(crate) async fn keep_writing(self, store: Store, clock: runtime::Clock, rng: Rng) {
         let queues = QUEUES.map(|(topic, queue_id)| store.queue(topic, queue_id));
         loop {
@@ -182,13 +184,13 @@ impl Ledger {
                 let mut body = vec![0; rng.below(1 << rng.below(13)) as usize];
                 rng.fill(&mut body);
                 let Ok(appended) = append(&store, queue, &body).await else { return };
-                let place = place(queue, appended.queue_offset);
+                let location = location(queue, appended.queue_offset);
                 let (physical, end) = (appended.physical.0, appended.end);
-                let taken = Taken { physical, end, body: body.into() };
-                let books = &mut *self.books();
-                books.waiting.push_back(place.clone());
-                let again = books.taken.insert(place.clone(), taken);
-                assert_eq!(again, None, "{place:?} was given to two messages");
+                let taken = StoredMessage { physical, end, body: body.into() };
+                let state = &mut *self.state();
+                state.waiting.push_back(location.clone());
+                let again = state.taken.insert(location.clone(), taken);
+                assert_eq!(again, None, "{location:?} was given to two messages");
                 last = Some(appended.end);
             }
             if rng.chance(0.5) {
@@ -199,83 +201,85 @@ impl Ledger {
         }
     }
 
-    /// Reads all queues as they grow; whatever it sees must be promised at that moment.
+    /// Reads all queues as they grow, and checks that no message is beyond the `visible` watermark.
     pub(crate) async fn keep_reading(self, store: Store, clock: runtime::Clock, rng: Rng) {
         let mut ends = BTreeMap::new();
         loop {
             for queue in store.queues() {
                 let key = (queue.topic().to_owned(), queue.queue_id());
                 let from = ends.entry(key).or_insert(queue.min_offset());
-                for (place, seen) in read_from(&store, &queue, *from).await {
+                for (location, seen) in read_from(&store, &queue, *from).await {
                     let limit = store.visible().reached();
                     assert!(
                         seen.end <= limit,
-                        "{place:?} is visible at {limit}, before it is owed"
+                        "{location:?} is visible at {limit}, before it is owed"
                     );
-                    *from = QueueOffset(place.2 + 1);
-                    self.books().seen.insert(place, seen.body);
+                    *from = QueueOffset(location.2 + 1);
+                    self.state().seen.insert(location, seen.body);
                 }
             }
             clock.sleep(Duration::from_millis(1 + rng.below(50))).await;
         }
     }
 
-    /// Everything that was taken and lies below `promised` is promised.
+    /// Marks all appended messages below the `promised` watermark as acknowledged.
     pub(crate) fn note_promised(&self, store: &Store) {
         let limit = store.promised().reached();
-        let books = &mut *self.books();
-        while let Some(taken) = books.waiting.front().map(|place| &books.taken[place])
+        let state = &mut *self.state();
+        while let Some(taken) = state.waiting.front().map(|location| &state.taken[location])
             && taken.end <= limit
         {
             let taken = taken.clone();
-            let place = books.waiting.pop_front().expect("it was at the front");
-            books.promised.insert(place, taken);
+            let location = state.waiting.pop_front().expect("it was at the front");
+            state.promised.insert(location, taken);
         }
     }
 
-    /// After a crash that may take everything from `limit` on: only what lies before is owed.
+    /// Drops the guarantees for messages after log offset `limit`, which a crash may have lost.
     pub(crate) fn forget_from(&self, limit: u64) {
-        let books = &mut *self.books();
-        books.promised.retain(|_, taken| taken.end <= limit);
-        let promised = &books.promised;
-        books.seen.retain(|place, _| promised.contains_key(place));
-        books.taken.clone_from(&books.promised);
-        books.waiting.clear();
+        let state = &mut *self.state();
+        state.promised.retain(|_, taken| taken.end <= limit);
+        let promised = &state.promised;
+        state.seen.retain(|location, _| promised.contains_key(location));
+        state.taken.clone_from(&state.promised);
+        state.waiting.clear();
     }
 
-    /// After a crash: what was not promised may be there or not, and its place may be given again.
+    /// Forgets the unacknowledged messages after a crash. They may be lost, and their offsets may
+    /// be reused.
     pub(crate) fn forget_unpromised(&self) {
-        let books = &mut *self.books();
-        books.taken.clone_from(&books.promised);
-        books.waiting.clear();
+        let state = &mut *self.state();
+        state.taken.clone_from(&state.promised);
+        state.waiting.clear();
     }
 
-    /// Everything owed is there, at its place, byte for byte, and nothing contradicts the ledger.
-    /// What is there beyond that is owed from now on: it is visible.
+    /// Checks that every acknowledged or previously read message is present, unchanged and at its
+    /// offset. Any additional messages are visible, so they must be kept from now on as well.
     pub(crate) async fn check(&self, store: &Store, when: &str) {
-        let there: BTreeMap<Place, Taken> = read_everything(store).await.into_iter().collect();
-        // Not held while the store is asked.
-        let promised = self.books().promised.clone();
-        for (place, owed) in &promised {
-            let found = there.get(place);
-            assert_eq!(found, Some(owed), "{when}: {place:?} is owed");
-            let record = store.message_at(PhysicalOffset(owed.physical)).await.unwrap();
+        let there: BTreeMap<Location, StoredMessage> =
+            read_everything(store).await.into_iter().collect();
+        // Clone the map so that the lock is not held across an await.
+        let promised = self.state().promised.clone();
+        for (location, expected) in &promised {
+            let found = there.get(location);
+            assert_eq!(found, Some(expected), "{when}: {location:?} is owed");
+            let record = store.message_at(PhysicalOffset(expected.physical)).await.unwrap();
             let record = record.expect("what is in a queue is in the log");
-            assert_eq!(View::parse(&record).unwrap().body, owed.body);
+            assert_eq!(View::parse(&record).unwrap().body, expected.body);
         }
         check_keys(store, &there, when).await;
-        let books = &mut *self.books();
-        for (place, seen) in &books.seen {
-            let found = there.get(place).map(|taken| &taken.body);
-            assert_eq!(found, Some(seen), "{when}: {place:?} had been seen");
+        let state = &mut *self.state();
+        for (location, seen) in &state.seen {
+            let found = there.get(location).map(|taken| &taken.body);
+            assert_eq!(found, Some(seen), "{when}: {location:?} had been seen");
         }
-        books.promised.clone_from(&there);
-        books.taken = there;
-        books.waiting.clear();
+        state.promised.clone_from(&there);
+        state.taken = there;
+        state.waiting.clear();
     }
 }
 
-/// The bodies found by a key, oldest first.
+/// Returns the bodies of the messages with `key`, oldest first.
 pub(crate) async fn query(store: &Store, topic: &str, key: &str) -> Vec<Bytes> {
     let whole = (0, u64::MAX);
     let request =
@@ -285,9 +289,9 @@ pub(crate) async fn query(store: &Store, topic: &str, key: &str) -> Vec<Bytes> {
     found.messages.iter().map(body).collect()
 }
 
-/// Every key that is asked for, of some, finds exactly the newest messages that have it.
-async fn check_keys(store: &Store, there: &BTreeMap<Place, Taken>, when: &str) {
-    let mut by_key: BTreeMap<(&str, String), Vec<&Taken>> = BTreeMap::new();
+/// Checks for a sample of keys that a query returns exactly the newest messages with that key.
+async fn check_keys(store: &Store, there: &BTreeMap<Location, StoredMessage>, when: &str) {
+    let mut by_key: BTreeMap<(&str, String), Vec<&StoredMessage>> = BTreeMap::new();
     for ((topic, ..), taken) in there {
         for key in [unique_key(&taken.body), word(&taken.body), "common".into()] {
             by_key.entry((topic, key)).or_default().push(taken);
@@ -301,25 +305,25 @@ async fn check_keys(store: &Store, there: &BTreeMap<Place, Taken>, when: &str) {
         }
         taken.sort_by_key(|taken| taken.physical);
         let newest = &taken[taken.len().saturating_sub(QUERY_COUNT_MAX)..];
-        let owed: Vec<_> = newest.iter().map(|taken| &taken.body).collect();
+        let expected: Vec<_> = newest.iter().map(|taken| &taken.body).collect();
         let found = query(store, topic, &key).await;
-        assert!(found.iter().eq(owed), "{when}: {topic}#{key} finds {} messages", found.len());
+        assert!(found.iter().eq(expected), "{when}: {topic}#{key} finds {} messages", found.len());
     }
     assert_eq!(query(store, "Orders", "nobody").await, Vec::<Bytes>::new());
 }
 
-/// The place of a message.
-pub(crate) fn place(queue: &QueueHandle, offset: QueueOffset) -> Place {
+/// Returns the location of the message at `offset` in `queue`.
+pub(crate) fn location(queue: &QueueHandle, offset: QueueOffset) -> Location {
     (queue.topic().to_owned(), queue.queue_id(), offset.0)
 }
 
-/// Every message of a queue.
-pub(crate) async fn read_all(store: &Store, queue: &QueueHandle) -> Vec<(Place, Taken)> {
+/// Reads every message of a queue.
+pub(crate) async fn read_all(store: &Store, queue: &QueueHandle) -> Vec<(Location, StoredMessage)> {
     read_from(store, queue, queue.min_offset()).await
 }
 
-/// Every message of every queue.
-pub(crate) async fn read_everything(store: &Store) -> Vec<(Place, Taken)> {
+/// Reads every message of every queue.
+pub(crate) async fn read_everything(store: &Store) -> Vec<(Location, StoredMessage)> {
     let mut messages = Vec::new();
     for queue in store.queues() {
         messages.extend(read_all(store, &queue).await);
@@ -327,13 +331,13 @@ pub(crate) async fn read_everything(store: &Store) -> Vec<(Place, Taken)> {
     messages
 }
 
-/// The messages of a queue from a place on, as a consumer gets them, checked on the way: the
-/// places follow each other and the records stand where they say.
+/// Reads a queue from offset `from` like a consumer. Checks that the offsets are consecutive and
+/// that each record is valid and belongs to the queue.
 pub(crate) async fn read_from(
     store: &Store,
     queue: &QueueHandle,
     from: QueueOffset,
-) -> Vec<(Place, Taken)> {
+) -> Vec<(Location, StoredMessage)> {
     let mut messages = Vec::new();
     let mut from = from;
     loop {
@@ -355,8 +359,9 @@ pub(crate) async fn read_from(
                 assert_eq!(view.queue_offset.0, from.0 + count, "places follow each other");
                 let physical = view.physical_offset.0;
                 let end = physical + bytes.len() as u64;
-                let taken = Taken { physical, end, body: Bytes::copy_from_slice(view.body) };
-                messages.push((place(queue, view.queue_offset), taken));
+                let taken =
+                    StoredMessage { physical, end, body: Bytes::copy_from_slice(view.body) };
+                messages.push((location(queue, view.queue_offset), taken));
                 count += 1;
             }
         }
