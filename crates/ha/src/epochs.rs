@@ -1,31 +1,34 @@
-//! Which writer wrote which part of a log.
+//! The epoch list, which records which process wrote each range of a log, like Kafka's leader epoch
+//! cache.
 //!
-//! An epoch begins whenever a broker begins to write: at every start of a master, and when a slave is
-//! promoted. Its `writer` is drawn by chance, so that two brokers that begin at the same place begin two
-//! epochs. Within one epoch there was one writer and one process, so two logs that share an epoch hold
-//! the same bytes of it, as far as both go.
+//! An epoch starts whenever a broker starts to write: at every startup of a master, and when a
+//! slave is promoted. Its `writer` is random, so two brokers that start writing at the same offset
+//! create different epochs. An epoch is written by a single process, so two logs that share an
+//! epoch are identical within it, up to the shorter log's end.
 
 use serde::{Deserialize, Serialize};
 
-/// By how much a promotion is ahead of ordinary starts.
+/// A promotion advances the epoch number to the next multiple of this value, ahead of ordinary
+/// restarts.
 const PROMOTION: u64 = 1_000_000;
-/// By how much an elected leader is ahead of all others: a pair may have become a group.
+/// The base of elected leaders' epoch numbers. It exceeds all other epoch numbers, because a
+/// master-slave pair can be converted to a replica group.
 const ELECTION: u64 = 1 << 40;
 
-/// A part of a log that one process wrote.
+/// A range of the log that one process wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Epoch {
-    /// Counts up.
+    /// The epoch number, which increases with each epoch.
     pub number: u64,
-    /// Who wrote it: drawn when it began.
+    /// A random id of the writing process, generated when the epoch started.
     pub writer: u64,
-    /// The offset of its first byte.
+    /// The offset of the epoch's first byte.
     pub start: u64,
 }
 
 impl Epoch {
-    /// What decides between two brokers that both lead: the later one, else either, but the same one
-    /// for both.
+    /// Returns the key that resolves a split brain. The later epoch wins, and the writer id breaks
+    /// ties identically on both brokers.
     pub fn rank(&self) -> (u64, u64) {
         (self.number, self.writer)
     }
@@ -36,32 +39,33 @@ impl Epoch {
 pub struct Epochs(Vec<Epoch>);
 
 impl Epochs {
-    /// The last one, unless the log was never copied.
+    /// Returns the last epoch, or `None` if the log was never replicated.
     pub fn last(&self) -> Option<Epoch> {
         self.0.last().copied()
     }
 
-    /// Whether the log was never copied.
+    /// Returns true if the log was never replicated.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Begins an epoch at `start`, the end of the log. Those that would begin behind it were lost with
-    /// their bytes. Those that end before `first`, the log's first byte, are nobody's any more.
+    /// Starts an epoch at `start`, the log end offset. Drops the epochs whose data was lost beyond
+    /// `start`, and those that end before `first`, the log start offset.
     ///
-    /// One that is `promoted` is far ahead: a master that it replaces may start again some times
-    /// before the two meet, and must not win then.
+    /// If `promoted` is true, the epoch number jumps far ahead. The replaced master may restart
+    /// several times before the two brokers make contact, and it must still lose.
     pub fn begin(&mut self, writer: u64, (first, start): (u64, u64), promoted: bool) -> Epoch {
-        // The number goes on all the same: nobody else may have it.
+        // The number increases even if the last epoch was lost, because it must never be reused.
         self.begin_numbered(self.next_number(promoted), writer, (first, start))
     }
 
-    /// Adopts the epochs of a slave that contains this whole log, before the missing tail is fetched from
-    /// it. The tail does not belong to an epoch that began here and was lost, but that epoch's number is
-    /// still not reused.
+    /// Adopts the epochs of a slave that contains this whole log, before the missing tail is
+    /// fetched from that slave. The tail does not belong to an epoch that started here and was
+    /// lost, but that epoch's number is still not reused.
     ///
-    /// The slave may know later epochs, for example when this store was restored from a backup. They are
-    /// adopted unless they follow a promotion: a replaced master must not outrank its successor.
+    /// The slave may know later epochs, for example when this store was restored from a backup.
+    /// They are adopted unless they follow a promotion, because a replaced master must not outrank
+    /// its successor.
     pub(crate) fn adopt(&mut self, theirs: &Epochs) {
         if let (Some(own), Some(last)) = (self.last(), theirs.last())
             && own.number / PROMOTION >= last.number / PROMOTION
@@ -78,18 +82,18 @@ impl Epochs {
         })
     }
 
-    /// Begins the epoch of the member that was elected in `round`.
+    /// Starts the epoch of the leader that was elected in `term`.
     pub(crate) fn begin_round(&mut self, round: u64, writer: u64, log: (u64, u64)) {
         self.begin_numbered(Self::of_round(round), writer, log);
     }
 
-    /// The number of the epoch of whoever leads in `round`.
+    /// Returns the epoch number that the leader of `term` uses.
     pub(crate) fn of_round(round: u64) -> u64 {
         ELECTION + round
     }
 
-    /// Returns the newest epoch that a log ending at `end` reaches. A slave learns its master's epochs
-    /// before it has replicated them, so this may be older than the last one.
+    /// Returns the newest epoch that a log ending at `end` reaches. A slave learns its master's
+    /// epochs before it has replicated them, so the result may be older than the last epoch.
     pub(crate) fn reached(&self, end: u64) -> Option<Epoch> {
         self.0.iter().rev().find(|epoch| epoch.start <= end).copied()
     }
@@ -98,14 +102,14 @@ impl Epochs {
         let oldest = self.0.first().copied();
         self.0.retain(|epoch| epoch.start < start);
         if self.0.is_empty() {
-            // Scenario: 1. a master loses its power, and all that it had; 2. its slave has some of that; 3.
-            // without this one nothing would say that the two logs were the same once.
+            // A master can lose its whole log in a power loss while its slave keeps part of it.
+            // Keep the oldest epoch as evidence that the two logs share a history.
             self.0.extend(oldest.filter(|epoch| epoch.start == start));
         }
         let is_gone = |pair: &&[Epoch]| first > 0 && pair[1].start <= first;
         let gone = self.0.windows(2).take_while(is_gone).count();
         self.0.drain(..gone);
-        // What was written before anybody counted belongs to the first.
+        // Data written before replication was enabled belongs to the first epoch.
         let start = if self.0.is_empty() { 0 } else { start };
         let epoch = Epoch { number, writer, start };
         self.0.push(epoch);
@@ -117,13 +121,14 @@ impl Epochs {
         if promoted { (last / PROMOTION + 1) * PROMOTION } else { last + 1 }
     }
 
-    /// The epoch that a promoted broker is about to begin, as far as it is known before.
+    /// Returns the epoch that a promoted broker is about to start. Its writer id is not known yet,
+    /// and is 0.
     pub fn upcoming(&self, start: u64) -> Epoch {
         Epoch { number: self.next_number(true), writer: 0, start }
     }
 
-    /// Up to where two logs that end at these offsets hold the same bytes; `None` when nothing says that
-    /// they do.
+    /// Returns the offset up to which two logs with these end offsets are identical, or `None` if
+    /// they share no epoch.
     pub fn common(&self, end: u64, other: &Epochs, other_end: u64) -> Option<u64> {
         let shared = |epoch: &Epoch| other.0.iter().position(|it| it.rank() == epoch.rank());
         let ours = self.0.iter().enumerate().rev();
@@ -141,7 +146,7 @@ impl Epochs {
 mod tests {
     use super::*;
 
-    /// Epochs of `(writer, start)`, numbered from 1.
+    /// Builds an epoch list from `(writer, start)` pairs, numbered from 1.
     fn epochs(of: &[(u64, u64)]) -> Epochs {
         let number = |(at, (writer, start)): (usize, &(u64, u64))| Epoch {
             number: at as u64 + 1,
@@ -152,9 +157,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_back_keeps_the_epoch_in_which_it_was_written() {
+    fn a_recovered_tail_keeps_its_original_epoch() {
         let (slave, other_slave) = (epochs(&[(7, 0)]), epochs(&[(7, 0), (8, 100)]));
-        // It has lost all from 100 on twice, and takes back up to 150 of the first time.
+        // The master has twice lost everything after offset 100, and recovers the first version up
+        // to 150.
         let mut master = other_slave.clone();
         master.adopt(&slave);
         assert_eq!(master.begin(9, (0, 150), false).number, 3);
@@ -191,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_are_the_same_up_to_the_end_of_the_newest_epoch_they_share() {
+    fn logs_match_up_to_the_end_of_their_newest_shared_epoch() {
         let master = epochs(&[(7, 0), (8, 100), (9, 200)]);
         let common = |slave: &Epochs, end| master.common(300, slave, end);
         assert_eq!(common(&master, 250), Some(250));
@@ -205,13 +211,13 @@ mod tests {
     #[test]
     fn an_epoch_that_a_log_does_not_reach_is_not_shared() {
         let master = epochs(&[(7, 0), (8, 100)]);
-        // It was told of both and has not come that far.
+        // The slave knows both epochs but has not replicated that far.
         assert_eq!(master.common(300, &master, 40), Some(40));
         assert_eq!(master.common(300, &master, 100), Some(100));
     }
 
     #[test]
-    fn a_new_epoch_forgets_what_was_lost_and_what_was_cleaned_away() {
+    fn a_new_epoch_drops_lost_and_expired_epochs() {
         let mut epochs = epochs(&[(7, 0), (8, 100), (9, 200)]);
         assert_eq!(epochs.begin(5, (0, 150), false), Epoch { number: 4, writer: 5, start: 150 });
         assert_eq!(epochs.0.len(), 3);

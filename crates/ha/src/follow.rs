@@ -1,4 +1,7 @@
-//! What a slave does: find its master, take over its log, say how much of it is here.
+//! The follower side of replication: finds the master or leader, appends its log, and acknowledges
+//! progress.
+//!
+//! A starting master uses the same code to recover a lost log tail from its slaves.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,16 +17,17 @@ use crate::epochs::Epochs;
 use crate::frame::{self, Frame, Hello, Refused, Welcome};
 use crate::node::{ANSWER_WAIT_MAX, Foreign, Ha, Table};
 
-/// The pause before a master is looked for again.
+/// The backoff before a slave looks for its master again.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The same for a leader that was just elected and is about to begin.
+/// The backoff before a follower reconnects. It is short because a newly elected leader is about to
+/// start.
 const PAUSE_FOR_LEADER: Duration = Duration::from_millis(10);
-/// The pause before a full disk, or one that does not keep up, is tried again.
+/// The backoff before an append is retried on a full or overloaded disk.
 const PAUSE_WHILE_BUSY: Duration = Duration::from_millis(100);
 /// How long a starting master waits for its slaves without receiving any missing log data.
 const TAKE_BACK_MAX: Duration = Duration::from_secs(5);
 
-/// The election round in which a follower replicates.
+/// The term in which a follower replicates, and its catch-up target.
 #[derive(Clone, Copy)]
 struct Following {
     round: u64,
@@ -31,7 +35,7 @@ struct Following {
     target: u64,
 }
 
-/// Why a slave does not follow, or not any more.
+/// The reason why replication from a master stopped or could not start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Trouble {
     #[error("the connection to the master ended: {0}")]
@@ -44,13 +48,14 @@ pub(crate) enum Trouble {
     Foreign(String),
     #[error("a table of the master is not taken over: {0}")]
     Table(String),
-    /// The broker starts anew and is another one then.
+    /// The role or the log has changed, and the broker must restart.
     #[error("the log begins anew")]
     Changed,
 }
 
 impl Ha {
-    /// Follows whoever leads, until the member ends or becomes something else.
+    /// Replicates from the current master or leader, reconnecting as needed, until shutdown or a
+    /// role change.
     pub(crate) async fn keep_following(self) {
         let Self(shared) = &self;
         loop {
@@ -80,7 +85,7 @@ impl Ha {
                 let Err(trouble) = ended else { return };
                 let trouble = trouble.to_string();
                 let mut known = self.master();
-                // Once, and not at each try.
+                // Log each error once, not on every retry.
                 if known.trouble.as_ref() != Some(&trouble) {
                     tracing::warn!(master, trouble, "not following; trying again");
                     known.trouble = Some(trouble);
@@ -95,7 +100,7 @@ impl Ha {
         }
     }
 
-    /// Follows a master, for as long as the members do not look for another one.
+    /// Replicates from `master`. In a replica group, returns when `term` ends.
     async fn follow_in(&self, round: u64, master: &str) -> Result<(), Trouble> {
         let Some(election) = &self.0.election else { return self.follow(master, None).await };
         match race(election.is_over(round), self.follow(master, Some(round))).await {
@@ -104,8 +109,11 @@ impl Ha {
         }
     }
 
-    /// The member that leads latest, among the configured master and all that were met. With `is_ours` false
-    /// only among these: what is said to a master of RocketMQ is a number of bytes that a slave holds.
+    /// Returns the address to replicate from: the elected leader, or else the master with the
+    /// newest epoch among the configured master and the known peers.
+    ///
+    /// If `is_ours` is false, the configured master is not probed. It may be a RocketMQ master,
+    /// which would interpret the probe as a replicated offset.
     async fn find_master(&self, is_ours: bool) -> Option<String> {
         if let Some(election) = &self.0.election {
             let leader = election.leader().1.filter(|(id, _)| *id != election.id());
@@ -142,7 +150,7 @@ impl Ha {
         }
     }
 
-    /// Says hello to the member at `address`.
+    /// Connects to `address` and performs the replication handshake.
     async fn greet_master(
         &self,
         address: &str,
@@ -161,7 +169,8 @@ impl Ha {
         }
     }
 
-    /// Follows a master; one that was elected in `round`, where the members elect it.
+    /// Replicates from `master` over one connection. In a replica group, `term` is the term in
+    /// which the master was elected.
     async fn follow(&self, master: &str, round: Option<u64>) -> Result<(), Trouble> {
         let Self(shared) = self;
         let hello = self.hello(false);
@@ -187,7 +196,8 @@ impl Ha {
                 memory.meet(peer);
             }
         });
-        // Before the first byte: a log without its epochs would be of unknown history.
+        // Persist the epochs before appending any data, because a log without its epochs has an
+        // unknown history.
         noted.await.map_err(|error| Trouble::Broken(io::Error::other(error)))?;
         {
             let mut known = self.master();
@@ -215,7 +225,8 @@ impl Ha {
         Ok(())
     }
 
-    /// Does what a master demands of a log that does not fit its own: cut it, or begin it elsewhere.
+    /// Handles a rejected handshake. If the logs are incompatible, schedules a truncation or a new
+    /// start offset for the next time the store opens.
     async fn begin_anew(&self, hello: &Hello, refused: Refused) -> Result<(), Trouble> {
         let store = &self.0.store;
         if let Some(at) = refused.begin_at {
@@ -228,7 +239,7 @@ impl Ha {
             return Err(Trouble::Refused(cause.into()));
         }
         self.check_writer(hello, &epochs)?;
-        // Not on the master's word alone.
+        // Compute the truncation point locally instead of trusting the master.
         let common =
             hello.epochs.common(hello.end, &epochs, end).filter(|common| *common < hello.end);
         let Some(common) = common else { return Err(Trouble::Refused(refused.cause)) };
@@ -243,7 +254,8 @@ impl Ha {
         Err(Trouble::Changed)
     }
 
-    /// Takes over what comes, until the connection ends or, with `to`, the log is that long.
+    /// Applies incoming frames until the connection ends. If `to` is set, also returns once the log
+    /// reaches `to` or the sender's log end.
     async fn take(
         &self,
         from: &mut (impl AsyncRead + Unpin),
@@ -280,7 +292,8 @@ impl Ha {
             };
             agreed.fetch_max(now_agreed, Ordering::AcqRel);
             store.agree(now_agreed);
-            // This task confirms, too: not only when nothing more has come.
+            // This task also sends the acknowledgements, so yield even while more data is
+            // available.
             give_way().await;
         }
         Ok(())
@@ -307,7 +320,8 @@ impl Ha {
         self.0.tables.take(table, text).await.map_err(Trouble::Table)
     }
 
-    /// Says how much is here whenever it is more, and that this slave lives.
+    /// Sends an acknowledgement whenever the log advances, and at least once per heartbeat
+    /// interval.
     async fn report(
         &self,
         to: &mut (impl AsyncWrite + Unpin),
@@ -316,19 +330,20 @@ impl Ha {
     ) -> io::Result<()> {
         let Self(shared) = self;
         let store = &shared.store;
-        // Whoever was told before may be another one.
+        // Resend the pending offset commits first, because the previous connection may have been to
+        // another master.
         let (mut again, mut is_complete) = (true, false);
         loop {
             let held = store.held().reached();
-            // Read behind the other: what is held is appended.
+            // Read `appended` after `held`, so that `held <= appended`.
             let appended = store.appended().reached();
             let agreed = agreed.load(Ordering::Acquire);
             store.agree(agreed);
             if let (Some(election), Some(Following { round, target })) =
                 (&shared.election, following)
             {
-                // Asked behind the lengths: whatever is confirmed here is in the log of which this member
-                // tells the next round.
+                // Check the term after reading the offsets. Everything acknowledged here is then
+                // included in the position that this member reports for the next term.
                 if election.leader().0 != round {
                     return Ok(());
                 }
@@ -353,8 +368,8 @@ impl Ha {
         }
     }
 
-    /// Fetches what slaves hold beyond the end of this master's log: it may have been acknowledged
-    /// before the power failed. Nobody may append meanwhile.
+    /// Fetches from the slaves any data beyond the end of this master's log, because it may have
+    /// been acknowledged before a power loss. The caller must prevent appends until this returns.
     pub(crate) async fn take_back(&self) {
         let Self(shared) = self;
         let peers = self.memory().peers.clone();
@@ -439,11 +454,13 @@ impl Ha {
     }
 }
 
-/// Returns the offset that a follower must reach, as a commit point, before it counts as complete.
+/// Returns the offset that the commit point and a follower's log must reach before the follower is
+/// complete.
 ///
-/// Every message that the follower confirmed before it lost data ends at or below the leader's log end.
-/// The start of the epoch is not enough: the first epoch starts at 0, also on a store that already
-/// contains messages. An older leader does not send its log end, so any non-zero commit point must do.
+/// Every message that the follower acknowledged before it lost data ends at or below the leader's
+/// log end. The start of the epoch is not enough, because the first epoch starts at 0 even on a
+/// store that already contains messages. An older leader does not send its log end, so any non-zero
+/// commit point is accepted.
 fn catch_up_target(welcome: &Welcome) -> u64 {
     let start = welcome.epochs.last().map_or(0, |epoch| epoch.start);
     welcome.end.unwrap_or(1).max(start)

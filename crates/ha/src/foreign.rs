@@ -1,15 +1,16 @@
-//! Following a master that is RocketMQ's, to move a cluster without a pause.
+//! Replication from a RocketMQ master, for migrating a cluster without downtime.
 //!
 //! ```text
-//! slave ── 8 bytes ──► master     where its log ends: first as a wish, then as what it holds
-//!       ◄─ 12 bytes ─             offset and length, then so many bytes of the log
+//! slave ── 8 bytes ──► master     the requested start offset, then the replicated offset
+//!       ◄─ 12 bytes ─             an offset and a length, followed by that many log bytes
 //! ```
 //!
-//! The master sends whatever its files hold, records cut anywhere. Whole ones are taken from that, as from
-//! any other master. It sends no tables: they are asked for as RocketMQ's own slaves do.
+//! The master sends raw file contents, so a record can be split anywhere. Complete records are
+//! reassembled and appended like those of any other master. The master does not push metadata
+//! tables, so they are polled, as RocketMQ's own slaves do.
 //!
-//! *Invariant:* only a master that was asked what it is gets here: to one of RocketMQ's anything that it
-//! reads is a number of bytes that a slave holds.
+//! *Invariant:* this module is used only after the master has been identified as RocketMQ. A
+//! RocketMQ master interprets any bytes that it receives as a slave's replicated offset.
 
 use std::io;
 use std::ops::Range;
@@ -23,20 +24,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 
 use crate::node::{ANSWER_WAIT_MAX, Ha};
 
-/// How often the master hears of this slave, at the least.
+/// The maximum interval between two offset reports to the master.
 const HEARTBEAT: Duration = Duration::from_secs(5);
-/// How often its tables are asked for.
+/// The interval at which the master's metadata tables are polled.
 const TABLES_INTERVAL: Duration = Duration::from_secs(10);
-/// The bytes of a blank's head, which fills the rest of a file.
+/// The header length of a blank record, which pads the rest of a segment.
 const BLANK_HEAD_LEN: usize = 8;
-/// No record is longer.
+/// The maximum length of a record.
 const RECORD_LEN_MAX: usize = 64 << 20;
 
 impl Ha {
-    /// Copies the log of a RocketMQ master until the connection ends; `range` is what it holds.
+    /// Replicates the log of a RocketMQ master until the connection ends. `range` is the master's
+    /// offset range.
     ///
     /// # Errors
-    /// What ended it, in words.
+    /// Returns a description of the failure that ended replication.
     pub(crate) async fn follow_foreign(
         &self,
         master: &str,
@@ -87,14 +89,15 @@ impl Ha {
         }
     }
 
-    /// Says how much is here, whenever it is more.
+    /// Reports the replicated offset to the master whenever it advances.
     async fn report_foreign(
         &self,
         to: &mut WriteHalf<runtime::Stream>,
         end: u64,
     ) -> io::Result<()> {
         let store = &self.0.store;
-        // To a master a wish for 0 is one for its last file only. From 1 on it sends all, but for one byte.
+        // RocketMQ treats offset 0 as a request for its last segment only. Offset 1 returns the
+        // whole log except the first byte.
         to.write_u64(end.max(1)).await?;
         loop {
             let held = store.held().reached();
@@ -116,10 +119,11 @@ impl Ha {
     ) -> Result<(), String> {
         let failed = |error: io::Error| format!("the connection to the master ended: {error}");
         let clock = &self.0.handles.clock;
-        // What has come and is no whole record yet; it begins at `at` in the log.
+        // Received bytes that do not form a complete record yet. They start at log offset `at`.
         let (mut held, mut at) = (BytesMut::new(), end);
         if end == 0 {
-            // The byte that cannot be asked for: the highest one of a length that is never so long.
+            // The first byte cannot be requested. It is the high byte of a record length, which is
+            // always 0.
             held.extend_from_slice(&[0]);
         }
         let segment_size = self.0.config.segment_size;
@@ -153,8 +157,8 @@ impl Ha {
     }
 }
 
-/// How many bytes at the start of `held`, which stand at `at`, are whole records, and how many behind them
-/// belong to a blank; `None` when there are none yet.
+/// Scans `buffered`, which starts at log offset `at`. Returns the length of the complete records
+/// and the length of the padding after them, or `None` if no record is complete yet.
 fn whole_records(
     held: &[u8],
     at: u64,
@@ -167,7 +171,7 @@ fn whole_records(
         let (len, magic) = (number(0) as usize, number(4));
         let left = (segment_size - (at + end as u64) % segment_size) as usize;
         if magic == BLANK && len == left {
-            // All of it, or it comes with the next bytes.
+            // Consume a blank record only once all of its padding has arrived.
             return Ok(match held.len() >= end + len {
                 true => Some((end + BLANK_HEAD_LEN, len - BLANK_HEAD_LEN)),
                 false if end > 0 => Some((end, 0)),
@@ -193,7 +197,7 @@ fn whole_records(
 mod tests {
     use super::*;
 
-    /// A record of `len` bytes, as far as its head goes.
+    /// Builds a record of `len` bytes in which only the length and the magic number are valid.
     fn record(len: u32, magic: u32) -> Vec<u8> {
         let mut bytes = vec![7; len as usize];
         bytes[..4].copy_from_slice(&len.to_be_bytes());
@@ -202,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_taken_whole_and_a_blank_with_all_that_it_fills() {
+    fn only_complete_records_and_complete_padding_are_consumed() {
         let stream = [record(100, 1), record(60, 1), record(96, BLANK), record(50, 1)].concat();
         let cut = |len: usize| whole_records(&stream[..len], 1024, 256).unwrap();
         assert_eq!(cut(99), None);

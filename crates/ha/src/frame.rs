@@ -1,4 +1,4 @@
-//! The frames between the members of one broker name.
+//! The wire format between the replicas of one broker name.
 //!
 //! ```text
 //!  0      1        5
@@ -7,7 +7,7 @@
 //!  └──────┴────────┴───────────┘
 //! ```
 //!
-//! What is said once a connection is JSON; what is said all the time is numbers.
+//! Handshake frames have JSON payloads. The frequent replication frames are binary.
 
 use std::io;
 
@@ -17,14 +17,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::epochs::{Epoch, Epochs};
 
-/// The version of everything here.
+/// The version of the replication protocol.
 pub(crate) const VERSION: u32 = 1;
-/// No frame is longer: one record, or a table.
+/// The maximum payload length. The largest frames carry one record or one metadata table.
 const LEN_MAX: u32 = 256 << 20;
-/// Room for this many bytes of a frame is made before they have come.
+/// The maximum number of bytes allocated for a payload before it has arrived.
 const RESERVED_MAX: u32 = 2 << 20;
 
-/// What a slave says first.
+/// The handshake that a slave sends to request replication.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Hello {
@@ -32,46 +32,49 @@ pub(crate) struct Hello {
     pub(crate) cluster: String,
     pub(crate) name: String,
     pub(crate) id: i64,
-    /// Where clients reach it.
+    /// The slave's address for clients.
     pub(crate) address: String,
-    /// Where it listens for other members.
+    /// The slave's address for other replicas.
     pub(crate) ha_address: String,
     pub(crate) first: u64,
     pub(crate) end: u64,
     pub(crate) segment_size: u64,
     pub(crate) epochs: Epochs,
-    /// It is a master that starts again, and takes back what it had and lost: a slave gives it, too.
+    /// True if the sender is a restarting master that is recovering its lost log tail. A slave
+    /// serves such a request.
     pub(crate) takes_back: bool,
 }
 
-/// That a slave may follow.
+/// The response that accepts a [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Welcome {
     pub(crate) epochs: Epochs,
-    /// Whether each message waits for a slave.
+    /// True if the master waits for a slave before it acknowledges a message.
     pub(crate) sync: bool,
-    /// Where clients reach the master.
+    /// The master's address for clients.
     pub(crate) address: String,
-    /// All members that were met.
+    /// The replication addresses of all replicas that the master knows.
     pub(crate) peers: Vec<String>,
     /// The end of the master's log when it accepted the slave. Older versions omit it.
     #[serde(default)]
     pub(crate) end: Option<u64>,
 }
 
-/// That it may not, or not yet.
+/// The response that rejects a [`Hello`], permanently or temporarily.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Refused {
     pub(crate) cause: String,
-    /// The master's epochs and end, by which the slave finds out, too, where its log must be cut.
+    /// The master's epochs and log end offset, from which the slave computes its own truncation
+    /// point.
     pub(crate) cut: Option<(Epochs, u64)>,
-    /// Where the log of an empty slave must begin.
+    /// The offset at which an empty slave's log must start.
     pub(crate) begin_at: Option<u64>,
 }
 
-/// Who somebody is: asked of every member by every other one.
+/// A replica's identity, role and epoch. Replicas exchange it to find the master and to detect a
+/// split brain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Who {
@@ -81,11 +84,11 @@ pub(crate) struct Who {
     pub(crate) leads: bool,
     pub(crate) epoch: Option<Epoch>,
     pub(crate) ha_address: String,
-    /// The broker id that became free when it was promoted.
+    /// The replica's configured broker id, which becomes free when it is promoted.
     pub(crate) free_id: i64,
 }
 
-/// Asks for a range that is damaged in the log of these epochs.
+/// A request for a range that is corrupt in the sender's log. `epochs` are the sender's epochs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fetch {
     pub(crate) from: u64,
@@ -93,7 +96,7 @@ pub(crate) struct Fetch {
     pub(crate) epochs: Epochs,
 }
 
-/// One frame.
+/// A frame of the replication protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     Hello(Hello),
@@ -101,36 +104,38 @@ pub(crate) enum Frame {
     Refused(Refused),
     Who(Who),
     Fetch(Fetch),
-    /// Whole records; `next` is where the log goes on, `agreed` what may be seen.
+    /// Complete records. `next` is the offset at which the log continues, and `agreed` is the
+    /// commit point.
     Data {
         from: u64,
         next: u64,
         agreed: u64,
         bytes: Bytes,
     },
-    /// A range that the master cannot read.
+    /// A corrupt range that the master cannot read.
     Damaged {
         from: u64,
         to: u64,
     },
-    /// What may be seen, and where the master's log ends.
+    /// The commit point and the master's log end offset.
     Beat {
         agreed: u64,
         end: u64,
     },
-    /// A table's text.
+    /// A serialized metadata table.
     Table {
         table: u8,
         text: Bytes,
     },
-    /// What a slave holds: appended, and as the flush mode says.
+    /// A slave's progress: its appended offset, and the offset that is durable according to its
+    /// flush mode.
     Ack {
         appended: u64,
         held: u64,
     },
-    /// Offsets that were committed at a slave.
+    /// Consumer offsets that were committed on a slave.
     Commits(Bytes),
-    /// About who leads.
+    /// A serialized election message.
     Letter(Bytes),
 }
 
@@ -152,7 +157,7 @@ impl Frame {
         }
     }
 
-    /// The payload, in a part that is made here and one that is there already.
+    /// Returns the payload as a newly encoded header and a body that is shared without copying.
     fn payload(&self) -> io::Result<(Vec<u8>, Bytes)> {
         let numbers = |numbers: &[u64]| numbers.iter().flat_map(|it| it.to_be_bytes()).collect();
         let none = Bytes::new();
@@ -222,11 +227,12 @@ pub(crate) async fn write(to: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> 
 pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
     let kind = from.read_u8().await?;
     let len = from.read_u32().await?;
-    // Before anything is taken for a length: who speaks another protocol is soon found out.
+    // Validate the header before using the length, to reject other protocols early.
     if !(1..=12).contains(&kind) || len > LEN_MAX {
         return Err(garbage("no frame of this protocol"));
     }
-    // Beyond that it grows with what comes, not with what is promised.
+    // Beyond `RESERVED_MAX`, the buffer grows with the bytes received, not with the declared
+    // length.
     let mut payload = Vec::with_capacity(len.min(RESERVED_MAX) as usize);
     let mut rest = from.take(u64::from(len));
     while payload.len() < len as usize {
@@ -249,7 +255,7 @@ fn garbage(cause: &'static str) -> io::Error {
 mod tests {
     use super::*;
 
-    /// Polls what never has to wait.
+    /// Polls a future that must be ready immediately.
     fn now<T>(future: impl Future<Output = T>) -> T {
         let mut future = std::pin::pin!(future);
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
@@ -277,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_read_back_and_no_part_of_one_does() {
+    fn frames_round_trip_and_truncated_frames_are_rejected() {
         for frame in frames() {
             let mut stream = Vec::new();
             now(write(&mut stream, &frame)).unwrap();
@@ -289,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_were_damaged_on_their_way_are_not_taken() {
+    fn records_corrupted_in_transit_are_rejected() {
         let mut stream = Vec::new();
         now(write(&mut stream, &frames()[1])).unwrap();
         let last = stream.len() - 1;
@@ -298,8 +304,8 @@ mod tests {
     }
 
     #[test]
-    fn other_protocols_are_no_frames() {
-        // What a slave of RocketMQ reports first, and what a browser asks.
+    fn other_protocols_are_rejected() {
+        // The first bytes from a RocketMQ slave and from a browser.
         for foreign in [&[0; 8][..], b"GET / HTTP/1.1\r\n\r\n"] {
             assert!(now(read(&mut &foreign[..])).is_err());
         }

@@ -1,18 +1,18 @@
-//! What a member works with.
+//! The runtime handles that replication uses.
 
 use runtime::{Clock, Disk, Net, Rng, Tasks};
 
-/// The runtime traits that a member needs.
+/// The runtime handles that a replica needs.
 #[derive(Clone)]
 pub struct Handles {
-    /// For the memory of who wrote what.
+    /// Stores the replica state and the election file.
     pub disk: Disk,
-    /// For heartbeats and silence.
+    /// Drives heartbeats and timeouts.
     pub clock: Clock,
-    /// To the other members.
+    /// Connects to the other replicas.
     pub net: Net,
-    /// For the names of writers.
+    /// Generates writer ids and randomizes election timeouts.
     pub rng: Rng,
-    /// One for each connection, and some more.
+    /// Runs one task per connection and the background tasks.
     pub tasks: Tasks,
 }

@@ -1,16 +1,20 @@
-//! A second copy of the CommitLog: who has how much, and who leads.
+//! CommitLog replication and leader election.
 //!
 //! ```text
-//! slave ── HELLO ──► master      what it holds, by epochs
-//!       ◄─ WELCOME ─             from where it goes on; or REFUSED, with the cause
-//!       ◄─ DATA, TABLE, BEAT ─   records as they stand in the log; topics, groups and offsets
-//!       ── ACK, COMMITS ──►      how much it holds; offsets that were committed there
+//! slave ── Hello ──► master           the slave's log range and epochs
+//!       ◄─ Welcome ─                  accepted; or Refused, with the reason
+//!       ◄─ Data, Table, Heartbeat ─   log records, metadata tables, the commit point
+//!       ── Ack, Commits ──►           replicated offsets; consumer offsets committed on the slave
 //! ```
 //!
-//! *Invariant:* a slave takes a byte only at the end of its own log, and only from a master whose log is
-//! the same up to there. What says so is the [`Epochs`] of both.
+//! The same protocol serves a master with static slaves and an elected leader with its followers.
+//! `leader.rs` and `follower.rs` implement the two sides, and `election/` elects the leader.
 //!
-//! This crate knows no request of a client and no topic: tables are texts, and come from the broker.
+//! *Invariant:* a slave appends only at the end of its own log, and only from a master whose log is
+//! identical up to that offset. Comparing the [`Epochs`] of both logs establishes this.
+//!
+//! This crate knows nothing about client requests or topics. The broker supplies its metadata
+//! tables as opaque bytes.
 
 mod election;
 mod epochs;

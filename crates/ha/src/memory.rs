@@ -1,7 +1,7 @@
-//! What a broker remembers about its copies: one small file, replaced whole.
+//! A broker's persistent replication state, in one small file that is replaced atomically.
 //!
-//! A broker that never had a copy has none. Without it a log with messages is of unknown history:
-//! nobody takes it for the same as another, however alike they are.
+//! A broker that was never replicated has no such file. Without the file, a non-empty log has an
+//! unknown history and is never assumed to match another log, even if the contents are alike.
 
 use std::io;
 
@@ -10,66 +10,66 @@ use serde::{Deserialize, Serialize};
 
 use crate::epochs::Epochs;
 
-/// Who a broker is among those of its name, once that is not what its configuration says.
+/// A role that overrides the configured one after a promotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Seat {
-    /// It was promoted.
+    /// This broker was promoted to master.
     Master,
-    /// Another one was: its address for slaves, and the broker id that became free.
+    /// Another broker was promoted, and this broker is its slave.
     Slave {
-        /// Where it listens for slaves.
+        /// The new master's replication address.
         master: String,
-        /// The id to register with.
+        /// The broker id to register with.
         id: i64,
     },
 }
 
-/// The content of the file.
+/// The contents of the replication state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Memory {
-    /// Which writer wrote which part of the log.
+    /// The epochs of the log.
     pub epochs: Epochs,
-    /// What the configuration's role has become.
+    /// The role that overrides the configured one, if any.
     pub seat: Option<Seat>,
-    /// Whether it was promoted and has not begun its epoch yet.
+    /// True if this broker was promoted and has not started its epoch yet.
     pub promoting: bool,
-    /// Whether the master waits for a slave with each message, as a slave was told.
+    /// True if this slave's master reported that it replicates synchronously.
     pub sync: bool,
-    /// Where other members listen for slaves, as far as they were met.
+    /// The replication addresses of all replicas seen so far.
     pub peers: Vec<String>,
 }
 
-/// The file cannot be used.
+/// A failure to load or save the [`ReplicaState`].
 #[derive(Debug, thiserror::Error)]
 pub enum MemoryError {
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error("{path}: {source}")]
     Disk {
-        /// The file.
+        /// The path of the file.
         path: String,
-        /// What the disk says.
+        /// The I/O error.
         source: io::Error,
     },
-    /// It is none of ours, or damaged.
+    /// The file is corrupt or has an unknown format.
     #[error(
         "{path} cannot be read ({cause}); restore it from a copy. Without it this log is of unknown \
          history: a slave has to begin with an empty store, and so have the slaves of a master"
     )]
     Damaged {
-        /// The file.
+        /// The path of the file.
         path: String,
-        /// What is wrong.
+        /// The parse error.
         cause: String,
     },
 }
 
 impl Memory {
-    /// What the file at `path` says; `None` when there is none.
+    /// Loads the state from `path`. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// [`MemoryError`].
+    /// Returns an error if the file cannot be read or parsed.
     pub async fn load(disk: &Disk, path: &str) -> Result<Option<Self>, MemoryError> {
         let text = match disk.read(path).await {
             Ok(text) => text,
@@ -82,10 +82,10 @@ impl Memory {
             .map_err(|error| MemoryError::Damaged { path: path.into(), cause: error.to_string() })
     }
 
-    /// Replaces the file; durable when it returns.
+    /// Replaces the file at `path`. The state is durable on return.
     ///
     /// # Errors
-    /// [`MemoryError`].
+    /// Returns an error if the file cannot be written.
     pub async fn save(&self, disk: &Disk, path: &str) -> Result<(), MemoryError> {
         let damaged = |error: serde_json::Error| MemoryError::Damaged {
             path: path.into(),
@@ -96,7 +96,7 @@ impl Memory {
         saved.map_err(|source| MemoryError::Disk { path: path.into(), source })
     }
 
-    /// Remembers where another member listens.
+    /// Records a peer's replication address. Returns true if the address is new.
     pub(crate) fn meet(&mut self, peer: &str) -> bool {
         let is_new = !peer.is_empty() && !self.peers.iter().any(|known| known == peer);
         if is_new {

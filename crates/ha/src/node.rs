@@ -1,4 +1,4 @@
-//! One member of a broker name: what it is, and the tasks that make it so.
+//! One replica: its configuration, its role, and its background tasks.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,25 +16,25 @@ use crate::handles::Handles;
 use crate::memory::{Memory, MemoryError, Seat};
 use crate::replicas::{Replicas, Status};
 
-/// For a connection to another member, and its first answer.
+/// The timeout for connecting to another replica and for the first frame.
 pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How often a master asks those that do not follow it whether somebody else leads.
+/// The interval at which a master probes its known peers for a newer master.
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A table of the broker that its slaves need.
+/// A broker metadata table that is replicated to slaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Table {
-    /// Before the first message of a topic.
+    /// Topic configurations. They are sent before the first message of a topic.
     Topics,
-    /// Before the first message of a group's retries.
+    /// Consumer group configurations. They are sent before a group's first retry message.
     Groups,
-    /// Behind the messages that the offsets are about.
+    /// Consumer offsets. They are sent after the messages that they refer to.
     Offsets,
-    /// How far delayed messages are delivered: behind those that were.
+    /// The delivery progress of delayed messages. It is sent after the delivered messages.
     Delays,
-    /// How often producers were asked about their half messages.
+    /// The number of transaction checks for each half message.
     Checks,
-    /// What was deleted with its topic: behind it.
+    /// Topic deletions. They are sent after the messages that they delete.
     Deletions,
 }
 
@@ -50,72 +50,76 @@ impl Table {
     ];
 }
 
-/// The broker's tables, as texts.
+/// Access to the broker's metadata tables in serialized form.
 pub trait Tables: Send + Sync {
-    /// Another number whenever the table is another one.
+    /// Returns a number that changes whenever `table` changes.
     fn version(&self, table: Table) -> u64;
-    /// The table of now.
+    /// Returns the current contents of `table`.
     fn text(&self, table: Table) -> Bytes;
-    /// Takes the master's over; durable when it returns, but for offsets.
+    /// Replaces `table` with the master's version. Every table except the offsets is durable on
+    /// return.
     fn take<'a>(&'a self, table: Table, text: Bytes) -> Boxed<'a, Result<(), String>>;
-    /// At a slave: the offsets that were committed here and the master was not told of; with `again`,
-    /// also those that it was told of and does not have yet.
+    /// On a slave, returns the locally committed offsets that have not been sent to the master. If
+    /// `again` is true, also returns offsets that were sent but that the master does not have yet.
     fn commits(&self, again: bool) -> Option<Bytes>;
-    /// At a master: offsets that were committed at a slave.
+    /// On a master, merges offsets that were committed on a slave.
     fn take_commits(&self, text: &Bytes);
-    /// At a slave: what the master is that the name servers know.
+    /// On a slave, determines whether the master registered with the name servers is a RocketMQ
+    /// broker.
     fn foreign_master(&self) -> Boxed<'_, Foreign>;
-    /// At a slave of RocketMQ: asks the master for its tables, and takes them over.
+    /// On a slave of a RocketMQ master, fetches and applies the master's tables.
     fn fetch(&self) -> Boxed<'_, Result<(), String>>;
 }
 
-/// What the master of a slave is.
+/// Whether a slave's master is a RocketMQ broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Foreign {
-    /// One that speaks this crate's protocol, as far as anybody can tell.
+    /// The master is assumed to speak this crate's protocol.
     No,
-    /// RocketMQ's, and what its log holds.
+    /// The master is a RocketMQ broker whose log covers this offset range.
     Yes(std::ops::Range<u64>),
-    /// It did not say.
+    /// The master could not be identified.
     Unknown,
 }
 
-/// What a member is told.
+/// The replication settings of one broker.
 #[derive(Clone, Debug)]
 pub struct HaConfig {
-    /// The cluster; members of another one are refused.
+    /// The cluster name. Replicas from another cluster are rejected.
     pub cluster: String,
-    /// The broker name; members of another one are refused.
+    /// The broker name. Replicas with another broker name are rejected.
     pub name: String,
-    /// The broker id it registers with.
+    /// The broker id that this broker registers with.
     pub id: i64,
     /// The configured broker id.
     pub configured_id: i64,
-    /// Whether it takes messages.
+    /// True if this broker is the master or leader, and accepts messages.
     pub leads: bool,
-    /// How many copies a message waits for, the master's own among them; `None`: for no other.
+    /// The number of replicas, including the master, that must have a message before it is
+    /// acknowledged. `None` means asynchronous replication.
     pub copies: Option<usize>,
-    /// Where clients reach it.
+    /// This broker's address for clients.
     pub address: String,
-    /// Where other members reach it.
+    /// This broker's address for other replicas.
     pub ha_address: String,
-    /// Where a slave finds its master first.
+    /// The master address that a slave tries first.
     pub master: Option<String>,
-    /// The length of the log's segments, which all members share.
+    /// The CommitLog segment size, which must be equal on all replicas.
     pub segment_size: u64,
-    /// The file of its [`Memory`].
+    /// The path of the [`ReplicaState`] file.
     pub path: String,
-    /// A slave that lacks more bytes does not count.
+    /// The maximum replication lag, in bytes, for a slave to be considered in sync.
     pub behind_max: u64,
-    /// By how many bytes a second a slave that connects may catch up; `None`: as fast as it can.
+    /// The maximum rate at which a connecting slave reduces its lag, in bytes per second. `None`
+    /// means unlimited.
     pub catch_up_rate: Option<u64>,
-    /// How often both sides say that they live.
+    /// The heartbeat interval in both directions.
     pub heartbeat: Duration,
-    /// After so long without a word a connection is given up.
+    /// A connection is closed after this long without a frame.
     pub silence_max: Duration,
 }
 
-/// A running member. Clones are the same one.
+/// A handle to a running replica. Clones share the same replica.
 #[derive(Clone)]
 pub struct Ha(pub(crate) Arc<Shared>);
 
@@ -125,37 +129,37 @@ pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) tables: Arc<dyn Tables>,
     pub(crate) replicas: Replicas,
-    /// Who decides which member leads, if the members do.
+    /// The election, if this broker belongs to a replica group.
     pub(crate) election: Option<Election>,
     memory: Mutex<Memory>,
-    /// How far the disk was when it was last seen to move, and when that was.
+    /// The durable offset when the disk last made progress, and the time of that observation.
     pace: Mutex<Option<(u64, Monotonic)>>,
-    /// One save at a time, in the order of the changes.
+    /// Serializes updates of the replica state file.
     saving: tokio::sync::Mutex<()>,
-    /// Of a slave: what it knows of its master.
+    /// On a slave, the state of the connection to its master.
     pub(crate) master: Mutex<Master>,
-    /// Raised when slaves may follow: the broker's tables are there.
+    /// Signaled once the broker's tables are loaded and slaves may connect.
     pub(crate) begun: Stop,
-    /// Raised when this member is something else from now on: the broker starts anew.
+    /// Signaled when the broker must restart, because its role or its log has changed.
     pub(crate) changed: Stop,
     pub(crate) ended: Stop,
     tasks: Mutex<Vec<Task>>,
 }
 
-/// What a slave knows of its master.
+/// A slave's view of its master.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Master {
-    /// Where it listens for slaves.
+    /// The master's replication address.
     pub(crate) address: Option<String>,
-    /// Where clients reach it, once this one has followed it.
+    /// The master's address for clients, known after the first successful handshake.
     pub(crate) for_clients: String,
     pub(crate) is_connected: bool,
-    /// Why it does not follow.
+    /// The reason why this slave is not replicating.
     pub(crate) trouble: Option<String>,
 }
 
 impl Ha {
-    /// A member on an open store, whose memory was loaded before. It does nothing yet.
+    /// Creates a replica from an open store and its loaded state. No task is started yet.
     pub fn new(
         handles: Handles,
         config: HaConfig,
@@ -189,14 +193,15 @@ impl Ha {
         }))
     }
 
-    /// Before anybody may append to a master that was copied: it takes back what its slaves have and it
-    /// has lost, and begins an epoch. False when it finds another one in its place: the broker must start
-    /// again, and is its slave then.
+    /// Prepares a master or leader to accept messages, and must be called before any append. A
+    /// replicated master recovers its lost log tail from its slaves and starts an epoch. Returns
+    /// false if another broker has taken over, in which case this broker must restart as its slave.
     ///
-    /// It listens by now, so that two that start at once hear of each other.
+    /// Call [`Ha::listen`] first, so that two masters that start at the same time detect each
+    /// other.
     ///
     /// # Errors
-    /// [`MemoryError`]: the epoch could not be noted.
+    /// Returns an error if the new epoch cannot be persisted.
     pub async fn take_the_lead(&self) -> Result<bool, MemoryError> {
         if let Some(election) = &self.0.election {
             return if self.0.config.leads { self.lead_round(election).await } else { Ok(true) };
@@ -212,7 +217,8 @@ impl Ha {
         Ok(true)
     }
 
-    /// Begins the epoch of the round for which this member was chosen; false when that is over.
+    /// Starts the epoch of the term for which this member was elected. Returns false if that term
+    /// has ended.
     async fn lead_round(&self, election: &Election) -> Result<bool, MemoryError> {
         let Some(round) = election.begin_to_lead().await else { return Ok(false) };
         let log = (self.0.store.min_offset().0, self.0.store.copied_to());
@@ -224,7 +230,8 @@ impl Ha {
         Ok(true)
     }
 
-    /// Begins to follow, or to count those that do. The broker's tables are there by now.
+    /// Starts the replication tasks for this broker's role. The broker's tables must already be
+    /// loaded.
     pub fn begin(&self) {
         self.0.begun.stop();
         if let Some(election) = &self.0.election {
@@ -246,7 +253,8 @@ impl Ha {
         self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).push(task);
     }
 
-    /// Does what the members decide: the broker starts again when this one is to lead, or leads no more.
+    /// Applies election results. Requests a broker restart when this member gains or loses
+    /// leadership.
     async fn keep_obeying(self, election: Election) {
         loop {
             let count = election.decisions();
@@ -278,7 +286,8 @@ impl Ha {
         }
     }
 
-    /// Why no message can be acknowledged at the moment, if so: a majority of the members is not there.
+    /// Returns a description of the unreachable members if this leader has no quorum and cannot
+    /// acknowledge messages.
     pub fn lacks_majority(&self) -> Option<String> {
         let election = self.0.election.as_ref().filter(|_| self.0.config.leads)?;
         if self.0.replicas.has_majority() {
@@ -292,19 +301,19 @@ impl Ha {
         Some(format!("a majority of this broker's members is missing: {}", members.join("; ")))
     }
 
-    /// Of a slave that follows: where clients reach its master.
+    /// Returns the master's address for clients, if this broker is a connected slave.
     pub fn master_for_clients(&self) -> Option<String> {
         let master = self.master();
         master.is_connected.then(|| master.for_clients.clone())
     }
 
-    /// Listens for other members.
+    /// Starts accepting connections from other replicas.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns an error if `address` cannot be bound.
     pub async fn listen(&self, address: &str) -> io::Result<()> {
         if self.0.election.is_some() {
-            // The election listens, and hands connections on.
+            // The election owns the listener and forwards replication connections.
             return Ok(());
         }
         let listener = self.0.handles.net.listen(address).await?;
@@ -312,28 +321,30 @@ impl Ha {
         Ok(())
     }
 
-    /// Whether enough copies hold what ends at `end`; always, where a message waits for no other.
+    /// Returns true if enough replicas have the log up to `end`. Always returns true for
+    /// asynchronous replication and in a replica group.
     pub fn hold(&self, end: u64) -> bool {
         self.0.replicas.hold(end)
     }
 
-    /// Returns when this member is something else from now on, and the broker must start anew.
+    /// Waits until the broker must restart because its role or its log has changed.
     pub async fn changed(&self) {
         self.0.changed.stopped().await;
     }
 
-    /// Where a name server says that the master listens for slaves, which counts where nothing else is
-    /// known.
+    /// Sets the master's replication address as reported by a name server, unless an address is
+    /// already known.
     pub fn hear_of_master(&self, address: &str) {
         if !address.is_empty() {
             self.master().address.get_or_insert_with(|| address.to_owned());
         }
     }
 
-    /// Makes a slave the master, durably; [`Ha::changed`] returns then.
+    /// Durably promotes this slave to master, which completes [`Ha::changed`]. In a replica group,
+    /// requests a leadership transfer to this member instead.
     ///
     /// # Errors
-    /// [`MemoryError`]: it stays a slave.
+    /// Returns an error if the new role cannot be persisted. The broker then remains a slave.
     pub async fn promote(&self) -> Result<(), MemoryError> {
         if let Some(election) = &self.0.election {
             election.wish(election.id());
@@ -344,12 +355,12 @@ impl Ha {
         Ok(())
     }
 
-    /// Where the members elect their leader: who decides, to ask for other members.
+    /// Returns the election, if this broker belongs to a replica group.
     pub fn election(&self) -> Option<&Election> {
         self.0.election.as_ref()
     }
 
-    /// The number of the last epoch of this log; 0 when it was never copied.
+    /// Returns the number of the log's last epoch, or 0 if the log was never replicated.
     pub fn epoch(&self) -> u64 {
         self.memory().epochs.last().map_or(0, |epoch| epoch.number)
     }
@@ -359,7 +370,7 @@ impl Ha {
         &self.0.config.ha_address
     }
 
-    /// What this member and those that follow it are.
+    /// Returns the replication status of this broker and its followers.
     pub fn status(&self) -> Status {
         let config = &self.0.config;
         let master = self.master().clone();
@@ -387,7 +398,7 @@ impl Ha {
         }
     }
 
-    /// Ends all tasks and connections.
+    /// Stops all tasks and closes all connections.
     pub async fn shutdown(&self) {
         if let Some(election) = &self.0.election {
             election.set_candidate(None);
@@ -408,7 +419,7 @@ impl Ha {
         self.0.master.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the memory; in force and durable when it returns.
+    /// Updates the replica state. The update is durable and visible on return.
     pub(crate) async fn change(&self, how: impl FnOnce(&mut Memory)) -> Result<(), MemoryError> {
         let _in_order = self.0.saving.lock().await;
         let mut next = self.memory().clone();
@@ -421,12 +432,13 @@ impl Ha {
         Ok(())
     }
 
-    /// Begins an epoch at the end of the log.
+    /// Starts an epoch at the end of the log.
     pub(crate) async fn begin_epoch(&self) -> Result<(), MemoryError> {
         let log = (self.0.store.min_offset().0, self.0.store.copied_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
         self.change(|memory| {
-            // Only once: later starts of a promoted master are ordinary ones.
+            // Only the first epoch after a promotion jumps ahead. Later startups use ordinary epoch
+            // numbers.
             let promoted = std::mem::take(&mut memory.promoting);
             let epoch = memory.epochs.begin(writer, log, promoted);
             tracing::info!(
@@ -438,7 +450,8 @@ impl Ha {
         .await
     }
 
-    /// Raises what is agreed as this copy grows, and as slaves fall silent.
+    /// Recomputes the commit point whenever the local log advances, and periodically to detect
+    /// unresponsive slaves.
     async fn keep_agreeing(self) {
         let Shared { store, handles, config, ended, .. } = &*self.0;
         loop {
@@ -452,7 +465,7 @@ impl Ha {
         }
     }
 
-    /// Looks for another master among those that were met.
+    /// Periodically probes the known peers, and steps down if one is a newer master.
     async fn keep_asking(self) {
         let Shared { handles, ended, .. } = &*self.0;
         loop {
@@ -472,12 +485,13 @@ impl Ha {
         }
     }
 
-    /// Who this member is.
+    /// Returns this replica's identity, role and epoch.
     pub(crate) fn who(&self) -> Who {
         let config = &self.0.config;
         let epoch = {
             let Memory { epochs, promoting, .. } = &*self.memory();
-            // Whoever it replaces must hear of it before it has begun.
+            // Advertise the upcoming epoch, so that the replaced master steps down before that
+            // epoch starts.
             if *promoting { Some(epochs.upcoming(self.0.store.copied_to())) } else { epochs.last() }
         };
         Who {
@@ -508,12 +522,12 @@ impl Ha {
         }
     }
 
-    /// Asks another member who it is.
+    /// Exchanges [`NodeInfo`] with the replica at `address`.
     pub(crate) async fn ask(&self, address: &str) -> io::Result<Who> {
         ask(&self.0.handles, address, self.who()).await
     }
 
-    /// Steps down if the other one leads, too, and leads later.
+    /// Steps down if `other` is also a master and has a newer epoch.
     pub(crate) async fn judge(&self, other: &Who) {
         let config = &self.0.config;
         if self.0.election.is_some() {
@@ -569,13 +583,13 @@ impl Candidate for Ha {
     }
 }
 
-/// The seat of a member whose configured id is `id`, below a master.
+/// Returns the slave role under `master` for a broker whose configured id is `id`.
 fn seat_below(master: &Who, id: i64) -> Seat {
     let id = if id > 0 { id } else { master.free_id.max(1) };
     Seat::Slave { master: master.ha_address.clone(), id }
 }
 
-/// Asks a member who it is, and says who asks.
+/// Sends this replica's [`NodeInfo`] to `address` and returns the peer's.
 pub(crate) async fn ask(handles: &Handles, address: &str, who: Who) -> io::Result<Who> {
     let mut stream = handles.net.connect(address, ANSWER_WAIT_MAX).await?;
     let asking = async {
@@ -589,7 +603,8 @@ pub(crate) async fn ask(handles: &Handles, address: &str, who: Who) -> io::Resul
     answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// Whether a master that starts finds another one that leads later: its seat below that one then.
+/// Probes the known peers of a starting master. If one is a master with a newer epoch, returns the
+/// slave role that this broker must take.
 pub async fn seat_at_start(
     handles: &Handles,
     (cluster, name, id): (&str, &str, i64),
@@ -615,7 +630,7 @@ pub async fn seat_at_start(
     None
 }
 
-/// Where the other end of a connection is.
+/// Returns the remote address of a connection.
 pub(crate) fn peer(stream: &Stream) -> String {
     stream.peer_addr().to_string()
 }

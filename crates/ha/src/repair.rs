@@ -1,4 +1,4 @@
-//! What is damaged in one member's log is fetched from another's.
+//! Repairs corrupt ranges of the CommitLog by fetching them from other replicas.
 
 use std::io;
 use std::ops::Range;
@@ -12,14 +12,15 @@ use store::Damage;
 use crate::frame::{self, Fetch, Frame};
 use crate::node::{ANSWER_WAIT_MAX, Ha};
 
-/// For one member's answer, which may have to come from its device.
+/// The timeout for fetching a range from one replica, which may have to read it from disk.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The first pause before quarantined ranges are asked for again, and the longest.
+/// The initial backoff between attempts to repair quarantined ranges. It doubles up to
+/// `BACKOFF_MAX`.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 impl Ha {
-    /// Answers the store's reports of damage until `work` ends.
+    /// Runs `work`, and repairs the corruption that the store reports until `work` completes.
     pub(crate) async fn repair_during(self, work: impl Future<Output = ()>) {
         let mut damages = self.0.store.damages();
         let repairing = async {
@@ -31,7 +32,7 @@ impl Ha {
         race(work, race(repairing, self.keep_restoring())).await;
     }
 
-    /// Asks for what is quarantined, at once and then ever more seldom.
+    /// Tries to repair quarantined ranges immediately, and then with exponential backoff.
     async fn keep_restoring(&self) {
         let mut pause = PAUSE_MIN;
         loop {
@@ -71,7 +72,7 @@ impl Ha {
         }
     }
 
-    /// Sends a range of the log, if the epochs say that both logs are the same there.
+    /// Sends the requested range of the log, if the epochs show that both logs are identical there.
     pub(crate) async fn send_range(&self, stream: &mut Stream, fetch: Fetch) -> io::Result<()> {
         let (Fetch { from, to, epochs }, end) = (fetch, self.0.store.copied_to());
         if self.memory().epochs.common(end, &epochs, to) != Some(to) {

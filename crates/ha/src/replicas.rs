@@ -1,4 +1,4 @@
-//! Who holds how much, and what that means for what is acknowledged.
+//! Tracks the progress of each follower and computes the commit point.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,69 +11,69 @@ use store::Store;
 
 use crate::election::{Election, Member};
 
-/// A slave counts from the moment on when so little was missing.
+/// A slave can be in sync only after its lag has once dropped to this many bytes.
 const NEAR_LEN: u64 = 1 << 20;
 
-/// What is known of one slave.
+/// The replication status of one slave.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Replica {
-    /// Its broker id.
+    /// The slave's broker id.
     pub id: i64,
-    /// Where clients reach it.
+    /// The slave's address for clients.
     pub address: String,
-    /// The end of what it has appended.
+    /// The offset up to which the slave has appended the log.
     pub appended: u64,
-    /// The end of what it holds as its flush mode says.
+    /// The offset up to which the slave's log is durable according to its flush mode.
     pub held: u64,
-    /// The bytes it lacks.
+    /// The replication lag in bytes.
     pub behind_bytes: u64,
-    /// For how long it has lacked some, in ms.
+    /// How long the slave has been lagging, in milliseconds.
     pub behind_ms: u64,
-    /// When it was heard last, in ms before now.
+    /// The time since the slave's last acknowledgement, in milliseconds.
     pub silent_ms: u64,
-    /// Whether a message waits for it.
+    /// True if the slave is in sync, so that synchronous replication waits for it.
     pub in_sync: bool,
 }
 
-/// What a member says of itself and of those that follow it.
+/// The replication status of a broker and its followers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
-    /// Its broker id.
+    /// The broker id.
     pub id: i64,
-    /// Where clients reach it.
+    /// The broker's address for clients.
     pub address: String,
-    /// Whether it takes messages.
+    /// True if the broker is the master or leader.
     pub leads: bool,
-    /// Whether a message waits for a slave.
+    /// True if the broker waits for a slave before it acknowledges a message.
     pub sync: bool,
-    /// The number of the newest epoch that its log reaches; 0 if the log was never replicated.
+    /// The number of the newest epoch that the log reaches, or 0 if the log was never replicated.
     pub epoch: u64,
-    /// Where that epoch begins; 0 from a broker that does not say.
+    /// The start offset of that epoch, or 0 if the broker does not report it.
     #[serde(default)]
     pub epoch_start: u64,
-    /// Where its log ends.
+    /// The log end offset.
     pub end: u64,
-    /// Of a slave: the address of its master for slaves, and whether it is connected to it.
+    /// On a slave, the master's replication address and whether the slave is connected.
     pub master: Option<(String, bool)>,
-    /// Why it does not follow, if so.
+    /// The reason why replication is not working, if any.
     pub trouble: Option<String>,
-    /// Of a master: those that follow it.
+    /// On a master, the connected slaves.
     pub replicas: Vec<Replica>,
-    /// Where the members elect their leader: the others.
+    /// In a replica group, the other members.
     #[serde(default)]
     pub members: Vec<Member>,
-    /// And this one's number among them, counted from 1.
+    /// In a replica group, this member's id, counted from 1.
     #[serde(default)]
     pub number: Option<u64>,
 }
 
 impl Status {
-    /// What a broker says of its copies, out of its answer to GET_BROKER_HA_STATUS.
+    /// Parses the status from the body of a GET_BROKER_HA_STATUS response.
     ///
     /// # Errors
-    /// The answer cannot be read, or it comes from RocketMQ, which says something else.
+    /// Returns an error if the body is malformed or comes from RocketMQ, which uses another format.
     pub fn read(body: &[u8]) -> Result<Self, String> {
         let body: serde_json::Value =
             serde_json::from_slice(body).map_err(|error| error.to_string())?;
@@ -88,37 +88,38 @@ struct Follower {
     appended: u64,
     held: u64,
     heard: Monotonic,
-    /// Since when it lacks something.
+    /// When the follower started to lag.
     behind_since: Option<Monotonic>,
     was_near: bool,
 }
 
-/// The slaves of a master.
+/// The followers of a master or leader.
 pub(crate) struct Replicas {
     store: Store,
     clock: Clock,
-    /// How many copies a message waits for, the master's own among them; `None`: for no other.
+    /// The number of replicas, including the master, that must have a message before it is
+    /// acknowledged. `None` means asynchronous replication.
     wanted: Option<usize>,
-    /// A slave that lacks more does not count.
+    /// The maximum lag, in bytes, of an in-sync slave.
     behind_max: u64,
-    /// Neither does one that was not heard for so long.
+    /// The maximum time since the last acknowledgement of an in-sync slave.
     silence_max: Duration,
     followers: Mutex<BTreeMap<u64, Follower>>,
-    /// The end of what enough slaves have said that they hold.
+    /// The highest offset that the required number of slaves have acknowledged.
     copied: AtomicU64,
-    /// Of an elected leader: who elects.
+    /// The election, if this broker is an elected leader.
     election: Option<Election>,
-    /// Its round, where its epoch begins, and since when; `None` until it leads.
+    /// The term that this member leads, or `None` until it starts to lead.
     lead: Mutex<Option<Lead>>,
 }
 
-/// What an elected leader leads.
+/// An elected leader's term, with the start offset and start time of its epoch.
 #[derive(Clone, Copy)]
 struct Lead {
     round: u64,
     start: u64,
     since: Monotonic,
-    /// Whether a majority holds all that was written before.
+    /// True once a quorum has replicated everything written before this term.
     is_settled: bool,
 }
 
@@ -147,8 +148,8 @@ impl Replicas {
         self.followers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// This member leads `round`; its epoch begins at `start`. Who followed it in an earlier round has to
-    /// come again: what it confirmed then says nothing of this one.
+    /// Records that this member leads `term`, whose epoch starts at `start`. All followers must
+    /// reconnect, because their acknowledgements from an earlier term do not apply to this term.
     pub(crate) fn lead(&self, round: u64, start: u64) {
         let since = self.clock.monotonic();
         self.followers().clear();
@@ -159,34 +160,36 @@ impl Replicas {
         self.lead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The round that this member leads, if it was elected.
+    /// Returns the term that this member leads, if it is an elected leader.
     pub(crate) fn leads(&self) -> Option<u64> {
         self.lead_now().map(|lead| lead.round)
     }
 
-    /// Whether a majority holds all that was written before that round.
+    /// Returns true if a quorum has replicated everything written before the leader's term.
     pub(crate) fn is_settled(&self) -> bool {
         self.lead_now().is_some_and(|lead| lead.is_settled)
     }
 
-    /// How many copies a message waits for, this one among them; `None`: for no other.
+    /// Returns the number of replicas, including this one, that must have a message before it is
+    /// acknowledged, or `None` for asynchronous replication.
     fn wanted(&self) -> Option<usize> {
         self.election.as_ref().map(Election::majority).or(self.wanted)
     }
 
-    /// Whether what this follower says counts.
+    /// Returns true if the follower's acknowledgements count towards the commit point.
     fn counts(&self, follower: &Follower) -> bool {
         let votes = |election: &Election| election.votes(follower.id as u64);
         self.election.as_ref().is_none_or(votes)
     }
 
-    /// Whether a round has begun that this member does not lead.
+    /// Returns true if a term has started that this member does not lead.
     pub(crate) fn is_deposed(&self) -> bool {
         let election = self.election.as_ref();
         election.is_some_and(|election| Some(election.leader().0) != self.leads())
     }
 
-    /// Whether enough members follow for messages to be acknowledged, or may soon: it leads only just.
+    /// Returns true if enough followers are connected to acknowledge messages, or if the term has
+    /// only just started.
     pub(crate) fn has_majority(&self) -> bool {
         let (Some(wanted), Some(lead)) = (self.wanted(), *self.lead_now()) else { return true };
         let now = self.clock.monotonic();
@@ -196,11 +199,11 @@ impl Replicas {
         there + 1 >= wanted || is_heard(lead.since)
     }
 
-    /// A slave was welcomed; it holds what is before `end`.
+    /// Registers an accepted slave whose log ends at `end`.
     pub(crate) fn join(&self, connection: u64, id: i64, address: &str, end: u64) {
         let heard = self.clock.monotonic();
         let mut followers = self.followers();
-        // The same one over an older connection, of which nobody has heard that it is gone.
+        // Drop any older connection of the same slave whose failure has not been detected yet.
         followers.retain(|_, follower| follower.address != address);
         followers.insert(
             connection,
@@ -208,7 +211,7 @@ impl Replicas {
                 id,
                 address: address.to_owned(),
                 appended: end,
-                // What is durable of it is not known yet.
+                // The durable offset is unknown until the first acknowledgement.
                 held: 0,
                 heard,
                 behind_since: Some(heard),
@@ -217,20 +220,21 @@ impl Replicas {
         );
     }
 
-    /// A slave is gone.
+    /// Removes a disconnected slave.
     pub(crate) fn leave(&self, connection: u64) {
         self.followers().remove(&connection);
         self.agree();
     }
 
-    /// A slave holds so much; false when it was replaced by a later connection.
+    /// Records a slave's acknowledgement. Returns false if the offsets are invalid or a newer
+    /// connection has replaced this one.
     pub(crate) fn ack(&self, connection: u64, (appended, held): (u64, u64)) -> bool {
         let end = self.store.appended().reached();
         {
             let mut followers = self.followers();
             let Some(follower) = followers.get_mut(&connection) else { return false };
             if appended > end || held > appended {
-                // It holds what nobody has: its word counts for nothing.
+                // The acknowledged offsets are impossible, so the slave cannot be trusted.
                 followers.remove(&connection);
                 return false;
             }
@@ -253,7 +257,7 @@ impl Replicas {
             && now.since(follower.heard) <= self.silence_max
     }
 
-    /// Raises what is agreed as far as the slaves' words and this copy allow.
+    /// Advances the commit point as far as the followers' acknowledgements and the local log allow.
     pub(crate) fn agree(&self) {
         let others = match self.wanted() {
             Some(wanted) if wanted > 1 || self.election.is_some() => wanted - 1,
@@ -270,15 +274,16 @@ impl Replicas {
         held.sort_unstable_by(|one, other| other.cmp(one));
         let copied = match others.checked_sub(1) {
             Some(last) => held.get(last).copied().unwrap_or(0),
-            // The only member that is left.
+            // This member is the only voter.
             None => self.store.held().reached(),
         };
-        // Before anything is agreed: who sees that also sees whether it is copied.
+        // Update the replicated offset first, so that a task that sees the new commit point also
+        // sees whether it is replicated.
         self.copied.fetch_max(copied, Ordering::AcqRel);
         if self.election.is_some() {
-            // What was written before this leader's epoch counts once a majority has reached that: another
-            // one with a newer epoch might win the next election without it. And nothing counts that was
-            // heard after a later round had begun.
+            // Records of earlier epochs are committed only once a quorum has reached this leader's
+            // epoch. Until then, a member with a newer epoch could win the next election without
+            // them. Acknowledgements that arrive after a later term has started are ignored.
             let lead = *self.lead_now();
             if lead.is_some_and(|lead| copied >= lead.start) && !self.is_deposed() {
                 if let Some(lead) = self.lead_now().as_mut() {
@@ -295,15 +300,15 @@ impl Replicas {
         self.store.agree(if in_sync < others { u64::MAX } else { copied });
     }
 
-    /// Whether enough other copies hold what ends at `end`. Always, when a message waits for none, and where
-    /// members elect: nothing is agreed there without them.
+    /// Returns true if enough slaves have the log up to `end`. Always returns true for asynchronous
+    /// replication, and in a replica group, where the commit point already implies a quorum.
     pub(crate) fn hold(&self, end: u64) -> bool {
         self.wanted.is_none()
             || self.election.is_some()
             || end <= self.copied.load(Ordering::Acquire)
     }
 
-    /// Those that follow.
+    /// Returns the status of each connected follower.
     pub(crate) fn list(&self) -> Vec<Replica> {
         let (now, end) = (self.clock.monotonic(), self.store.appended().reached());
         let ms = |since: Monotonic| now.since(since).as_millis() as u64;
@@ -327,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_status_of_a_broker_that_does_not_say_where_its_epoch_begins_is_understood() {
+    fn a_status_without_an_epoch_start_is_parsed() {
         let older = r#"{"id":0,"address":"10.0.0.1:10911","leads":true,"sync":true,"epoch":3,
             "end":4096,"master":null,"trouble":null,"replicas":[]}"#;
         let status: Status = serde_json::from_str(older).expect("it is a status");

@@ -1,4 +1,5 @@
-//! What a member answers to the others: who it is, and, to a slave, its log.
+//! The leader side of replication: accepts connections from other replicas, validates handshakes,
+//! and streams the log.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,25 +16,28 @@ use crate::epochs::Epochs;
 use crate::frame::{self, Frame, Hello, Refused, VERSION, Welcome};
 use crate::node::{ANSWER_WAIT_MAX, Ha, Table, peer};
 
-/// So many bytes may be on their way to a slave, of which it has not said that it holds them.
+/// The maximum number of unacknowledged bytes in flight to a slave.
 const WINDOW_LEN: u64 = 32 << 20;
-/// The most records in one frame, in bytes: the slave confirms one while the next is on its way.
+/// The maximum size of a batch of records. It is small enough that the slave acknowledges one batch
+/// while the next is in flight.
 const PART_LEN: u64 = 256 << 10;
-/// The same while a slave catches up under flow control: sends may wait for the thread that checks a frame.
+/// The maximum batch size while a slave's catch-up is throttled. It is smaller because sends may
+/// wait for the thread that checksums a frame.
 const PACED_PART_LEN: u64 = 32 << 10;
-/// So much time that such a slave has lost it may make up for at full speed.
+/// The maximum delay that a throttled slave may make up for at full speed.
 const CREDIT_MAX: Duration = Duration::from_millis(2);
-/// How often committed offsets are sent, at the most.
+/// The minimum interval between two transfers of the consumer offsets.
 const OFFSETS_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a slave that is not read from waits to hear what may be seen.
+/// How long the master waits for new records to carry an advanced commit point before it sends a
+/// heartbeat instead.
 const AGREED_DELAY: Duration = Duration::from_millis(5);
-/// The pause after a connection could not be taken.
+/// The backoff after a failure to accept a connection.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 static CONNECTIONS: AtomicU64 = AtomicU64::new(1);
 
 impl Ha {
-    /// Takes connections until the member ends.
+    /// Accepts connections until shutdown.
     pub(crate) async fn keep_serving(self, listener: Listener) {
         let Self(shared) = &self;
         loop {
@@ -53,7 +57,8 @@ impl Ha {
         }
     }
 
-    /// Serves a connection until either side ends; `first` is what was read from it already.
+    /// Serves a connection until it closes or this replica shuts down. `first` is a frame that was
+    /// already read from it.
     pub(crate) async fn serve_until_the_end(&self, first: Option<Frame>, stream: Stream) {
         let from = peer(&stream);
         let served = race(self.0.ended.stopped(), self.serve(first, stream)).await;
@@ -82,7 +87,8 @@ impl Ha {
                     self.feed(stream, &hello, epoch).await
                 }
                 Err(refused) => {
-                    // Whoever has followed an elected leader asks again until that one has begun.
+                    // Log at debug level in a replica group, because followers retry until the
+                    // elected leader has started.
                     match self.0.election {
                         Some(_) => tracing::debug!(slave = hello.address, refused.cause, "not yet"),
                         None => {
@@ -100,7 +106,7 @@ impl Ha {
         }
     }
 
-    /// Whether this slave may follow.
+    /// Validates a slave's handshake and returns the response.
     async fn greet(&self, hello: &Hello) -> io::Result<Result<Welcome, Refused>> {
         let config = &self.0.config;
         let refuse = |cause: String| Ok(Err(Refused { cause, cut: None, begin_at: None }));
@@ -178,7 +184,8 @@ impl Ha {
         Welcome { epochs, sync, address, peers, end: Some(self.0.store.copied_to()) }
     }
 
-    /// Sends the log to a slave for as long as it listens. `epoch` is the last one that it was told of.
+    /// Streams the log to a slave and processes its acknowledgements until the connection ends.
+    /// `epoch` is the last epoch that the slave received in the handshake.
     async fn feed(&self, stream: Stream, hello: &Hello, epoch: u64) -> io::Result<()> {
         let replicas = &self.0.replicas;
         let connection = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
@@ -217,8 +224,8 @@ impl Ha {
         ended
     }
 
-    /// Sends what stands in the log from `from` on, and the tables that belong to it. Returns with the
-    /// connection.
+    /// Sends the log from offset `from` onward, together with the metadata tables. Returns when the
+    /// connection fails.
     async fn send(
         &self,
         to: &mut (impl AsyncWrite + Unpin),
@@ -228,7 +235,8 @@ impl Ha {
         let Self(shared) = self;
         let (store, clock) = (&shared.store, &shared.handles.clock);
         let (mut at, mut told_agreed, mut told) = (from, None, [None; Table::ALL.len()]);
-        // Texts that follow the messages that they are about, each with the end of those.
+        // Tables that must be sent after the messages they refer to, each with the end offset of
+        // those messages.
         let mut later: Vec<(u64, Table, Bytes)> = Vec::new();
         let (mut later_at, mut beat_at) = (clock.monotonic(), clock.monotonic());
         let (mut began, lacked) =
@@ -237,18 +245,21 @@ impl Ha {
             let readable = store.readable().reached();
             let is_paced = shared.config.catch_up_rate.is_some() && at < from + lacked;
             let len = if is_paced { PACED_PART_LEN } else { PART_LEN };
-            // A slave that was sent a damaged record comes again, and asks for that one first.
+            // A slave that received a corrupt record reconnects and requests that record first, so
+            // the first batch is verified.
             let part = match at == from {
                 true => store.checked_part(at, len).await?,
                 false => store.part(at, len).await?,
             };
-            // Behind the read: a leader that is elected again writes on, in an epoch that the slave must hear of first.
+            // Check the term after the read. A re-elected leader writes in a new epoch, which the
+            // slave must learn before it receives the records.
             let is_over = |election: &Election| Epochs::of_round(election.leader().0) != epoch;
             if shared.election.as_ref().is_some_and(is_over) {
                 return Err(io::Error::other("another round has begun"));
             }
             let is_last = part.is_none();
-            // Behind the read: a topic is in force before its first message is stored.
+            // Check the tables after the read, because a topic is created before its first message
+            // is stored.
             for table in [Table::Topics, Table::Groups] {
                 let version = shared.tables.version(table);
                 if told[table as usize] != Some(version) {
@@ -288,12 +299,14 @@ impl Ha {
                 frame::write(to, &Frame::Table { table: table as u8, text }).await?;
             }
             if !is_last {
-                // The peer's silence ends the wait.
+                // The receive timeout ends this wait if the slave stops responding.
                 let _ = acked.wait(at.saturating_sub(WINDOW_LEN)).await;
-                // The slave's confirmations are read by this task, and sends wait for them.
+                // Yield, because this task also reads the slave's acknowledgements, and sends wait
+                // for them.
                 give_way().await;
                 if let Some(rate) = shared.config.catch_up_rate {
-                    // New messages do not count: it catches up under any load, and then waits for nothing.
+                    // New messages do not count against the rate limit, so the slave catches up
+                    // under any load and is not throttled afterwards.
                     let gained = lacked.saturating_sub(readable.saturating_sub(at));
                     let due =
                         began + Duration::from_millis(gained.saturating_mul(1_000) / rate.max(1));

@@ -1,4 +1,4 @@
-//! What brokers ask: register, unregister, is my table news (103, 104, 322).
+//! Handlers for broker requests: register, unregister and query the data version (103, 104, 322).
 
 use protocol::body::{DataVersion, RegisterBrokerBody, TopicConfigSerializeWrapper};
 use protocol::header::{
@@ -14,13 +14,14 @@ use crate::register::Registration;
 use crate::state::State;
 use crate::table::MASTER_ID;
 
-/// Brokers before 3.0.11 send the bare topic table.
+/// The first client version that sends a full registration body. Brokers before 3.0.11 send only
+/// the topic table.
 const VERSION_OF_REGISTER_BODY: i32 = 37;
 
-/// No broker has more followers whose names a route could need.
+/// The maximum number of write names for one broker name.
 const WRITE_NAMES_MAX: usize = 8;
 
-/// 103.
+/// Handles REGISTER_BROKER (103).
 pub(crate) fn register(
     state: &State,
     connection: &Connection,
@@ -56,8 +57,8 @@ pub(crate) fn register(
         state.table().note_silent(&header.broker_name, ids.collect());
     }
     if connection.is_closed() {
-        // It ended while we registered it, and the service may have been told before: take it back,
-        // or the broker stays until it expires.
+        // The connection closed during the registration, and its close handler may already have
+        // run. Undo the registration, or the broker would stay in the table until it expires.
         state.table().connection_lost(connection.id());
         state.registrants().remove(&connection.id());
     }
@@ -104,7 +105,7 @@ fn topics_of(
     Ok(body.topic_config_serialize_wrapper)
 }
 
-/// 104.
+/// Handles UNREGISTER_BROKER (104).
 pub(crate) fn unregister(
     state: &State,
     request: &RemotingCommand,
@@ -114,7 +115,7 @@ pub(crate) fn unregister(
     Ok(RemotingCommand::response_to(request, ResponseCode::SUCCESS))
 }
 
-/// 322.
+/// Handles QUERY_DATA_VERSION (322).
 pub(crate) fn query_data_version(
     state: &State,
     request: &RemotingCommand,

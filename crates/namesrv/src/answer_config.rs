@@ -1,28 +1,28 @@
-//! The name server's own settings over the wire (318, 319).
+//! Handlers that read and update the name server's own settings (318, 319).
 //!
-//! A changed one stands among the keys of the key-value configuration, in a namespace of its own: so
-//! it is durable before it counts, and holds after a restart.
+//! A changed setting is stored in its own namespace of the key-value configuration. It is therefore
+//! durable before it takes effect, and survives a restart.
 
 use protocol::{RemotingCommand, ResponseCode};
 
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Where changed settings stand.
+/// The key-value namespace that stores changed settings.
 const NAMESPACE: &str = "NAMESRV_SETTINGS";
-/// The one setting that may change while the name server runs.
+/// The only setting that can be changed at runtime.
 const ORDER_MESSAGE_ENABLE: &str = "orderMessageEnable";
-/// What RocketMQ lets nobody change over the wire.
+/// The settings that RocketMQ forbids changing remotely.
 const CLOSED: [&str; 3] = ["configBlackList", "configStorePath", "kvConfigPath"];
 
-/// Whether a route says which queues an ordered topic has.
+/// Returns true if routes include the queue configuration of ordered topics.
 pub(crate) fn order_message_enable(state: &State) -> bool {
     let kv = state.kv.current();
     let changed = kv.get(NAMESPACE, ORDER_MESSAGE_ENABLE);
     changed.map_or(state.order_message_enable, |value| value == "true")
 }
 
-/// 319.
+/// Handles GET_NAMESRV_CONFIG (319).
 pub(crate) fn get(state: &State, request: &RemotingCommand) -> RemotingCommand {
     let order = order_message_enable(state).to_string();
     let others = state.properties.iter().filter(|(name, _)| name != ORDER_MESSAGE_ENABLE);
@@ -31,7 +31,7 @@ pub(crate) fn get(state: &State, request: &RemotingCommand) -> RemotingCommand {
     RemotingCommand::response_to(request, ResponseCode::SUCCESS).with_body(text.into_bytes())
 }
 
-/// 318. Changes all settings of the request, or none.
+/// Handles UPDATE_NAMESRV_CONFIG (318). Applies all settings in the request, or none.
 pub(crate) async fn update(
     state: &State,
     request: &RemotingCommand,

@@ -1,4 +1,4 @@
-//! The key-value configuration over the wire (100, 101, 102, 219).
+//! Handlers for the key-value configuration (100, 101, 102, 219).
 
 use std::io;
 
@@ -20,7 +20,7 @@ fn disk_refusal(error: io::Error) -> Refusal {
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 
-/// 100.
+/// Handles PUT_KV_CONFIG (100).
 pub(crate) async fn put(
     state: &State,
     request: &RemotingCommand,
@@ -30,7 +30,7 @@ pub(crate) async fn put(
     Ok(success(request))
 }
 
-/// 102. A key that is not there is deleted as well.
+/// Handles DELETE_KV_CONFIG (102). Deleting a missing key succeeds.
 pub(crate) async fn delete(
     state: &State,
     request: &RemotingCommand,
@@ -42,7 +42,7 @@ pub(crate) async fn delete(
     Ok(success(request))
 }
 
-/// 101.
+/// Handles GET_KV_CONFIG (101).
 pub(crate) fn get(state: &State, request: &RemotingCommand) -> Result<RemotingCommand, Refusal> {
     let GetKvConfigRequestHeader { namespace, key } = request.header()?;
     let kv = state.kv.current();
@@ -53,7 +53,7 @@ pub(crate) fn get(state: &State, request: &RemotingCommand) -> Result<RemotingCo
     Ok(success(request).with_header(&GetKvConfigResponseHeader { value: Some(value.to_owned()) }))
 }
 
-/// 219.
+/// Handles GET_KVLIST_BY_NAMESPACE (219).
 pub(crate) fn list(state: &State, request: &RemotingCommand) -> Result<RemotingCommand, Refusal> {
     let GetKvListByNamespaceRequestHeader { namespace } = request.header()?;
     let Some(table) = state.kv.current().namespace(&namespace) else {

@@ -1,5 +1,5 @@
-//! What clients and tools ask and change of routes (105, 106, 205, 206, 216, 224, 304, 311–313,
-//! 327).
+//! Handlers that query and modify routes for clients and admin tools (105, 106, 205, 206, 216, 224,
+//! 304, 311–313, 327).
 
 use protocol::body::TopicList;
 use protocol::header::{
@@ -19,7 +19,8 @@ fn success(request: &RemotingCommand) -> RemotingCommand {
     RemotingCommand::response_to(request, ResponseCode::SUCCESS)
 }
 
-/// 105. Map keys are always quoted: every client reads that, and those from 4.9.4 on need it.
+/// Handles GET_ROUTEINFO_BY_TOPIC (105). JSON map keys are always quoted, which every client
+/// accepts and clients from 4.9.4 onward require.
 pub(crate) fn route(state: &State, request: &RemotingCommand) -> Result<RemotingCommand, Refusal> {
     let header: GetRouteInfoRequestHeader = request.header()?;
     let topic = header.topic;
@@ -29,7 +30,7 @@ pub(crate) fn route(state: &State, request: &RemotingCommand) -> Result<Remoting
     });
     let order_conf = order_conf.flatten();
     let route = match order_conf {
-        // It names the queues that there are.
+        // The order configuration lists the real queues, so no write names are added.
         Some(_) => state.table().route(&topic),
         None => state.table().route_for_clients(&topic),
     };
@@ -44,22 +45,22 @@ pub(crate) fn route(state: &State, request: &RemotingCommand) -> Result<Remoting
     Ok(success(request).with_body(route.encode()))
 }
 
-/// 106.
+/// Handles GET_BROKER_CLUSTER_INFO (106).
 pub(crate) fn clusters(state: &State, request: &RemotingCommand) -> RemotingCommand {
     success(request).with_body(state.table().clusters().encode())
 }
 
-/// 206.
+/// Handles GET_ALL_TOPIC_LIST_FROM_NAMESERVER (206).
 pub(crate) fn topics(state: &State, request: &RemotingCommand) -> RemotingCommand {
     listed(request, &state.table().topics())
 }
 
-/// 304.
+/// Handles GET_SYSTEM_TOPIC_LIST_FROM_NS (304).
 pub(crate) fn system_topics(state: &State, request: &RemotingCommand) -> RemotingCommand {
     listed(request, &state.table().system_topics())
 }
 
-/// 224.
+/// Handles GET_TOPICS_BY_CLUSTER (224).
 pub(crate) fn topics_by_cluster(
     state: &State,
     request: &RemotingCommand,
@@ -68,7 +69,7 @@ pub(crate) fn topics_by_cluster(
     Ok(listed(request, &state.table().topics_of_cluster(&header.cluster)))
 }
 
-/// 311, 312, 313.
+/// Handles the three requests that list unit topics (311, 312, 313).
 pub(crate) fn topics_of_units(
     state: &State,
     request: &RemotingCommand,
@@ -77,7 +78,7 @@ pub(crate) fn topics_of_units(
     listed(request, &state.table().topics_of_units(units))
 }
 
-/// 205.
+/// Handles WIPE_WRITE_PERM_OF_BROKER (205).
 pub(crate) fn wipe_write_permission(
     state: &State,
     request: &RemotingCommand,
@@ -88,7 +89,7 @@ pub(crate) fn wipe_write_permission(
     Ok(success(request).with_header(&WipeWritePermResponseHeader { wipe_topic_count }))
 }
 
-/// 327.
+/// Handles ADD_WRITE_PERM_OF_BROKER (327).
 pub(crate) fn add_write_permission(
     state: &State,
     request: &RemotingCommand,
@@ -98,7 +99,7 @@ pub(crate) fn add_write_permission(
     Ok(success(request).with_header(&AddWritePermResponseHeader { add_topic_count }))
 }
 
-/// 216.
+/// Handles DELETE_TOPIC_IN_NAMESRV (216).
 pub(crate) fn delete_topic(
     state: &State,
     request: &RemotingCommand,

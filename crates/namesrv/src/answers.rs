@@ -1,4 +1,4 @@
-//! Which request is answered where.
+//! Dispatches each request to its handler.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     answer_broker as broker, answer_config as config, answer_kv as kv, answer_route as route,
 };
 
-/// The service of a name server.
+/// The name server's remoting service.
 pub(crate) struct Answers(pub(crate) Arc<State>);
 
 impl Service for Answers {

@@ -1,26 +1,28 @@
-//! What an administrator changes in the route table: permissions and topics.
+//! Administrative changes to the route table: write permissions and topic deletion.
 //!
-//! Both last until the broker says otherwise: a registration with a new data version overwrites a
-//! permission, and the next registration brings a topic back that the broker still has.
+//! The broker can override both. A registration with a new data version overwrites the permissions,
+//! and the next registration restores a deleted topic that the broker still has.
 
 use crate::table::RouteTable;
 
-/// The permission bit of reads.
+/// The read permission bit.
 const READ: u32 = 4;
-/// The permission bit of writes.
+/// The write permission bit.
 const WRITE: u32 = 2;
 
-/// What to do with the write permission of a broker.
+/// A change to a broker's write permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WritePermission {
-    /// Take it away: producers turn to other brokers, consumers finish here.
+    /// Revokes the write permission. Producers move to other brokers while consumers drain this
+    /// broker.
     Wipe,
-    /// Give it back. As upstream, this sets read and write and clears all else.
+    /// Restores the write permission. As in RocketMQ, this sets read and write and clears all other
+    /// bits.
     Add,
 }
 
 impl RouteTable {
-    /// Changes the write permission of every topic on a broker; how many topics that were.
+    /// Changes the write permission of every topic on a broker. Returns the number of topics.
     pub fn change_write_permission(&mut self, broker_name: &str, change: WritePermission) -> i32 {
         let mut touched = 0;
         for queues in self.topics.values_mut().filter_map(|brokers| brokers.get_mut(broker_name)) {
@@ -33,7 +35,7 @@ impl RouteTable {
         touched
     }
 
-    /// Forgets a topic: everywhere, or only on the brokers of one cluster.
+    /// Removes a topic from all brokers, or only from the brokers of `cluster`.
     pub fn delete_topic(&mut self, topic: &str, cluster: Option<&str>) {
         let Some(served_by) = self.topics.get_mut(topic) else { return };
         let brokers = &self.brokers;

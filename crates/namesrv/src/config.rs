@@ -1,4 +1,4 @@
-//! What a name server can be told, with RocketMQ's defaults.
+//! The name server's configuration, with RocketMQ's defaults.
 
 use std::time::Duration;
 
@@ -7,25 +7,25 @@ use remoting::ServerConfig;
 /// Configuration of a name server.
 #[derive(Clone, Debug)]
 pub struct NamesrvConfig {
-    /// Where it listens, `HOST:PORT`; port 0 takes a free one. `0.0.0.0:9876`.
+    /// The listen address as `HOST:PORT`. Port 0 picks a free port. Default: `0.0.0.0:9876`.
     pub listen: String,
-    /// A broker that says nothing for longer than this is dead, though its connection stands.
-    /// 120 s: brokers register every 30 s.
+    /// A broker expires after this long without a registration, even if its connection is still
+    /// open. Default: 120 s; brokers register every 30 s.
     pub broker_silence_max: Duration,
-    /// How late after that a dead broker may still be in the table. 10 s.
+    /// The maximum delay between a broker's expiry and its removal from the table. Default: 10 s.
     pub scan_interval: Duration,
-    /// Where the key-value configuration is kept, relative to the node's root.
+    /// The path of the key-value configuration file, relative to the node's root.
     pub kv_config_path: String,
-    /// Whether a route carries the topic's entry of [`ORDER_TOPIC_CONFIG`]. No.
+    /// Whether a route includes the topic's entry in [`ORDER_TOPIC_CONFIG`]. Default: false.
     pub order_message_enable: bool,
-    /// Every setting by RocketMQ's name, for tools that ask.
+    /// All settings under their RocketMQ names, as reported to admin tools.
     pub properties: Vec<(String, String)>,
-    /// Bounds of its connections.
+    /// The connection limits.
     pub server: ServerConfig,
 }
 
-/// The namespace that says which queues an ordered topic has, by topic; every registering broker
-/// is told all of it.
+/// The key-value namespace that maps each ordered topic to its queues. Every broker receives the
+/// whole namespace when it registers.
 pub const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
 
 impl Default for NamesrvConfig {

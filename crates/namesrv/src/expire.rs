@@ -1,4 +1,5 @@
-//! How brokers fall out of the route table: by silence, or with their connection (internals.md §12.3).
+//! Removes brokers from the route table when they expire or their connection closes (internals.md
+//! §12.3).
 
 use std::time::Duration;
 
@@ -6,17 +7,18 @@ use runtime::Monotonic;
 
 use crate::table::RouteTable;
 
-/// A broker that was silent for too long.
+/// A broker whose registration has expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expired {
-    /// Its address.
+    /// The broker's address.
     pub broker_addr: String,
-    /// The connection it registered over, which may be half dead.
+    /// The id of the connection on which the broker registered. The connection may be half-open.
     pub connection: u64,
 }
 
 impl RouteTable {
-    /// The brokers that were silent for longer than `silence_max`, by address.
+    /// Returns the brokers that have not been seen for longer than `silence_max`, ordered by
+    /// address.
     pub fn expired(&self, now: Monotonic, silence_max: Duration) -> Vec<Expired> {
         let silent = self.live.iter().filter(|(_, live)| now.since(live.heard_at) > silence_max);
         silent
@@ -27,19 +29,21 @@ impl RouteTable {
             .collect()
     }
 
-    /// When a broker was heard longest ago: the first that can expire. `None` without brokers.
+    /// Returns the oldest last-seen time of any broker, which determines the next possible expiry.
+    /// Returns `None` if there are no brokers.
     pub fn heard_first(&self) -> Option<Monotonic> {
         self.live.values().map(|live| live.heard_at).min()
     }
 
-    /// Takes out who [`expired`](Self::expired).
+    /// Removes the brokers returned by [`expired`](Self::expired).
     pub fn remove_expired(&mut self, expired: &[Expired]) {
         for gone in expired {
             self.remove_address(&gone.broker_addr);
         }
     }
 
-    /// A connection ended: who registered over it (and over none since) is gone. Their addresses.
+    /// Removes the brokers whose latest registration arrived on the closed connection, and returns
+    /// their addresses.
     pub fn connection_lost(&mut self, connection: u64) -> Vec<String> {
         let lost = self.live.iter().filter(|(_, live)| live.connection == connection);
         let lost: Vec<String> = lost.map(|(address, _)| address.clone()).collect();

@@ -1,4 +1,5 @@
-//! Keys and values by namespace: the one thing a name server keeps on disk.
+//! The key-value configuration, grouped by namespace. It is the name server's only persistent
+//! state.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,13 @@ pub struct KvConfig {
     namespaces: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// A `kvConfig.json` that is none.
+/// The contents of `kvConfig.json` are invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("it must be {{\"configTable\":{{namespace:{{key:value}}}}}}, but {0}")]
 pub struct KvConfigError(String);
 
 impl KvConfig {
-    /// The value of a key.
+    /// Returns the value of a key.
     pub fn get(&self, namespace: &str, key: &str) -> Option<&str> {
         self.namespaces.get(namespace)?.get(key).map(String::as_str)
     }
@@ -26,19 +27,19 @@ impl KvConfig {
         self.namespaces.entry(namespace).or_default().insert(key, value);
     }
 
-    /// Drops a key; a namespace stays, even empty.
+    /// Deletes a key. The namespace remains even if it becomes empty.
     pub fn delete(&mut self, namespace: &str, key: &str) {
         if let Some(keys) = self.namespaces.get_mut(namespace) {
             keys.remove(key);
         }
     }
 
-    /// All keys of a namespace.
+    /// Returns all keys and values of a namespace.
     pub fn namespace(&self, namespace: &str) -> Option<KvTable> {
         self.namespaces.get(namespace).map(|keys| KvTable { table: keys.clone() })
     }
 
-    /// The file's bytes.
+    /// Serializes the configuration in the format of `kvConfig.json`.
     pub fn encode(&self) -> Vec<u8> {
         let document = serde_json::json!({ "configTable": self.namespaces });
         let mut bytes = document.to_string().into_bytes();
@@ -46,10 +47,10 @@ impl KvConfig {
         bytes
     }
 
-    /// Reads the file's bytes.
+    /// Parses the contents of `kvConfig.json`.
     ///
     /// # Errors
-    /// They are no JSON, or other JSON.
+    /// Returns an error if the bytes are not JSON of the expected shape.
     pub fn decode(bytes: &[u8]) -> Result<Self, KvConfigError> {
         let document: BTreeMap<String, BTreeMap<String, BTreeMap<String, String>>> =
             serde_json::from_slice(bytes).map_err(|error| KvConfigError(error.to_string()))?;
@@ -65,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_put_is_there_until_deleted_and_survives_the_file() {
+    fn keys_survive_a_round_trip_and_can_be_deleted() {
         let mut kv = KvConfig::default();
         kv.put("ORDER_TOPIC_CONFIG".into(), "TopicB".into(), "broker-a:4".into());
         kv.put("ns1".into(), "kk".into(), "vv".into());
@@ -79,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_refused() {
+    fn malformed_files_are_rejected() {
         for bytes in [&b""[..], b"{}", b"[1]", br#"{"configTable":{"a":1}}"#] {
             assert!(KvConfig::decode(bytes).is_err());
         }

@@ -1,4 +1,4 @@
-//! The key-value configuration in memory and on disk: the disk first.
+//! Persists the key-value configuration. Changes reach the disk before they become visible.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,38 +7,38 @@ use runtime::Disk;
 
 use crate::kv_config::{KvConfig, KvConfigError};
 
-/// Why the file could not be read.
+/// A failure to load the key-value configuration file.
 #[derive(Debug, thiserror::Error)]
 pub enum KvLoadError {
-    /// The disk said no.
+    /// The file cannot be read.
     #[error("cannot read {path}: {source}")]
     Read {
-        /// The file.
+        /// The path of the file.
         path: String,
-        /// What the disk said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// Its content is something else.
+    /// The file's contents are invalid.
     #[error("{path} is damaged: {source}; repair it, or remove it to start without keys")]
     Content {
-        /// The file.
+        /// The path of the file.
         path: String,
-        /// What is wrong with it.
+        /// The parse error.
         source: KvConfigError,
     },
 }
 
-/// The keys, and the file that they are kept in.
+/// The key-value configuration and its backing file.
 pub(crate) struct KvStore {
     disk: Disk,
     path: String,
     current: Mutex<Arc<KvConfig>>,
-    /// Held by the one who writes the file.
+    /// Serializes writes to the file.
     writing: tokio::sync::Mutex<()>,
 }
 
 impl KvStore {
-    /// Reads the file, or starts without keys when there is none.
+    /// Loads the file, or starts empty if it does not exist.
     pub(crate) async fn open(disk: Disk, path: &str) -> Result<Self, KvLoadError> {
         let path = path.to_owned();
         let current = match disk.read(&path).await {
@@ -53,13 +53,14 @@ impl KvStore {
         Ok(Self { disk, path, current, writing })
     }
 
-    /// The keys as they are now.
+    /// Returns a snapshot of the current configuration.
     pub(crate) fn current(&self) -> Arc<KvConfig> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Changes the keys: on disk first, then for readers, so that nobody reads what a crash takes
-    /// back. When the disk fails nothing has changed here, and the file holds either of the two.
+    /// Applies `change` on disk first and then in memory, so that readers never see a value that a
+    /// crash could undo. If the write fails, memory is unchanged and the file contains either the
+    /// old or the new version.
     pub(crate) async fn change(&self, change: impl FnOnce(&mut KvConfig)) -> io::Result<()> {
         let _writing = self.writing.lock().await;
         let mut next = KvConfig::clone(&self.current());

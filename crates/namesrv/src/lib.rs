@@ -1,11 +1,11 @@
-//! Who serves which topic.
+//! The name server, which tracks which brokers serve each topic.
 //!
-//! Brokers register over a connection and are in the table while that stands and they are heard;
-//! clients ask for routes. Name servers know nothing of each other, and hold nothing that brokers
-//! would not tell them again within 30 s, except the key-value configuration, which is a file.
+//! A broker stays in the route table while its connection is open and it keeps registering. Clients
+//! query the table for routes. Name servers are independent of each other. Brokers resend all state
+//! within 30 s, except for the key-value configuration, which is stored in a file.
 //!
-//! *Invariant:* the route table knows neither the clock nor the net: `now` and connections are
-//! arguments. No answer waits for another server.
+//! *Invariant:* the route table uses neither the clock nor the network; the time and connection ids
+//! are arguments. No response waits for another server.
 
 mod answer_broker;
 mod answer_config;

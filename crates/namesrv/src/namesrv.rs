@@ -1,4 +1,4 @@
-//! A name server, running.
+//! Name server startup, shutdown and broker expiry.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,33 +13,34 @@ use crate::config::NamesrvConfig;
 use crate::kv_store::{KvLoadError, KvStore};
 use crate::state::State;
 
-/// Why a name server did not start.
+/// The reason why a name server failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The key-value configuration.
+    /// The key-value configuration cannot be loaded.
     #[error("the key-value configuration cannot be loaded: {0}")]
     KvConfig(#[from] KvLoadError),
-    /// The listener.
+    /// The listen address cannot be bound.
     #[error("cannot listen on {address}: {source}; is another process using the port?")]
     Listen {
-        /// The address.
+        /// The listen address.
         address: String,
-        /// What the net said.
+        /// The I/O error.
         source: io::Error,
     },
 }
 
-/// A running name server. Dropping it stops nothing: see [`Namesrv::shutdown`].
+/// A running name server. Dropping it does not stop the server; call [`Namesrv::shutdown`].
 pub struct Namesrv {
     server: Server,
     expiry: Task,
 }
 
 impl Namesrv {
-    /// Reads the key-value configuration, then listens.
+    /// Loads the key-value configuration, then starts listening.
     ///
     /// # Errors
-    /// The configuration is damaged or unreadable, or the address cannot be had.
+    /// Returns an error if the configuration file is corrupt or unreadable, or if the address
+    /// cannot be bound.
     pub async fn start(runtime: &Runtime, config: NamesrvConfig) -> Result<Namesrv, StartError> {
         let kv = KvStore::open(runtime.disk.clone(), &config.kv_config_path).await?;
         let state = Arc::new(State::new(
@@ -57,12 +58,12 @@ impl Namesrv {
         Ok(Namesrv { server, expiry })
     }
 
-    /// The address it listens on.
+    /// Returns the bound listen address.
     pub fn local_addr(&self) -> SocketAddr {
         self.server.local_addr()
     }
 
-    /// Stops answering and closes all connections. Again is harmless.
+    /// Stops serving requests and closes all connections. Idempotent.
     pub async fn shutdown(&self) {
         self.expiry.cancel();
         self.expiry.join().await;
@@ -70,12 +71,13 @@ impl Namesrv {
     }
 }
 
-/// Takes silent brokers out. Sleeps until one can have expired, and for ever while there is none.
+/// Removes expired brokers. Sleeps until the next possible expiry, or until a broker registers if
+/// the table is empty.
 async fn expire(state: Arc<State>, silence_max: Duration, scan_interval: Duration) {
     loop {
         let seen = state.registrations.reached();
         let Some(heard) = state.table().heard_first() else {
-            // Nothing closes this watermark.
+            // This watermark is never closed.
             let _ = state.registrations.wait(seen + 1).await;
             continue;
         };

@@ -1,4 +1,4 @@
-//! What is read from the route table (protocol §2.8).
+//! Route table queries (protocol §2.8).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,24 +6,24 @@ use protocol::body::{ClusterInfo, TopicList, TopicRouteData};
 
 use crate::table::RouteTable;
 
-/// The bit of `topicSysFlag` of a topic of one unit.
+/// The `topicSysFlag` bit that marks a unit topic.
 const UNIT: u32 = 1;
-/// The bit of `topicSysFlag` of a topic that units subscribe to.
+/// The `topicSysFlag` bit that marks a topic with unit subscriptions.
 const UNIT_SUB: u32 = 2;
 
-/// Which topics of units are asked for.
+/// A filter on topics by the flags of RocketMQ's unit mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Units {
-    /// Topics of a unit (311).
+    /// Unit topics (311).
     Unit,
-    /// Topics that units subscribe to (312).
+    /// Topics with unit subscriptions (312).
     Subscribed,
-    /// Topics that units subscribe to and that are of none (313).
+    /// Topics that have unit subscriptions but are not unit topics (313).
     SubscribedOfNone,
 }
 
 impl RouteTable {
-    /// Who serves `topic`; `None` when nobody does.
+    /// Returns the route of `topic`, or `None` if no broker serves it.
     pub fn route(&self, topic: &str) -> Option<TopicRouteData> {
         let queues = self.topics.get(topic)?;
         let brokers = queues.keys().filter_map(|name| self.brokers.get(name));
@@ -35,7 +35,7 @@ impl RouteTable {
         (!route.broker_datas.is_empty()).then_some(route)
     }
 
-    /// All brokers, and the broker names of each cluster.
+    /// Returns all brokers, and the broker names of each cluster.
     pub fn clusters(&self) -> ClusterInfo {
         ClusterInfo {
             broker_addr_table: self.brokers.clone(),
@@ -43,13 +43,13 @@ impl RouteTable {
         }
     }
 
-    /// All topics, those of the system too.
+    /// Returns all topics, including system topics.
     pub fn topics(&self) -> TopicList {
         TopicList { topic_list: self.topics.keys().cloned().collect(), ..TopicList::default() }
     }
 
-    /// The topics that brokers make for their own use: one per cluster and one per broker name;
-    /// and the address of one broker, for the tool to ask for more.
+    /// Returns the system topics that are named after each cluster and broker name. The result
+    /// includes one broker's address, from which an admin tool can fetch the other system topics.
     pub fn system_topics(&self) -> TopicList {
         let mut list = TopicList::default();
         for (cluster, names) in self.names_by_cluster() {
@@ -61,7 +61,7 @@ impl RouteTable {
         list
     }
 
-    /// The topics that a cluster's brokers serve.
+    /// Returns the topics that the brokers of `cluster` serve.
     pub fn topics_of_cluster(&self, cluster: &str) -> TopicList {
         let serves =
             |name: &String| self.brokers.get(name).is_some_and(|broker| broker.cluster == cluster);
@@ -72,14 +72,15 @@ impl RouteTable {
         }
     }
 
-    /// The topics of units.
+    /// Returns the topics whose unit flags match `units`.
     pub fn topics_of_units(&self, units: Units) -> TopicList {
         let wanted = |flag: u32| match units {
             Units::Unit => flag & UNIT != 0,
             Units::Subscribed => flag & UNIT_SUB != 0,
             Units::SubscribedOfNone => flag & UNIT_SUB != 0 && flag & UNIT == 0,
         };
-        // As upstream, one broker speaks for the topic: they should agree.
+        // As in RocketMQ, only the first broker's flags are checked, because all brokers should
+        // agree.
         let topics = self.topics.iter().filter(|(_, brokers)| {
             brokers.values().next().is_some_and(|queues| wanted(queues.topic_sys_flag))
         });

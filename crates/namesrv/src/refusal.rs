@@ -1,9 +1,9 @@
-//! Why a request is not done, as its requester is told.
+//! The error that a request handler returns to the client.
 
 use protocol::body::BodyError;
 use protocol::{HeaderError, ResponseCode};
 
-/// A code and a remark.
+/// A rejected request's response code and remark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) code: ResponseCode,

@@ -1,4 +1,4 @@
-//! How brokers come into the route table and stay in it.
+//! Broker registration and unregistration.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,54 +8,56 @@ use runtime::Monotonic;
 
 use crate::table::{Live, MASTER_ID, RouteTable};
 
-/// What a broker says of itself.
+/// The contents of a broker's registration request.
 #[derive(Clone, Debug)]
 pub struct Registration {
-    /// Its cluster.
+    /// The broker's cluster.
     pub cluster_name: String,
-    /// The name it shares with its master or slaves.
+    /// The broker name, which a master shares with its slaves.
     pub broker_name: String,
-    /// 0 for the master.
+    /// The broker id, which is 0 for the master.
     pub broker_id: i64,
-    /// Where clients reach it, `ip:port`.
+    /// The broker's address for clients, as `ip:port`.
     pub broker_addr: String,
-    /// Where its slaves replicate from.
+    /// The broker's address for replication.
     pub ha_server_addr: String,
-    /// Of its topics.
+    /// The version of the broker's topic table.
     pub data_version: DataVersion,
-    /// All its topics, or only those that changed.
+    /// All of the broker's topics, or only the changed topics.
     pub topics: BTreeMap<String, TopicConfig>,
-    /// The connection it speaks over.
+    /// The id of the connection on which the request arrived.
     pub connection: u64,
-    /// How many further names its routes have; see [`RouteTable::route_for_clients`].
+    /// The number of write names in the broker's routes; see [`RouteTable::route_for_clients`].
     pub write_names: usize,
-    /// Of a master that is copied: the number of its epoch. Of two masters the later one leads.
+    /// The epoch number of a replicated master. If two masters register, the later epoch wins.
     pub epoch: Option<u64>,
 }
 
-/// What a registering broker is told.
+/// The result of a registration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Registered {
-    /// To a slave whose master is known: the master's address.
+    /// For a slave, the address of its master, if known.
     pub master_addr: Option<String>,
-    /// To the same: where to replicate from.
+    /// For a slave, the replication address of its master, if known.
     pub ha_server_addr: Option<String>,
-    /// The address that had this name and id until now and is alive: two brokers claim them. Said
-    /// once in [`CONFLICT_TOLD_EVERY`].
+    /// The address of another live broker that held this name and id until now. A conflict is
+    /// reported at most once per [`CONFLICT_TOLD_EVERY`].
     pub conflict_with: Option<String>,
-    /// Nothing was registered: this address leads the broker name in a later epoch, and is alive.
+    /// Set if the registration was rejected. It is the address of the live master that has a later
+    /// epoch.
     pub led_by: Option<String>,
 }
 
-/// A conflict of two brokers about a name and id is reported once in this time.
+/// The minimum interval between two reports of a conflict over the same broker name and id.
 pub const CONFLICT_TOLD_EVERY: Duration = Duration::from_secs(600);
 
 impl RouteTable {
-    /// Takes a registration in.
+    /// Applies a broker's registration.
     ///
-    /// The last who registers a broker name and id has it, unless both are masters that say in which epoch
-    /// they lead: RocketMQ's do not. Topics count only from a master, and only when they may be news. A topic that is missing is *not*
-    /// removed, because a registration may carry only what changed.
+    /// The latest registration for a broker name and id wins, unless both brokers are masters that
+    /// report an epoch, which RocketMQ brokers do not. Topics are accepted only from a master, and
+    /// only if they may have changed. A topic that is missing from the registration is *not*
+    /// removed, because a registration may contain only the changes.
     pub fn register(&mut self, from: Registration, now: Monotonic) -> Registered {
         if let Some(leader) = self.later_leader(&from) {
             return Registered { led_by: Some(leader), ..Registered::default() };
@@ -84,7 +86,7 @@ impl RouteTable {
             if is_first || version_is_news {
                 self.enter_topics(&from.broker_name, &from.topics, |_| true);
             } else if misses_topics {
-                // What is there may have been changed by an administrator since.
+                // Keep the existing entries, because an administrator may have changed them.
                 self.enter_topics(&from.broker_name, &from.topics, |known| known.is_none());
             }
         }
@@ -103,15 +105,15 @@ impl RouteTable {
         Registered { conflict_with, ..self.master_for(&from.broker_name, from.broker_id) }
     }
 
-    /// A leader says which of its members it does not hear. No write name leads to them: a host that is gone
-    /// stays registered for two minutes, and each send to it would wait for its timeout.
+    /// Records the members that a leader reports as unreachable, so that no write name points to
+    /// them. A failed host stays registered for two minutes, and every send to it would time out.
     pub fn note_silent(&mut self, broker_name: &str, ids: Vec<i64>) {
         self.silent.insert(broker_name.to_owned(), ids);
     }
 
-    /// The address that leads this broker name in a later epoch. Scenario: 1. a leader is cut off from the
-    /// members, who elect another one; 2. it still reaches the name servers, and registers as every 30 s;
-    /// 3. clients would be sent to it.
+    /// Returns the address of a master that leads this broker name in a later epoch. A partitioned
+    /// leader that has been replaced can still reach the name servers and register every 30 s, and
+    /// clients must not be routed to it.
     fn later_leader(&self, from: &Registration) -> Option<String> {
         let known = *self.epochs.get(&from.broker_name)?;
         let leader = self.brokers.get(&from.broker_name)?.broker_addrs.get(&MASTER_ID)?;
@@ -119,7 +121,8 @@ impl RouteTable {
         (is_late && *leader != from.broker_addr).then(|| leader.clone())
     }
 
-    /// Whether a conflict about this name and id is to be reported now.
+    /// Returns true if a conflict over this name and id should be reported now, and records the
+    /// report.
     fn tells_conflict(&mut self, from: &Registration, now: Monotonic) -> bool {
         let claimed = (from.broker_name.clone(), from.broker_id);
         let told = self.conflicts_told.get(&claimed);
@@ -130,8 +133,8 @@ impl RouteTable {
         tells
     }
 
-    /// Takes a broker out that says it leaves. Only the address that has the id now can: a stale
-    /// instance that shuts down late must not remove its successor.
+    /// Removes a broker at its own request. Only the address that currently holds the id is
+    /// removed, so a stale instance that shuts down late cannot remove its successor.
     pub fn unregister(&mut self, broker_name: &str, broker_id: i64, address: &str) {
         let registered = self.live.get(address).is_some_and(|live| live.broker_name == broker_name);
         let current = self
@@ -144,8 +147,8 @@ impl RouteTable {
         }
     }
 
-    /// Whether the topics of that version would be news, and the version known here. No news is a
-    /// sign of life.
+    /// Returns whether the broker must register its topics again, and the data version known here.
+    /// A query with an unchanged version counts as a heartbeat.
     pub fn data_version(
         &mut self,
         address: &str,
@@ -160,7 +163,7 @@ impl RouteTable {
         (is_news, Some(live.data_version))
     }
 
-    /// Enters the address under its name and id; the address that had them before.
+    /// Stores the address under its broker name and id, and returns the previous address.
     fn enter_address(&mut self, from: &Registration) -> Option<String> {
         let broker = self.brokers.entry(from.broker_name.clone()).or_insert_with(|| BrokerData {
             cluster: from.cluster_name.clone(),
@@ -168,14 +171,15 @@ impl RouteTable {
             ..BrokerData::default()
         });
         broker.cluster.clone_from(&from.cluster_name);
-        // A slave that became master comes under a new id: it must not stay under both.
+        // A promoted slave registers under a new id, and must not stay listed under the old id.
         broker
             .broker_addrs
             .retain(|id, address| *id == from.broker_id || *address != from.broker_addr);
         broker.broker_addrs.insert(from.broker_id, from.broker_addr.clone())
     }
 
-    /// Enters those topics that `wants`, which is given what is known of each.
+    /// Stores the topics for which `wants` returns true. `wants` receives the topic's existing
+    /// entry.
     fn enter_topics(
         &mut self,
         broker_name: &str,

@@ -1,4 +1,4 @@
-//! What the requests to a name server read and change.
+//! The state shared by all request handlers.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,16 +12,17 @@ use crate::table::RouteTable;
 
 /// The state of one name server.
 pub(crate) struct State {
-    /// Monotonic: no jump of the wall clock may kill a broker.
+    /// Expiry uses the monotonic clock, so that a wall clock jump cannot expire a broker.
     pub(crate) clock: Clock,
     pub(crate) kv: KvStore,
-    /// As configured; an operator may have changed it, see `answer_config`.
+    /// The configured value. An operator can override it at runtime; see `handlers::settings`.
     pub(crate) order_message_enable: bool,
     pub(crate) properties: Vec<(String, String)>,
-    /// Counts registrations, for the expiry task that sleeps while there is no broker.
+    /// Counts registrations. It wakes the expiry task, which sleeps while there are no brokers.
     pub(crate) registrations: Watermark,
     table: Mutex<RouteTable>,
-    /// The connections that brokers registered over, to close those of the silent.
+    /// The connections on which brokers registered, kept so that an expired broker's connection can
+    /// be closed.
     registrants: Mutex<BTreeMap<u64, Connection>>,
 }
 
@@ -43,12 +44,12 @@ impl State {
         }
     }
 
-    /// The route table, for a moment: nothing waits under this lock.
+    /// Locks the route table. The lock must not be held across a wait.
     pub(crate) fn table(&self) -> MutexGuard<'_, RouteTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The connections of brokers, for a moment.
+    /// Locks the map of broker connections.
     pub(crate) fn registrants(&self) -> MutexGuard<'_, BTreeMap<u64, Connection>> {
         self.registrants.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,71 +1,71 @@
-//! The route table: which brokers there are, and which topics they serve.
+//! The route table: the registered brokers and the topics that they serve.
 //!
 //! ```text
-//! topics   topic → broker name → QueueData          how many queues, which permissions
-//! brokers  broker name → BrokerData                 its cluster, and an address per broker id
-//! live     address → Live                           when it was last heard, over which connection
+//! topics   topic → broker name → QueueData    queue counts and permissions
+//! brokers  broker name → BrokerData           the cluster, and one address per broker id
+//! live     address → LiveBroker               the last-seen time and the connection
 //! ```
 //!
-//! A plain data structure: time and connections come in as arguments, effects go out as values.
-//! All of it is volatile. Brokers register again every 30 s, so a name server that starts empty is
-//! whole again by then, and name servers never talk to each other.
+//! The table is a plain data structure: time and connections are arguments, and effects are return
+//! values. Nothing is persisted. Brokers register every 30 s, so a restarted name server is
+//! complete again within that time, and name servers never contact each other.
 //!
-//! *Invariant:* a broker name has an address in `brokers` only while that address is in `live`, and
-//! a topic names only brokers of `brokers`.
+//! *Invariant:* an address is in `brokers` only while it is in `live`, and a topic refers only to
+//! broker names in `brokers`.
 
 use std::collections::BTreeMap;
 
 use protocol::body::{BrokerData, DataVersion, QueueData};
 use runtime::Monotonic;
 
-/// The id of a master; all others are slaves.
+/// The broker id of a master. All other ids are slaves.
 pub const MASTER_ID: i64 = 0;
 
-/// Who serves which topic.
+/// The mapping from topics to the brokers that serve them.
 #[derive(Clone, Debug, Default)]
 pub struct RouteTable {
     pub(crate) topics: BTreeMap<String, BTreeMap<String, QueueData>>,
     pub(crate) brokers: BTreeMap<String, BrokerData>,
     pub(crate) live: BTreeMap<String, Live>,
-    /// How many further names the routes of a broker have.
+    /// The number of write names for each broker name.
     pub(crate) write_names: BTreeMap<String, usize>,
-    /// By broker name, the ids of members that their leader does not hear.
+    /// The ids of the members that the leader cannot reach, for each broker name.
     pub(crate) silent: BTreeMap<String, Vec<i64>>,
-    /// The epoch in which the master of a broker name leads, if it said so.
+    /// The master's epoch for each broker name, if the master reported one.
     pub(crate) epochs: BTreeMap<String, u64>,
-    /// When it was said last that two addresses claim this broker name and id.
+    /// When a conflict over each broker name and id was last reported.
     pub(crate) conflicts_told: BTreeMap<(String, i64), Monotonic>,
 }
 
-/// A broker's last sign of life.
+/// The liveness record of one registered broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Live {
-    /// When it registered, or asked whether its topics are news.
+    /// When the broker last registered or confirmed an unchanged data version.
     pub(crate) heard_at: Monotonic,
-    /// Of the topics it registered; compared for equality, never ordered.
+    /// The version of the registered topics. Versions are compared for equality only.
     pub(crate) data_version: DataVersion,
-    /// The connection it registered over: when that ends, the broker is gone.
+    /// The connection on which the broker registered. The broker is removed when it closes.
     pub(crate) connection: u64,
-    /// Where slaves replicate from.
+    /// The broker's replication address.
     pub(crate) ha_server_addr: String,
-    /// The name under which it registered.
+    /// The name under which the broker registered.
     pub(crate) broker_name: String,
-    /// A topic of it was deleted here. If the broker still has it, it comes back with the next
-    /// registration: producers could send to it by the template's route, and no consumer would find
-    /// what they sent.
+    /// True if one of the broker's topics was deleted from this table. If the broker still has the
+    /// topic, the next registration restores it. Otherwise producers could send to it through the
+    /// auto-create route, and no consumer would find the messages.
     pub(crate) misses_topics: bool,
 }
 
 impl RouteTable {
-    /// A table without brokers.
+    /// Creates an empty table.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes one address out: the broker is dead, or says it leaves.
+    /// Removes the address of a broker that has expired or unregistered.
     ///
-    /// A name that another address has taken over in the meantime stays with that one. With the
-    /// last address of a name goes all that the name served.
+    /// If another address has taken over the broker name, the name is kept. Removing the last
+    /// address of a name also removes the name from all topics.
     pub(crate) fn remove_address(&mut self, address: &str) {
         let Some(live) = self.live.remove(address) else { return };
         let Some(broker) = self.brokers.get_mut(&live.broker_name) else { return };

@@ -1,4 +1,4 @@
-//! The route table as a plain data structure: who is in it, and for how long.
+//! Tests of registration, expiry and queries on the route table alone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ fn topics(names: &[&str]) -> BTreeMap<String, TopicConfig> {
     names.iter().map(|name| (name.to_string(), config(name))).collect()
 }
 
-/// A registration of `name` with that id at that address, over the connection of that number.
+/// Builds a registration with the given broker name, id, address and connection id.
 fn broker(name: &str, id: i64, address: &str, connection: u64) -> Registration {
     Registration {
         cluster_name: "DefaultCluster".to_owned(),
@@ -51,12 +51,12 @@ fn addresses(table: &RouteTable, topic: &str) -> Vec<(i64, String)> {
 }
 
 #[test]
-fn a_registered_broker_is_routed_to_and_nobody_else() {
+fn only_registered_topics_have_routes() {
     let mut table = RouteTable::new();
     assert_eq!(table.route("TopicA"), None);
     table.register(broker("broker-a", MASTER_ID, "127.0.0.1:20911", 1), at(0));
     let route = table.route("TopicA").unwrap();
-    // As 4.9.8 answers a 4.9.4 client, in the recorded conversation.
+    // The recorded response of RocketMQ 4.9.8 to a 4.9.4 client.
     let expected = concat!(
         r#"{"brokerDatas":[{"brokerAddrs":{"0":"127.0.0.1:20911"},"brokerName":"broker-a","#,
         r#""cluster":"DefaultCluster"}],"filterServerTable":{},"queueDatas":[{"#,
@@ -68,16 +68,16 @@ fn a_registered_broker_is_routed_to_and_nobody_else() {
 }
 
 #[test]
-fn a_slave_is_told_its_master_and_brings_no_topics() {
+fn a_slave_learns_its_master_and_registers_no_topics() {
     let mut table = RouteTable::new();
     let alone = table.register(broker("a", 1, "slave", 2), at(0));
     assert_eq!(alone, Registered::default());
     assert_eq!(table.route("TopicA"), None);
     let master = table.register(broker("a", MASTER_ID, "master", 1), at(0));
     assert_eq!(master, Registered::default());
-    let told = table.register(broker("a", 1, "slave", 2), at(1));
-    assert_eq!(told.master_addr.as_deref(), Some("master"));
-    assert_eq!(told.ha_server_addr.as_deref(), Some("master-ha"));
+    let registered = table.register(broker("a", 1, "slave", 2), at(1));
+    assert_eq!(registered.master_addr.as_deref(), Some("master"));
+    assert_eq!(registered.ha_server_addr.as_deref(), Some("master-ha"));
     assert_eq!(addresses(&table, "TopicA"), [(0, "master".to_owned()), (1, "slave".to_owned())]);
 }
 
@@ -92,7 +92,7 @@ fn a_slave_that_becomes_master_is_not_listed_twice() {
 }
 
 #[test]
-fn a_lost_connection_removes_at_once_who_registered_over_it() {
+fn a_lost_connection_removes_its_brokers_immediately() {
     let mut table = RouteTable::new();
     table.register(broker("a", MASTER_ID, "one", 1), at(0));
     table.register(broker("b", MASTER_ID, "two", 2), at(0));
@@ -105,7 +105,7 @@ fn a_lost_connection_removes_at_once_who_registered_over_it() {
 }
 
 #[test]
-fn the_end_of_an_older_connection_leaves_a_broker_that_came_back() {
+fn closing_an_old_connection_keeps_a_reconnected_broker() {
     let mut table = RouteTable::new();
     table.register(broker("a", MASTER_ID, "one", 1), at(0));
     table.register(broker("a", MASTER_ID, "one", 2), at(5));
@@ -114,7 +114,7 @@ fn the_end_of_an_older_connection_leaves_a_broker_that_came_back() {
 }
 
 #[test]
-fn silence_expires_a_broker_and_a_sign_of_life_does_not() {
+fn a_broker_expires_unless_it_sends_heartbeats() {
     let mut table = RouteTable::new();
     table.register(broker("a", MASTER_ID, "one", 1), at(0));
     table.register(broker("b", MASTER_ID, "two", 2), at(0));
@@ -132,7 +132,7 @@ fn silence_expires_a_broker_and_a_sign_of_life_does_not() {
 }
 
 #[test]
-fn news_of_topics_is_told_by_the_version_and_is_no_sign_of_life() {
+fn a_changed_data_version_is_reported_and_is_not_a_heartbeat() {
     let mut table = RouteTable::new();
     assert_eq!(table.data_version("one", &version(1), at(0)), (true, None));
     table.register(broker("a", MASTER_ID, "one", 1), at(0));
@@ -141,7 +141,7 @@ fn news_of_topics_is_told_by_the_version_and_is_no_sign_of_life() {
 }
 
 #[test]
-fn topics_change_only_with_the_version_and_never_vanish_by_being_left_out() {
+fn topics_change_only_with_the_version_and_omitted_topics_are_kept() {
     let mut table = RouteTable::new();
     table.register(broker("a", MASTER_ID, "one", 1), at(0));
     let mut same_version = broker("a", MASTER_ID, "one", 1);
@@ -150,18 +150,18 @@ fn topics_change_only_with_the_version_and_never_vanish_by_being_left_out() {
     assert_eq!(table.topics().topic_list, ["TopicA"]);
     table.register(Registration { data_version: version(2), ..same_version }, at(60));
     assert_eq!(table.topics().topic_list, ["TopicA", "TopicB"]);
-    // Its disk was replaced, and it counts from the beginning.
-    let anew = Registration {
+    // The broker's disk was replaced, so its version counter restarts.
+    let reset = Registration {
         data_version: version(0),
         topics: topics(&["TopicC"]),
         ..broker("a", MASTER_ID, "one", 1)
     };
-    table.register(anew, at(90));
+    table.register(reset, at(90));
     assert_eq!(table.topics().topic_list, ["TopicA", "TopicB", "TopicC"]);
 }
 
 #[test]
-fn the_last_master_to_register_has_the_name_and_the_other_cannot_take_it_down() {
+fn the_latest_master_wins_and_the_stale_master_cannot_unregister_it() {
     let mut table = RouteTable::new();
     table.register(broker("a", MASTER_ID, "old", 1), at(0));
     table.register(broker("a", MASTER_ID, "new", 2), at(1));
@@ -241,7 +241,7 @@ fn topics_are_listed_by_cluster_by_system_and_by_unit() {
 }
 
 #[test]
-fn two_live_brokers_of_one_name_are_reported_once_in_a_while() {
+fn name_conflicts_are_reported_at_a_limited_rate() {
     let mut table = RouteTable::new();
     let register = |table: &mut RouteTable, address: &str, connection, second| {
         let registered = table.register(broker("a", MASTER_ID, address, connection), at(second));
@@ -252,7 +252,7 @@ fn two_live_brokers_of_one_name_are_reported_once_in_a_while() {
     assert_eq!(register(&mut table, "two", 2, 31), Some("one".to_owned()));
     assert_eq!(register(&mut table, "one", 1, 60), None, "it was said a moment ago");
     assert_eq!(register(&mut table, "two", 2, 631), Some("one".to_owned()));
-    // Who moved to another address, and is gone at the old one, claims nobody's name.
+    // A broker that moves to a new address after disconnecting from the old one causes no conflict.
     let mut table = RouteTable::new();
     assert_eq!(register(&mut table, "one", 1, 0), None);
     table.connection_lost(1);
@@ -272,7 +272,7 @@ fn a_deleted_topic_comes_back_with_the_next_registration_and_nothing_else_change
     table.register(master.clone(), at(30));
     assert!(table.route("TopicA").is_some());
     assert_eq!(table.route("TopicB").unwrap().queue_datas[0].perm, 4, "an operator took it");
-    // One that the broker has no more stays away.
+    // A topic that the broker no longer has stays deleted.
     table.delete_topic("TopicA", None);
     master.topics = topics(&["TopicB"]);
     table.register(master, at(60));
@@ -281,7 +281,7 @@ fn a_deleted_topic_comes_back_with_the_next_registration_and_nothing_else_change
 }
 
 #[test]
-fn followers_of_an_elected_leader_take_sends_under_names_of_their_own() {
+fn write_names_point_to_reachable_followers() {
     let mut table = RouteTable::new();
     let member = |id, address, connection| Registration {
         write_names: 2,
@@ -305,7 +305,7 @@ fn followers_of_an_elected_leader_take_sends_under_names_of_their_own() {
     assert_eq!(written(&table), [named("g#1", "three"), named("g#2", "three")]);
     table.note_silent("g", vec![1, 3]);
     assert_eq!(written(&table), [named("g#1", "leader"), named("g#2", "leader")]);
-    // The leader dies: there are as many names as before.
+    // After the leader dies, the number of write names is unchanged.
     table.connection_lost(1);
     assert_eq!(written(&table), [named("g#1", "one"), named("g#2", "three")]);
     table.connection_lost(3);
@@ -359,7 +359,7 @@ fn topics_that_are_closed_to_producers_have_no_write_names() {
 }
 
 #[test]
-fn of_two_masters_the_one_of_the_later_epoch_is_routed_to() {
+fn the_master_with_the_later_epoch_wins() {
     let mut table = RouteTable::new();
     let leads = |address, connection, epoch| Registration {
         epoch: Some(epoch),
@@ -369,7 +369,7 @@ fn of_two_masters_the_one_of_the_later_epoch_is_routed_to() {
     assert_eq!(table.register(leads("new", 2, 7), at(1)).led_by, None);
     assert_eq!(table.register(leads("old", 1, 4), at(30)).led_by.as_deref(), Some("new"));
     assert_eq!(addresses(&table, "TopicA"), [(0, "new".to_owned())]);
-    // When the later one is gone, the older one is better than none.
+    // Once the newer master is gone, the older master is accepted again.
     table.connection_lost(2);
     assert_eq!(table.register(leads("old", 1, 4), at(60)).led_by, None);
     assert_eq!(addresses(&table, "TopicA"), [(0, "old".to_owned())]);

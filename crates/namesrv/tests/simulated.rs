@@ -1,4 +1,4 @@
-//! A name server and its askers, as nodes of a world.
+//! Tests of a name server and its clients in the simulator.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use sim::{Node, World};
 const ADDRESS: &str = "namesrv:9876";
 const BROKER: &str = "10.0.0.2:10911";
 
-/// A client on a node, and what it asks of the name server.
+/// A client that sends requests to the name server.
 struct Asker(Client);
 
 impl Asker {
@@ -137,7 +137,7 @@ fn a_broker_is_routed_to_until_its_process_dies() {
 }
 
 #[test]
-fn a_broker_that_falls_silent_is_gone_after_120_to_130_seconds() {
+fn an_unresponsive_broker_expires_after_120_to_130_seconds() {
     for seed in 0..10 {
         let ground = ground(seed);
         ground.world.block_on(async {
@@ -146,7 +146,7 @@ fn a_broker_that_falls_silent_is_gone_after_120_to_130_seconds() {
             for _ in 0..3 {
                 broker.register(0, BROKER).await;
                 ground.world.sleep(Duration::from_secs(30)).await;
-                // No jump of the wall clock kills a broker.
+                // A wall clock jump must not expire the broker.
                 sim::fault::clock::jump(&ground.world, &ground.namesrv, 3_600_000);
             }
             ground.world.power_fail(&ground.broker);
@@ -176,7 +176,7 @@ fn a_broker_that_no_longer_registers_expires_though_its_connection_lives() {
                 assert!(!connection.is_closed());
             }
         }
-        // So that a broker which only believes to be registered notices.
+        // The connection is closed so that the broker notices that it has expired.
         assert!(connection.is_closed());
     });
 }
@@ -201,7 +201,7 @@ fn name_servers_know_nothing_of_each_other() {
 }
 
 #[test]
-fn a_slave_learns_its_master_and_everyone_the_order_configuration() {
+fn registration_returns_the_master_and_the_order_configuration() {
     let ground = ground(1);
     ground.world.block_on(async {
         let config = NamesrvConfig { order_message_enable: true, ..NamesrvConfig::default() };
@@ -230,7 +230,7 @@ fn a_slave_learns_its_master_and_everyone_the_order_configuration() {
 }
 
 #[test]
-fn a_compressed_registration_counts_and_a_damaged_one_does_not() {
+fn a_compressed_registration_is_accepted_and_a_corrupt_one_rejected() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _namesrv = ground.start().await;
@@ -253,7 +253,7 @@ fn a_compressed_registration_counts_and_a_damaged_one_does_not() {
 }
 
 #[test]
-fn a_broker_that_leaves_is_gone_and_asks_in_vain_whether_it_is_known() {
+fn unregistering_removes_the_routes_and_the_data_version() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _namesrv = ground.start().await;
@@ -295,7 +295,7 @@ fn tools_see_clusters_and_topics_and_change_permissions() {
         let client = ground.client();
         let plain = RemotingCommand::request_without_header;
         let clusters = client.ask(plain(RequestCode::GET_BROKER_CLUSTER_INFO)).await;
-        // As 4.9.8 answered when its last broker had left, in the recorded conversation.
+        // The recorded response of RocketMQ 4.9.8 after its last broker had left.
         assert_eq!(clusters.body, r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#);
         ground.broker().register(0, BROKER).await;
         let broker = ground.broker();
@@ -325,7 +325,7 @@ fn tools_see_clusters_and_topics_and_change_permissions() {
 }
 
 #[test]
-fn what_nobody_serves_is_answered_so_and_what_lacks_a_field_too() {
+fn unknown_codes_and_missing_fields_are_rejected() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _namesrv = ground.start().await;
@@ -402,7 +402,7 @@ fn a_restarted_name_server_is_empty_until_brokers_register_again() {
 }
 
 #[test]
-fn a_damaged_key_file_is_named_and_nothing_starts() {
+fn a_corrupt_kv_file_fails_startup_and_is_named_in_the_error() {
     let ground = ground(1);
     ground.world.block_on(async {
         let runtime = ground.world.runtime(&ground.namesrv);
@@ -415,7 +415,7 @@ fn a_damaged_key_file_is_named_and_nothing_starts() {
 }
 
 #[test]
-fn a_setting_changes_while_the_name_server_runs_and_holds_after_a_restart() {
+fn a_runtime_setting_change_survives_a_restart() {
     let ground = ground(1);
     ground.world.block_on(async {
         let namesrv = ground.start().await;

@@ -1,4 +1,4 @@
-//! The calling side: one pooled connection per address.
+//! The client, which keeps one pooled connection per address.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,8 +19,8 @@ use crate::open::{OpenWith, open};
 use crate::reply::Reply;
 use crate::serve::Service;
 
-/// Connections to any number of addresses, each made when first wanted and replaced when broken.
-/// Clones share them; when the last is dropped, they close.
+/// A pool of connections, one per address, that are opened on first use and replaced when they
+/// break. Clones share the pool, and dropping the last clone closes the connections.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
@@ -30,7 +30,7 @@ struct Inner {
     service: Arc<dyn Service>,
     gate: Arc<Gate>,
     frame_room: Arc<FrameRoom>,
-    /// Behind an `Arc` of its own: a connect under way must not keep the client alive.
+    /// The pool has its own `Arc`, so that a pending connect does not keep the client alive.
     pool: Arc<Mutex<Pool>>,
 }
 
@@ -45,7 +45,7 @@ enum Slot {
     Connecting(Arc<Attempt>),
 }
 
-/// One attempt to connect, which any number of callers wait for.
+/// A connection attempt that is shared by all callers waiting for the same address.
 #[derive(Default)]
 struct Attempt {
     outcome: OnceLock<Result<Connection, Arc<io::Error>>>,
@@ -59,8 +59,8 @@ impl Drop for Inner {
 }
 
 impl Client {
-    /// A client without connections. Requests that peers send over them are served by `service`;
-    /// without one they are answered "not supported".
+    /// Creates a client with no connections. `service` handles requests that peers send to the
+    /// client. Without a service, such requests receive a "not supported" response.
     pub fn new(
         handles: ClientHandles,
         service: Option<Arc<dyn Service>>,
@@ -76,11 +76,11 @@ impl Client {
         Client(Arc::new(Inner { handles, config, service, gate, frame_room, pool }))
     }
 
-    /// The connection to `HOST:PORT`, made now if there is none. At most one attempt per address
-    /// is under way, and all who want it share its outcome. Cancel safe.
+    /// Returns the connection to `HOST:PORT`, connecting if necessary. Concurrent callers share one
+    /// attempt per address and its outcome. Cancel safe.
     ///
     /// # Errors
-    /// `Connect`: nothing was sent.
+    /// Returns `Connect` if the connection fails. Nothing was sent in that case.
     pub async fn connection(&self, address: &str) -> Result<Connection, RemotingError> {
         let attempt = match self.0.find_or_begin(address) {
             Slot::Open(connection) => return Ok(connection),
@@ -93,13 +93,14 @@ impl Client {
         outcome.map_err(|source| RemotingError::Connect { address: address.to_owned(), source })
     }
 
-    /// Sends a request to `HOST:PORT` and waits for its answer; `timeout` covers the connect too.
+    /// Sends a request to `HOST:PORT` and waits for the response. `timeout` includes the time to
+    /// connect.
     ///
-    /// A connection on which *nothing* has come since the request left is closed when the time is
-    /// up: its peer may have vanished without a word, and the next request gets a new one.
+    /// On a timeout, the connection is closed if *nothing* has been received on it since the
+    /// request was sent. The peer may have vanished, so the next request uses a new connection.
     ///
     /// # Errors
-    /// As [`Connection::request`], and `Connect` when no connection could be had in time.
+    /// Returns the errors of [`Connection::request`], or `Connect` if connecting fails or times out.
     pub async fn request(
         &self,
         address: &str,
@@ -132,10 +133,10 @@ impl Client {
         }
     }
 
-    /// Sends a request to `HOST:PORT` that nobody answers.
+    /// Sends a oneway request to `HOST:PORT`.
     ///
     /// # Errors
-    /// As [`Connection::oneway`], and `Connect`.
+    /// Returns the errors of [`Connection::oneway`], or `Connect` if connecting fails.
     pub async fn oneway(
         &self,
         address: &str,
@@ -151,7 +152,7 @@ impl Client {
         }
     }
 
-    /// The open connections, by address as given.
+    /// Returns the open connections with the addresses that they were requested for.
     pub fn connections(&self) -> Vec<(String, Connection)> {
         let pool = locked(&self.0.pool);
         let open = pool.slots.iter().filter_map(|(address, slot)| match slot {
@@ -163,14 +164,14 @@ impl Client {
         open.collect()
     }
 
-    /// Closes the connection to `HOST:PORT`, if there is one; the next use makes a new one.
+    /// Closes the connection to `HOST:PORT`, if any. The next request reconnects.
     pub fn close_connection(&self, address: &str) {
         if let Some(Slot::Open(connection)) = locked(&self.0.pool).slots.get(address) {
             connection.close();
         }
     }
 
-    /// Closes all connections for good, and returns when they are over.
+    /// Permanently closes all connections and waits until they have ended.
     pub async fn shutdown(&self) {
         for connection in close_all(&self.0.pool) {
             connection.closed().await;
@@ -179,7 +180,7 @@ impl Client {
 }
 
 impl Inner {
-    /// The open connection, or the attempt under way, or a new attempt.
+    /// Returns the open connection or the pending attempt for `address`, or starts a new attempt.
     fn find_or_begin(&self, address: &str) -> Slot {
         let mut pool = locked(&self.pool);
         match pool.slots.get(address) {
@@ -189,7 +190,7 @@ impl Inner {
             Some(Slot::Connecting(attempt)) => return Slot::Connecting(attempt.clone()),
             _ => {}
         }
-        // Addresses that are no longer used must not stay for ever.
+        // Drop closed connections, so that unused addresses do not accumulate.
         pool.slots.retain(|_, slot| !matches!(slot, Slot::Open(gone) if gone.is_closed()));
         let attempt = Arc::new(Attempt::default());
         if pool.closed {
@@ -205,7 +206,8 @@ impl Inner {
         Slot::Connecting(attempt)
     }
 
-    /// Makes one attempt, in a task of its own so that no caller's going away fails the others.
+    /// Returns the future of one connection attempt. It runs in its own task, so that a cancelled
+    /// caller does not fail the other callers.
     fn connect(&self, address: String, attempt: Arc<Attempt>) -> Boxed<'static, ()> {
         let (net, connect_max) = (self.handles.net.clone(), self.config.connect_max);
         let (pool, tasks) = (self.pool.clone(), self.handles.tasks.clone());
@@ -235,7 +237,7 @@ impl Inner {
     }
 }
 
-/// Writes the outcome of an attempt into the pool, and tells those who wait for it.
+/// Stores the outcome of an attempt in the pool and wakes the waiting callers.
 fn settle(pool: &Mutex<Pool>, address: &str, attempt: &Attempt, outcome: io::Result<Connection>) {
     let mut pool = locked(pool);
     match &outcome {
@@ -253,7 +255,7 @@ fn settle(pool: &Mutex<Pool>, address: &str, attempt: &Attempt, outcome: io::Res
     attempt.over.stop();
 }
 
-/// Closes what is open and lets nothing open any more; the connections that were open.
+/// Closes the pool and its open connections, and returns those connections.
 fn close_all(pool: &Mutex<Pool>) -> Vec<Connection> {
     let mut pool = locked(pool);
     pool.closed = true;
@@ -272,7 +274,7 @@ fn locked(pool: &Mutex<Pool>) -> MutexGuard<'_, Pool> {
     pool.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// For clients whose peers have nothing to ask.
+/// The default service of a client, which rejects every request as unsupported.
 struct ServesNothing;
 
 impl Service for ServesNothing {

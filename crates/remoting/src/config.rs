@@ -1,41 +1,45 @@
-//! Bounds and timeouts, with RocketMQ's defaults where it has one.
+//! Limits and timeouts, with RocketMQ's defaults where they exist.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::RemotingCommand;
 
-/// Bounds of a server.
+/// The limits and timeouts of a server.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
-    /// A connection that neither receives nor sends a byte for this long is closed. 120 s.
+    /// A connection is closed after this long without receiving or sending a byte. Default: 120 s.
     pub idle_max: Duration,
-    /// Requests of one connection at work on the ordinary path at the same time; above it a request
-    /// is answered `SYSTEM_BUSY`.
+    /// The maximum number of concurrent ordinary-path requests per connection. Further requests
+    /// receive `SYSTEM_BUSY`.
     pub requests_in_flight_max: usize,
-    /// The same over all connections of this server.
+    /// The maximum number of concurrent ordinary-path requests across all connections.
     pub requests_in_flight_total_max: usize,
-    /// Requests of all connections that only wait, as held pulls do
-    /// ([`Connection::suspend`](crate::Connection::suspend)); those above it count as at work.
+    /// The maximum number of suspended requests, such as long polls, across all connections
+    /// ([`Connection::suspend`](crate::Connection::suspend)). Requests beyond this limit count as
+    /// in flight.
     pub requests_suspended_total_max: usize,
-    /// Requests that the fast path has accepted and not answered; above it the connection stops
-    /// reading.
+    /// The maximum number of fast-path requests with a pending response. Above this limit, the
+    /// connection stops reading.
     pub unanswered_max: usize,
-    /// Bytes that wait to leave on one connection; above it the connection stops reading, and
-    /// [`Connection::request`](crate::Connection::request) refuses.
+    /// The maximum number of bytes queued for sending on one connection. Above this limit, the
+    /// connection stops reading and [`Connection::request`](crate::Connection::request) fails.
     pub outbound_bytes_max: usize,
-    /// Bytes of frames above 256 KiB that have begun and are not whole, over all connections; above it
-    /// a connection stops reading until another's frame is whole.
+    /// The maximum total size of partially received frames larger than 256 KiB, across all
+    /// connections. Above this limit, a connection stops reading until another connection completes
+    /// its frame.
     pub partial_bytes_total_max: usize,
-    /// Requests of ours to one peer that wait for its answer.
+    /// The maximum number of outgoing requests to one peer that await a response.
     pub pending_max: usize,
-    /// Connections at the same time; one more is accepted and closed at once.
+    /// The maximum number of open connections. Further connections are accepted and closed
+    /// immediately.
     pub connections_max: usize,
-    /// The largest read, in bytes. Reads start small and grow while they come back full.
+    /// The maximum size of one read, in bytes. Reads start small and grow while they fill the
+    /// buffer.
     pub read_bytes_max: usize,
     /// How long [`Server::shutdown`](crate::Server::shutdown) waits for requests in flight.
     pub drain_max: Duration,
-    /// The pause after a failed accept (too many open files, say) before the next.
+    /// The backoff after a failed accept, for example when too many files are open.
     pub accept_pause: Duration,
 }
 
@@ -58,7 +62,7 @@ impl Default for ServerConfig {
     }
 }
 
-/// What a client does with each of its requests before it leaves: it signs them, say.
+/// A hook that modifies each outgoing request before it is sent, for example to sign it.
 #[derive(Clone)]
 pub struct BeforeSend(pub Arc<dyn Fn(&mut RemotingCommand) + Send + Sync>);
 
@@ -68,27 +72,28 @@ impl std::fmt::Debug for BeforeSend {
     }
 }
 
-/// Bounds of a client.
+/// The limits and timeouts of a client.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// How long a connect may take. 3 s.
+    /// The connect timeout. Default: 3 s.
     pub connect_max: Duration,
-    /// As in [`ServerConfig`], but a little shorter: the side that may want to send next should be
-    /// the one that closes, or its next request meets a connection that the peer is closing.
+    /// The idle timeout, which is slightly shorter than in [`ServerConfig`]. The client should
+    /// close first, or its next request could be sent on a connection that the server is closing.
     pub idle_max: Duration,
-    /// Requests *from* the peer of one connection being served at the same time.
+    /// The maximum number of concurrent requests *from* the peer, per connection.
     pub requests_in_flight_max: usize,
-    /// The same over all connections of this client.
+    /// The maximum number of concurrent requests from peers, across all connections.
     pub requests_in_flight_total_max: usize,
-    /// As in [`ServerConfig`].
+    /// See [`ServerConfig::unanswered_max`].
     pub unanswered_max: usize,
-    /// As in [`ServerConfig`].
+    /// See [`ServerConfig::outbound_bytes_max`].
     pub outbound_bytes_max: usize,
-    /// Requests to one peer that wait for its answer.
+    /// The maximum number of requests to one peer that await a response.
     pub pending_max: usize,
-    /// As in [`ServerConfig`].
+    /// See [`ServerConfig::read_bytes_max`].
     pub read_bytes_max: usize,
-    /// For [`Client::request`](crate::Client::request) and [`Client::oneway`](crate::Client::oneway).
+    /// The hook that [`Client::request`](crate::Client::request) and
+    /// [`Client::oneway`](crate::Client::oneway) apply to each request.
     pub before_send: Option<BeforeSend>,
 }
 
@@ -109,7 +114,7 @@ impl Default for ClientConfig {
     }
 }
 
-/// The bounds of one connection, whichever side opened it.
+/// The limits of one connection, on either the client or the server side.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub(crate) idle_max: Duration,

@@ -1,4 +1,4 @@
-//! A connection, as those see it who send requests over it.
+//! The handle for sending requests over a connection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use protocol::RemotingCommand;
 use crate::error::RemotingError;
 use crate::shared::Shared;
 
-/// A handle on a connection, of either side. Cheap to clone; dropping it closes nothing.
+/// A handle to a client or server connection. It is cheap to clone, and dropping it does not close
+/// the connection.
 #[derive(Clone)]
 pub struct Connection(Arc<Shared>);
 
@@ -18,27 +19,27 @@ impl Connection {
         Self(shared)
     }
 
-    /// Its number, which no other connection of this process has.
+    /// Returns the connection's id, which is unique within this process.
     pub fn id(&self) -> u64 {
         self.0.id
     }
 
-    /// The other end's address.
+    /// Returns the remote address.
     pub fn peer_addr(&self) -> SocketAddr {
         self.0.peer
     }
 
-    /// This end's address.
+    /// Returns the local address.
     pub fn local_addr(&self) -> SocketAddr {
         self.0.local
     }
 
-    /// Sends a request and waits for its answer, whatever its code. The opaque is set here. Cancel
-    /// safe: dropping it gives up waiting, and the answer is dropped when it comes.
+    /// Sends a request and waits for the response, whatever its response code. This method assigns
+    /// the opaque. Cancel safe: if the future is dropped, the response is discarded on arrival.
     ///
     /// # Errors
-    /// `TooManyRequests` and `Protocol` before anything was sent; `Timeout` and `Closed` as
-    /// [`RemotingError::is_unknown`] says.
+    /// Returns `TooManyRequests` or `Protocol` if nothing was sent. For `Timeout` and `Closed`,
+    /// [`RemotingError::is_unknown`] indicates whether the peer may have received the request.
     pub async fn request(
         &self,
         command: RemotingCommand,
@@ -54,42 +55,42 @@ impl Connection {
         }
     }
 
-    /// Queues a request that nobody answers. That it returns says nothing about the peer.
+    /// Queues a oneway request. Success does not imply that the peer receives it.
     ///
     /// # Errors
-    /// `TooManyRequests`, `Protocol` and `Closed`, all of them before anything was sent.
+    /// Returns `TooManyRequests`, `Protocol` or `Closed`. Nothing was sent in any of these cases.
     pub fn oneway(&self, command: RemotingCommand) -> Result<(), RemotingError> {
         self.0.tell(command.into_oneway())
     }
 
-    /// Closes the connection at once; what waits to leave is lost and what awaits an answer fails.
+    /// Closes the connection immediately. Queued data is discarded and pending requests fail.
     pub fn close(&self) {
         self.0.close("this side closed it");
     }
 
-    /// The same, with the reason that errors and logs will give.
+    /// Closes the connection like [`Connection::close`], with a reason for errors and logs.
     pub fn close_because(&self, cause: &str) {
         self.0.close(cause);
     }
 
-    /// Whether it is closed, or about to be.
+    /// Returns true if the connection is closing or closed.
     pub fn is_closed(&self) -> bool {
         self.0.is_closed()
     }
 
-    /// Returns when the connection is over and its service has been told. Cancel safe.
+    /// Waits until the connection has ended and its service has been notified. Cancel safe.
     pub async fn closed(&self) {
         self.0.ended.stopped().await;
     }
 
-    /// Bytes of requests and ordinary answers that wait to be written.
+    /// Returns the size of the queued requests and ordinary-path responses, in bytes.
     pub fn queued_bytes(&self) -> usize {
         self.0.queued_bytes()
     }
 
-    /// Says that the request being served only waits from now on, perhaps for long: until the
-    /// returned value is dropped, it takes no place from requests at work. Only for the task of
-    /// [`Service::serve`](crate::Service::serve), once at a time.
+    /// Marks the current request as suspended, as for a long poll. Until the returned guard is
+    /// dropped, the request does not count towards the in-flight limits. Call it only from
+    /// [`Service::serve`](crate::Service::serve), and hold at most one guard per request.
     pub fn suspend(&self) -> Suspended<'_> {
         Suspended(self.0.suspend().then_some(&self.0))
     }
@@ -105,7 +106,8 @@ impl std::fmt::Debug for Connection {
     }
 }
 
-/// A request that only waits; at work again when this is dropped.
+/// A guard for a suspended request. The request counts as in flight again when the guard is
+/// dropped.
 pub struct Suspended<'a>(Option<&'a Shared>);
 
 impl Drop for Suspended<'_> {
@@ -116,7 +118,7 @@ impl Drop for Suspended<'_> {
     }
 }
 
-/// A place in the pending table, given back however the wait ends.
+/// Removes a request from the pending table on drop, however the wait ends.
 struct Waiting<'a> {
     shared: &'a Shared,
     opaque: i32,

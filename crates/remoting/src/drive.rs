@@ -1,4 +1,5 @@
-//! The one task of a connection: read, serve, write, as far as each goes, then wait.
+//! The task that drives a connection. It reads, serves and writes until none of these can make
+//! progress.
 
 use std::io;
 use std::pin::Pin;
@@ -20,30 +21,30 @@ use crate::outbox::Outbox;
 use crate::serve::FastPath;
 use crate::shared::{Orders, Phase, Shared};
 
-/// Rounds of read, serve and write in one poll, before other tasks get their turn.
+/// The maximum number of read, serve and write rounds in one poll before the task yields.
 const ROUNDS_MAX: usize = 32;
 
-/// Slices in one vectored write: the answers to four pulls of 32 messages fit.
+/// The maximum number of slices in one vectored write. It fits four pull responses of 32 messages.
 const SLICES_MAX: usize = 136;
 
-/// A body up to this length is copied out of the read buffer, so that a request that stays for
-/// long (a suspended pull) does not hold the whole buffer.
+/// Bodies up to this length are copied out of the read buffer, so that a long-lived request, such
+/// as a suspended pull, does not pin the whole buffer.
 const BODY_COPIED_MAX: usize = 1024;
 
 /// Why a connection ended.
 #[derive(Debug)]
 enum End {
-    /// The peer closed it; so many bytes of a frame had come.
+    /// The peer closed the connection after sending `partial_bytes` of an incomplete frame.
     Peer { partial_bytes: usize },
-    /// The net broke it.
+    /// An I/O error occurred.
     Broken(io::Error),
-    /// The peer sent what is no frame or no command.
+    /// The peer sent an invalid frame or command.
     Garbage(String),
-    /// Nothing was read or written for the idle limit.
+    /// Nothing was read or written within the idle timeout.
     Idle,
-    /// This side asked for it.
+    /// This side closed the connection, for the given reason.
     Asked(Arc<str>),
-    /// Everything owed was written.
+    /// All pending responses were written during a graceful shutdown.
     Drained,
 }
 
@@ -63,7 +64,7 @@ impl std::fmt::Display for End {
     }
 }
 
-/// Drives one connection to its end, and tells its service.
+/// Drives a connection until it ends, then notifies its service.
 pub(crate) async fn drive(stream: Stream, ordinary: Ordinary, frame_room: Arc<FrameRoom>) {
     let service = ordinary.service.clone();
     let connection = ordinary.connection.clone();
@@ -89,24 +90,26 @@ struct Driver {
     fast: Option<Box<dyn FastPath>>,
     intake: Intake,
     frame_room: Arc<FrameRoom>,
-    /// Whether the frame that has begun was given room.
+    /// True if the partially received frame has a reservation in the frame budget.
     has_room: bool,
-    /// While there was none: when to look again.
+    /// The timer for retrying a reservation that failed.
     waits_for_room: Option<Boxed<'static, ()>>,
-    /// Of the read at hand: all of it, then what is no answer. Kept for their room.
+    /// The frames of the current read; `responses` receives the response frames. Both vectors are
+    /// kept to reuse their allocations.
     frames: Vec<Frame>,
     answers: Vec<Frame>,
-    /// What is being written.
+    /// The data that is currently being written.
     out: Outbox,
-    /// Something was written and not flushed (a TLS stream buffers).
+    /// True if data was written but not flushed. A TLS stream buffers writes.
     unflushed: bool,
     moved_at: Monotonic,
-    /// Fires at the idle limit after *some* movement; re-armed only then, not per movement.
+    /// The idle timer. It is re-armed only when it fires, not on every read or write.
     idle: Boxed<'static, ()>,
 }
 
 impl Drop for Driver {
-    /// Also when the node dies in mid-poll: whoever waits must not wait for ever.
+    /// Fails the pending requests even if the task is dropped, as when its node dies, so that no
+    /// caller hangs.
     fn drop(&mut self) {
         self.shared.fail("its task is gone");
         self.frame_room.leave(self.shared.id);
@@ -156,8 +159,8 @@ impl Driver {
         Poll::Pending
     }
 
-    /// One pass over everything; whether anything moved. When nothing did, every waker is
-    /// registered.
+    /// Runs one pass of writing and reading. Returns true if it made progress; otherwise all wakers
+    /// are registered.
     fn round(&mut self, context: &mut Context<'_>) -> Result<bool, End> {
         let orders = self.shared.look_in(context, &mut self.out);
         let owed = self.owed(context);
@@ -175,7 +178,7 @@ impl Driver {
         Ok(owed || wrote || read)
     }
 
-    /// Whether nothing has moved for the idle limit.
+    /// Returns true if the idle timeout has expired.
     fn is_idle(&mut self, context: &mut Context<'_>) -> bool {
         let idle_max = self.shared.limits.idle_max;
         while self.idle.as_mut().poll(context).is_ready() {
@@ -187,7 +190,8 @@ impl Driver {
         false
     }
 
-    /// Whether to let the peer's window fill: too much waits to leave, or to be answered.
+    /// Returns true if reading must pause for back-pressure, because too many bytes are queued or
+    /// too many responses are pending.
     fn holds_back(&self, orders: &Orders) -> bool {
         let limits = &self.shared.limits;
         let outbound_bytes = self.out.len_bytes() + orders.queued_bytes;
@@ -195,7 +199,8 @@ impl Driver {
         outbound_bytes > limits.outbound_bytes_max || unanswered > limits.unanswered_max
     }
 
-    /// Whether the frame that has begun, if there is one, may grow. When not, a waker is registered.
+    /// Returns true if reading may continue, reserving budget for a large partial frame if
+    /// necessary. Otherwise registers a waker.
     fn may_read_on(&mut self, context: &mut Context<'_>) -> bool {
         let Some(bytes) = self.intake.begun_frame().filter(|bytes| is_large(*bytes)) else {
             if std::mem::take(&mut self.has_room) {
@@ -219,15 +224,15 @@ impl Driver {
         false
     }
 
-    /// Takes in the replies that the fast path owes, unless enough is being written: then the
-    /// stream wakes us when it has taken some of that.
+    /// Collects the fast path's ready responses, unless the write buffer is already full. In that
+    /// case the stream wakes this task when it accepts more data.
     fn owed(&mut self, context: &mut Context<'_>) -> bool {
         let room = self.out.len_bytes() < Shared::REFILL_BYTES;
         let Some(fast) = self.fast.as_mut().filter(|_| room) else { return false };
         fast.poll_owed(context, &mut self.out).is_ready()
     }
 
-    /// Writes as much as the stream takes; whether it took anything.
+    /// Writes as much as the stream accepts. Returns true if it wrote anything.
     fn write(&mut self, context: &mut Context<'_>) -> Result<bool, End> {
         let mut wrote = false;
         while !self.out.is_empty() {
@@ -255,7 +260,7 @@ impl Driver {
         Ok(wrote)
     }
 
-    /// Reads once and serves what has become whole; whether anything came.
+    /// Reads once and serves all complete frames. Returns true if it read anything.
     fn read(&mut self, context: &mut Context<'_>) -> Result<bool, End> {
         match self.intake.poll_read(&mut self.stream, context) {
             Poll::Pending => return Ok(false),
@@ -274,11 +279,13 @@ impl Driver {
         self.sort();
         self.take_answers()?;
         self.take_requests()?;
-        // What came whole before the garbage is served: the peer may know it was sent.
+        // Complete frames before the invalid data are still served, because the peer may rely on
+        // having sent them.
         garbage.map_or(Ok(true), Err)
     }
 
-    /// Cuts what came into frames.
+    /// Splits the read buffer into frames. Returns the reason to close the connection if the data
+    /// is invalid.
     fn cut(&mut self) -> Option<End> {
         loop {
             match self.intake.next_frame() {
@@ -289,8 +296,8 @@ impl Driver {
         }
     }
 
-    /// Moves the answers out of the frames. What cannot be peeked at shows what it is when it is
-    /// decoded.
+    /// Moves the response frames out of `frames`. A frame whose header cannot be peeked is
+    /// classified later, when it is decoded.
     fn sort(&mut self) {
         let is_answer = |frame: &mut Frame| {
             peek(frame).is_some_and(|head| head.flag & RemotingCommand::RESPONSE_FLAG != 0)
@@ -331,8 +338,8 @@ impl Driver {
         }
     }
 
-    /// Ends the connection when nothing is owed any more: closes the write side first, so that the
-    /// peer reads everything.
+    /// Ends a draining connection once no response is pending. Shuts down the write side first, so
+    /// that the peer can read everything.
     fn end_if_quiet(&mut self, orders: &Orders, context: &mut Context<'_>) -> Result<(), End> {
         let unanswered = self.fast.as_ref().map_or(0, |fast| fast.unanswered());
         let owing = orders.in_flight > 0

@@ -1,4 +1,4 @@
-//! How a request to a peer fails, and what may be concluded from it.
+//! The errors of outgoing requests.
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,66 +7,65 @@ use std::time::Duration;
 
 use crate::outbox::FrameTooLarge;
 
-/// Why a request got no answer.
+/// The reason why a request received no response.
 ///
-/// What matters to the caller is whether the peer may have acted on it: see
-/// [`RemotingError::is_unknown`].
+/// [`RemotingError::is_unknown`] indicates whether the peer may have processed the request.
 #[derive(Debug, thiserror::Error)]
 pub enum RemotingError {
-    /// No connection could be had, so nothing left.
+    /// Connecting failed, so nothing was sent.
     #[error("cannot connect to {address}: {}", without_address(address, source))]
     Connect {
-        /// Where to, as given.
+        /// The requested address.
         address: String,
-        /// What the net said; shared by all who waited for the same attempt.
+        /// The I/O error, shared by all callers that waited for the same attempt.
         source: Arc<io::Error>,
     },
-    /// A bound of this side was reached, so nothing left. Try again a little later.
+    /// A local limit was reached, so nothing was sent. Retry later.
     #[error(
         "too many requests to {peer}: {awaited} await an answer (at most {awaited_max}) and \
          {queued_bytes} bytes wait to leave (at most {queued_bytes_max}); slow down or retry later"
     )]
     TooManyRequests {
-        /// The peer.
+        /// The peer's address.
         peer: SocketAddr,
-        /// Requests that await the peer's answer.
+        /// The number of requests that await a response.
         awaited: usize,
-        /// The bound of that.
+        /// The limit on `awaited`.
         awaited_max: usize,
-        /// Bytes that wait to leave.
+        /// The number of bytes queued for sending.
         queued_bytes: usize,
-        /// The bound of that.
+        /// The limit on `queued_bytes`.
         queued_bytes_max: usize,
     },
-    /// No answer in time. The peer may have acted, or may still.
+    /// No response arrived in time. The peer may have processed the request, or may still do so.
     #[error("no answer from {peer} within {timeout:?}; whether it acted is unknown")]
     Timeout {
-        /// The peer.
+        /// The peer's address.
         peer: String,
-        /// The time that was given.
+        /// The timeout that expired.
         timeout: Duration,
     },
-    /// The connection ended before the answer came.
+    /// The connection closed before the response arrived.
     #[error("the connection to {peer} is closed: {cause}")]
     Closed {
-        /// The peer.
+        /// The peer's address.
         peer: SocketAddr,
-        /// Why it ended.
+        /// The reason why the connection closed.
         cause: Arc<str>,
-        /// Whether the request had been handed to the connection: the peer may have acted.
+        /// True if the request had already been queued, so the peer may have processed it.
         sent: bool,
     },
-    /// The command does not fit a frame, so nothing left.
+    /// The command exceeds the frame size limit, so nothing was sent.
     #[error("the request cannot be sent to {peer}: {source}")]
     Protocol {
-        /// The peer.
+        /// The peer's address.
         peer: SocketAddr,
-        /// What is wrong with it.
+        /// The size error.
         source: FrameTooLarge,
     },
 }
 
-/// What the net said, without the address that it may name as well.
+/// Formats an I/O error without its address prefix, to avoid printing the address twice.
 fn without_address(address: &str, source: &io::Error) -> String {
     let text = source.to_string();
     let named = format!("connect to {address}: ");
@@ -74,8 +73,8 @@ fn without_address(address: &str, source: &io::Error) -> String {
 }
 
 impl RemotingError {
-    /// Whether the request may have reached the peer. If so, "it did not happen" must not be
-    /// concluded; if not, the request certainly had no effect.
+    /// Returns true if the request may have reached the peer, so its outcome is unknown. If false,
+    /// the request definitely had no effect.
     pub fn is_unknown(&self) -> bool {
         match self {
             Self::Timeout { .. } => true,

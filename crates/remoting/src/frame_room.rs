@@ -1,12 +1,13 @@
-//! Room for large frames that have begun and are not whole yet, shared by all connections.
+//! A memory budget for partially received large frames, shared by all connections.
 //!
-//! Scenario: 1. a hundred peers each send 15 MB of a frame of 16 MB, and stop; 2. every connection
-//! keeps what came, and is within its own bound; 3. together they have taken 1.5 GB.
+//! Per-connection limits are not enough: a hundred peers that each send 15 MB of a 16 MB frame and
+//! then stall would occupy 1.5 GB.
 //!
-//! A frame takes room for all of it before more of it is read, so whoever has room can finish. Who
-//! finds none does not read; its peer's window fills. So that nobody waits for a peer that is gone,
-//! a frame gives way to those who wait when nothing came of it for [`SILENCE_MAX`], or when it has
-//! taken longer than [`FRAME_TIME_MAX`]: its connection is closed, and the peer sends it again.
+//! A connection reserves a frame's full size before it reads more of the frame, so a frame with a
+//! reservation can always complete. Without a reservation, the connection stops reading, which
+//! applies back-pressure to the peer. While other connections wait, a reservation is evicted if its
+//! frame has stalled for [`SILENCE_MAX`] or has taken longer than [`FRAME_TIME_MAX`]. Its
+//! connection is then closed, and the peer must resend the frame.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,16 +18,16 @@ use runtime::Monotonic;
 
 use crate::shared::Shared;
 
-/// Frames up to this length need no room of their own: a read buffer may be as large anyway.
+/// Frames up to this length need no reservation, because a read buffer can be this large anyway.
 const FREE_BYTES_MAX: usize = 256 << 10;
-/// How long nothing may come of a frame while others wait.
+/// How long a partial frame may stall while other connections wait for budget.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// How long a frame may take in all while others wait.
+/// How long a frame may take in total while other connections wait for budget.
 const FRAME_TIME_MAX: Duration = Duration::from_secs(60);
-/// How often one that waits looks for frames that must give way.
+/// The interval at which a waiting connection retries and checks for reservations to evict.
 pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What all connections of a server or client share.
+/// The budget shared by all connections of a server or client.
 pub(crate) struct FrameRoom {
     bytes_max: usize,
     state: Mutex<State>,
@@ -35,19 +36,19 @@ pub(crate) struct FrameRoom {
 #[derive(Default)]
 struct State {
     bytes: usize,
-    /// By connection.
+    /// The reservations, by connection id.
     begun: BTreeMap<u64, Begun>,
     waiting: BTreeMap<u64, Waker>,
 }
 
-/// A frame that has room.
+/// The reservation for one partial frame.
 struct Begun {
     bytes: usize,
     since: Monotonic,
     shared: Arc<Shared>,
 }
 
-/// Whether a frame that has begun, of this length in all, needs room.
+/// Returns true if a frame of this total length needs a reservation.
 pub(crate) fn is_large(frame_bytes: usize) -> bool {
     frame_bytes > FREE_BYTES_MAX
 }
@@ -57,11 +58,12 @@ impl FrameRoom {
         Self { bytes_max, state: Mutex::default() }
     }
 
-    /// Takes room for a frame; false when there is none: `waker` is woken when some is given back.
+    /// Reserves `bytes` for a frame. Returns false if the budget is exhausted; `waker` is then
+    /// woken when budget is released.
     pub(crate) fn enter(&self, shared: &Arc<Shared>, bytes: usize, waker: &Waker) -> bool {
         let mut state = self.state();
         let now = shared.clock.monotonic();
-        // A single frame always fits, whatever the bound is.
+        // A single frame is always admitted, even if it exceeds the budget.
         if state.bytes > 0 && state.bytes + bytes > self.bytes_max {
             runtime::sometimes!("remoting: a frame waited for room");
             state.waiting.insert(shared.id, waker.clone());
@@ -74,7 +76,8 @@ impl FrameRoom {
         true
     }
 
-    /// The connection's frame is whole, or the connection is gone.
+    /// Releases a connection's reservation after its frame is complete or the connection has
+    /// closed.
     pub(crate) fn leave(&self, connection: u64) {
         let mut state = self.state();
         state.waiting.remove(&connection);

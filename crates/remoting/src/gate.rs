@@ -1,15 +1,15 @@
-//! How many requests may be at work over all connections of a server or client.
+//! Limits the number of in-flight requests across all connections of a server or client.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Requests in flight over all connections of a server or client.
+/// Counts the in-flight requests of all connections of a server or client.
 pub(crate) struct Gate {
     in_flight: AtomicUsize,
     in_flight_max: usize,
-    /// Requests that only wait; they are not among those in flight.
+    /// The number of suspended requests, which do not count as in flight.
     suspended: AtomicUsize,
     suspended_max: usize,
-    /// Requests that were refused, ever.
+    /// The total number of rejected requests.
     refused: AtomicUsize,
 }
 
@@ -20,7 +20,8 @@ impl Gate {
         Self { in_flight, in_flight_max, suspended, suspended_max, refused }
     }
 
-    /// A request in flight only waits from now on; false when too many do, and it stays in flight.
+    /// Moves a request from in flight to suspended. Returns false, leaving it in flight, if too
+    /// many requests are suspended.
     pub(crate) fn suspend(&self) -> bool {
         if self.suspended.fetch_add(1, Ordering::Relaxed) >= self.suspended_max {
             self.suspended.fetch_sub(1, Ordering::Relaxed);
@@ -30,7 +31,7 @@ impl Gate {
         true
     }
 
-    /// It goes on, also if it is one too many then.
+    /// Moves a suspended request back to in flight, even if that exceeds the limit.
     pub(crate) fn resume(&self) {
         self.suspended.fetch_sub(1, Ordering::Relaxed);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
@@ -45,8 +46,8 @@ impl Gate {
         Ok(())
     }
 
-    /// Counts a refusal; whether to log it. The 1st, 2nd, 4th, 8th … are: a flood of requests must
-    /// not become a flood of lines.
+    /// Counts a rejection and returns true if it should be logged. Only the 1st, 2nd, 4th, 8th and
+    /// so on are logged, so that a flood of requests cannot flood the log.
     pub(crate) fn refuse(&self) -> bool {
         (self.refused.fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two()
     }

@@ -1,22 +1,22 @@
-//! What remoting touches: streams, tasks and time.
+//! The runtime handles that remoting uses.
 
 use runtime::{Clock, Net, Runtime, Tasks};
 
-/// The doors that a [`Server`](crate::Server) or a [`Client`](crate::Client) goes through.
+/// The runtime handles that a [`Server`](crate::Server) or a [`Client`](crate::Client) needs.
 #[derive(Clone)]
 pub struct Handles {
-    /// Streams and listeners.
+    /// Opens streams and listeners.
     pub net: Net,
-    /// One task per connection, and one per request on the ordinary path.
+    /// Runs one task per connection, and one per request on the ordinary path.
     pub tasks: Tasks,
-    /// Deadlines and the idle limit, by the monotonic clock.
+    /// Drives deadlines and the idle timeout, using the monotonic clock.
     pub clock: Clock,
 }
 
-/// The doors of a server.
+/// The runtime handles of a server.
 pub type ServerHandles = Handles;
 
-/// The doors of a client.
+/// The runtime handles of a client.
 pub type ClientHandles = Handles;
 
 impl From<&Runtime> for Handles {

@@ -1,4 +1,5 @@
-//! The read side: one buffer that grows and shrinks with the traffic, cut into frames.
+//! A connection's read buffer, which adapts its size to the traffic and splits the data into
+//! frames.
 
 use std::io;
 use std::pin::pin;
@@ -9,17 +10,17 @@ use protocol::frame::{Frame, FrameError, frame_size, next_frame};
 use runtime::Stream;
 use tokio::io::AsyncReadExt;
 
-/// The size of the first reads: an idle connection should cost little.
+/// The initial read size. It is small so that idle connections use little memory.
 const READ_BYTES_MIN: usize = 4 << 10;
 
-/// So many small reads in a row halve the size.
+/// The number of consecutive small reads after which the read size is halved.
 const SMALL_READS_MAX: u8 = 16;
 
-/// Room made at once for the rest of a frame whose length is known: a peer that only announces
-/// large frames must not make us allocate them.
+/// The maximum number of bytes allocated in advance for the rest of a frame, so that a peer cannot
+/// force a large allocation just by declaring a large frame.
 const AHEAD_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes that came and are not yet a whole frame.
+/// Received bytes that have not been split into frames yet.
 pub(crate) struct Intake {
     buffer: BytesMut,
     read_bytes: usize,
@@ -28,13 +29,13 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
-    /// An empty one, whose reads grow up to `read_bytes_max`.
+    /// Creates an empty buffer whose reads grow up to `read_bytes_max`.
     pub(crate) fn new(read_bytes_max: usize) -> Self {
         let read_bytes = READ_BYTES_MIN.min(read_bytes_max).max(64);
         Self { buffer: BytesMut::new(), read_bytes, read_bytes_max, small_reads: 0 }
     }
 
-    /// Reads once. 0 is the end of the stream.
+    /// Reads once and returns the number of bytes read, or 0 at the end of the stream.
     pub(crate) fn poll_read(
         &mut self,
         stream: &mut Stream,
@@ -42,7 +43,7 @@ impl Intake {
     ) -> Poll<io::Result<usize>> {
         self.make_room();
         let room = self.buffer.capacity() - self.buffer.len();
-        // `read_buf` keeps nothing between polls, so a new one each time loses nothing.
+        // `read_buf` keeps no state between polls, so it is safe to create a new future each time.
         let read = pin!(stream.read_buf(&mut self.buffer)).poll(context);
         if let Poll::Ready(Ok(len)) = read {
             self.adapt(len, room);
@@ -50,17 +51,17 @@ impl Intake {
         read
     }
 
-    /// The next whole frame.
+    /// Removes and returns the next complete frame, if any.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         next_frame(&mut self.buffer)
     }
 
-    /// The length in all of the frame that has begun, as far as it says.
+    /// Returns the declared length of the partial frame, if its length prefix has arrived.
     pub(crate) fn begun_frame(&self) -> Option<usize> {
         frame_size(&self.buffer).ok().flatten()
     }
 
-    /// Bytes of a frame that is not whole yet.
+    /// Returns the number of bytes received of the partial frame.
     pub(crate) fn partial_bytes(&self) -> usize {
         self.buffer.len()
     }
@@ -73,7 +74,8 @@ impl Intake {
         }
     }
 
-    /// What lacks of the frame that has begun, as far as it says.
+    /// Returns the number of bytes still missing from the partial frame, or 0 if its length is
+    /// unknown.
     fn missing(&self) -> usize {
         self.begun_frame().unwrap_or(0).saturating_sub(self.buffer.len())
     }

@@ -1,16 +1,18 @@
-//! Connections, requests and responses by opaque, in both directions.
+//! RocketMQ's remoting layer: connections that carry requests in both directions and match
+//! responses by opaque.
 //!
-//! One task drives one connection: it reads, splits all complete frames, hands responses to those
-//! who wait, hands the requests of one read as one batch to the service's [`FastPath`], starts one
-//! task for each request that is left, and writes what is owed, vectored. Nothing on the fast path
-//! costs a task, a channel, a timer or an allocation per message.
+//! One task drives each connection. It reads, splits the data into frames, and delivers responses
+//! to the waiting callers. It passes the requests of one read to the service's [`FastPath`] as a
+//! batch, spawns a task for each remaining request, and sends pending responses with vectored
+//! writes. The fast path needs no task, channel, timer or allocation per message.
 //!
-//! Everything has a bound: requests in flight, answers awaited, bytes waiting to leave, and bytes of
-//! frames that are not whole. Above the first the peer is told `SYSTEM_BUSY`, above the second the
-//! caller is; above the others the connection stops reading, so that the peer's own window fills.
+//! Every resource is bounded. If too many requests are in flight, the peer receives `SYSTEM_BUSY`.
+//! If too many outgoing requests await a response, the caller receives an error. If too many bytes
+//! are queued for sending or buffered in partial frames, the connection stops reading, which
+//! applies back-pressure to the peer.
 //!
-//! *Invariant:* this package knows no topic, no file and no role. It is handed a net, never a disk;
-//! it matches a *response* to a request by opaque and connection, and never a request to anything.
+//! *Invariant:* this crate knows nothing about topics, files or roles, and has no disk handle. Only
+//! *responses* are matched by opaque and connection, never incoming requests.
 
 mod client;
 mod config;

@@ -1,4 +1,4 @@
-//! From a stream to a connection and the future that drives it.
+//! Turns a stream into a connection handle and the future that drives the connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,11 +14,11 @@ use crate::ordinary::Ordinary;
 use crate::serve::Service;
 use crate::shared::Shared;
 
-/// Connections of all servers and clients of this process are numbered together, because one
-/// service may serve several of them.
+/// Connection ids are unique across all servers and clients of this process, because they can share
+/// a service.
 static IDS: AtomicU64 = AtomicU64::new(1);
 
-/// What a connection is opened with.
+/// The dependencies and limits of a new connection.
 pub(crate) struct OpenWith {
     pub(crate) service: Arc<dyn Service>,
     pub(crate) tasks: Tasks,
@@ -28,7 +28,7 @@ pub(crate) struct OpenWith {
     pub(crate) limits: Limits,
 }
 
-/// The handle of a new connection, and what must be run for it to live.
+/// Returns the handle of a new connection, and the future that the caller must run to drive it.
 pub(crate) fn open(stream: Stream, with: OpenWith) -> (Connection, Boxed<'static, ()>) {
     let id = IDS.fetch_add(1, Ordering::Relaxed);
     let ends = (stream.peer_addr(), stream.local_addr());

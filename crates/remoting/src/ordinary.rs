@@ -1,4 +1,4 @@
-//! The ordinary path: one task per request, as many as the bounds allow.
+//! The ordinary request path, which runs one task per request, subject to the in-flight limits.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -14,7 +14,8 @@ use crate::reply::Reply;
 use crate::serve::Service;
 use crate::shared::Shared;
 
-/// So many requests of one read may begin in the connection's task; more are spread over the processors.
+/// The maximum number of requests per read that start inline in the connection task. Further
+/// requests get their own tasks, to spread them across CPUs.
 const QUICK_MAX: usize = 4;
 
 /// The ordinary path of one connection.
@@ -26,9 +27,10 @@ pub(crate) struct Ordinary {
 }
 
 impl Ordinary {
-    /// Starts the task of a request, which has this `number` in its read, or answers it into `out`.
+    /// Starts serving a request. `number` is its index within the current read. An immediate
+    /// response is written to `out`.
     pub(crate) fn start(&self, request: RemotingCommand, number: usize, out: &mut Outbox) {
-        // Not ahead of answers that wait to leave: they would never get their turn.
+        // Do not run inline while responses are queued, because inline responses would starve them.
         let is_quick = number < QUICK_MAX
             && self.service.is_quick(&request)
             && out.len_bytes() < Shared::REFILL_BYTES
@@ -57,18 +59,19 @@ impl Ordinary {
                 }
                 if !request.is_oneway() {
                     let busy = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_BUSY);
-                    // A remark of some hundred bytes fits any frame.
+                    // This cannot fail, because a short remark always fits in a frame.
                     let _ = out.push_command(&busy.with_remark(remark), Vec::new());
                 }
             }
         }
     }
 
-    /// Serves a request in the connection's task until it is answered or has to wait.
+    /// Serves a request inline in the connection task, and moves it to its own task if it has to
+    /// wait.
     fn begin_here(&self, place: Place, request: RemotingCommand, out: &mut Outbox) {
         let slip = Slip::of(&request);
         let mut serving = self.service.serve(self.connection.clone(), request);
-        // A task polls it again, with a waker of its own.
+        // A no-op waker is enough, because a pending future is polled again by its own task.
         let Poll::Ready(reply) = serving.as_mut().poll(&mut Context::from_waker(Waker::noop()))
         else {
             let rest = async move { place.answer(&slip, serving.await) };
@@ -95,7 +98,7 @@ impl Ordinary {
     }
 }
 
-/// The answer to a request whose turn came after its client's patience had ended.
+/// Builds the `SYSTEM_BUSY` response for a request that was queued for longer than its timeout.
 fn too_late(request: &RemotingCommand, waited: Duration, patience: Duration) -> Reply {
     runtime::sometimes!("remoting: a request waited too long to be served");
     let remark = format!(
@@ -107,7 +110,7 @@ fn too_late(request: &RemotingCommand, waited: Duration, patience: Duration) -> 
     RemotingCommand::response_to(request, ResponseCode::SYSTEM_BUSY).with_remark(remark).into()
 }
 
-/// What of a request its answer must match.
+/// The request fields that are needed to build the matching response.
 struct Slip {
     code: i32,
     opaque: i32,
@@ -132,7 +135,8 @@ impl Slip {
     }
 }
 
-/// A place on the ordinary path, given back however the task ends.
+/// A permit for one in-flight request on the ordinary path. It is released on drop, however the
+/// task ends.
 struct Place {
     shared: Arc<Shared>,
     gate: Arc<Gate>,
@@ -157,7 +161,7 @@ impl Place {
         let request = RemotingCommand::request_without_header(RequestCode(slip.code));
         let mut failure = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_ERROR);
         slip.put_on(&mut failure);
-        // A remark of some hundred bytes fits any frame.
+        // This cannot fail, because a short remark always fits in a frame.
         let _ = send(failure.with_remark(remark).into());
     }
 }

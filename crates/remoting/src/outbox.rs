@@ -1,4 +1,5 @@
-//! Bytes that wait to leave: small ones copied together, large ones kept as the slices they are.
+//! A connection's write buffer. Small slices are coalesced, and large slices are queued without
+//! copying.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -7,13 +8,14 @@ use bytes::{Buf, Bytes, BytesMut};
 use protocol::RemotingCommand;
 use protocol::frame::FRAME_SIZE_MAX;
 
-/// Slices up to this length are copied: an entry in a vectored write costs more than the copy.
+/// Slices up to this length are copied, because an extra entry in a vectored write costs more than
+/// the copy.
 const COPIED_MAX: usize = 1024;
 
-/// A drained buffer larger than this is given back.
+/// An empty buffer with a larger capacity than this is freed.
 const BUFFER_KEPT_MAX: usize = 1 << 20;
 
-/// A command that would exceed the frame limit, at which a peer closes the connection.
+/// A command exceeds the frame size limit. A peer would close the connection on receiving it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a frame of {len} bytes exceeds the limit of {FRAME_SIZE_MAX}; send less in one command")]
 pub struct FrameTooLarge {
@@ -21,9 +23,9 @@ pub struct FrameTooLarge {
     pub len: usize,
 }
 
-/// Whole frames in the order in which they leave.
+/// A queue of complete frames to send.
 ///
-/// *Invariant:* `chunks` leave before `tail`, and no chunk is empty.
+/// *Invariant:* `chunks` are sent before `tail`, and no chunk is empty.
 #[derive(Default)]
 pub struct Outbox {
     chunks: VecDeque<Bytes>,
@@ -32,17 +34,18 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// An empty one.
+    /// Creates an empty outbox.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Where small replies are encoded, behind everything put in before.
+    /// Returns the buffer at the end of the queue, into which small responses can be encoded
+    /// directly.
     pub fn buffer(&mut self) -> &mut BytesMut {
         &mut self.tail
     }
 
-    /// Puts in a slice without copying it (unless it is small).
+    /// Appends a slice. Only small slices are copied.
     pub fn push_bytes(&mut self, bytes: Bytes) {
         if bytes.len() <= COPIED_MAX {
             self.tail.extend_from_slice(&bytes);
@@ -55,10 +58,10 @@ impl Outbox {
         self.push_chunk(bytes);
     }
 
-    /// Puts in one frame: the command, its body, and behind it `body`.
+    /// Appends one frame that consists of the command, the command's own body, and then `body`.
     ///
     /// # Errors
-    /// [`FrameTooLarge`]; nothing is put in then.
+    /// Returns [`FrameTooLarge`] if the frame exceeds the limit. Nothing is appended in that case.
     pub fn push_command(
         &mut self,
         command: &RemotingCommand,
@@ -80,17 +83,17 @@ impl Outbox {
         Ok(())
     }
 
-    /// All bytes that wait.
+    /// Returns the number of queued bytes.
     pub fn len_bytes(&self) -> usize {
         self.chunks_len + self.tail.len()
     }
 
-    /// Whether nothing waits.
+    /// Returns true if no bytes are queued.
     pub fn is_empty(&self) -> bool {
         self.len_bytes() == 0
     }
 
-    /// Moves everything out of `other`, behind what is here.
+    /// Moves all data from `other` to the end of this outbox.
     pub(crate) fn append(&mut self, other: &mut Outbox) {
         if self.is_empty() {
             std::mem::swap(self, other);
@@ -104,14 +107,14 @@ impl Outbox {
         self.push_bytes(tail);
     }
 
-    /// The first bytes that wait, as many slices as fit; returns how many slices these are.
+    /// Fills `into` with slices from the front of the queue, and returns the number of slices.
     pub(crate) fn slices<'a>(&'a self, into: &mut [IoSlice<'a>]) -> usize {
         let tail = Some(&self.tail[..]).filter(|tail| !tail.is_empty());
         let parts = self.chunks.iter().map(|chunk| &chunk[..]).chain(tail);
         into.iter_mut().zip(parts).map(|(slot, part)| *slot = IoSlice::new(part)).count()
     }
 
-    /// Forgets the first `len` bytes: they have left.
+    /// Discards the first `len` bytes after they have been written.
     pub(crate) fn advance(&mut self, mut len: usize) {
         while len > 0 {
             let Some(chunk) = self.chunks.front_mut() else { break };
@@ -146,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_in_comes_out_in_order_however_it_is_taken() {
+    fn bytes_leave_in_order_for_any_write_size() {
         let large = Bytes::from(vec![7; COPIED_MAX + 1]);
         let mut expected = b"head".to_vec();
         expected.extend_from_slice(&large);

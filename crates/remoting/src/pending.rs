@@ -1,12 +1,12 @@
-//! Requests of ours that wait for their answer, by opaque.
+//! The table of outgoing requests that await a response, keyed by opaque.
 
 use std::collections::BTreeMap;
 
 use protocol::RemotingCommand;
 use tokio::sync::oneshot;
 
-/// The waiting requests of one connection. The peer's requests have opaques of their own that may
-/// be the same numbers: only responses are ever looked up here.
+/// The pending outgoing requests of one connection. The peer's requests may use the same opaque
+/// values, so only responses are looked up here.
 #[derive(Default)]
 pub(crate) struct Pending {
     waiters: BTreeMap<i32, oneshot::Sender<RemotingCommand>>,
@@ -14,15 +14,15 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// How many wait.
+    /// Returns the number of pending requests.
     pub(crate) fn len(&self) -> usize {
         self.waiters.len()
     }
 
-    /// The opaque for the next request: one that nobody waits for.
+    /// Returns the next opaque that no pending request uses.
     pub(crate) fn next_opaque(&mut self) -> i32 {
         loop {
-            // Positive, as the old C++ client masks the sign bit away.
+            // Opaques are non-negative, because the old C++ client masks off the sign bit.
             self.opaque = self.opaque.wrapping_add(1) & i32::MAX;
             if !self.waiters.contains_key(&self.opaque) {
                 return self.opaque;
@@ -30,25 +30,26 @@ impl Pending {
         }
     }
 
-    /// Waits for the answer to `opaque`. The receiver fails when the connection ends.
+    /// Registers a request and returns the receiver for its response. The receiver fails when the
+    /// connection ends.
     pub(crate) fn wait(&mut self, opaque: i32) -> oneshot::Receiver<RemotingCommand> {
         let (answer, waiter) = oneshot::channel();
         self.waiters.insert(opaque, answer);
         waiter
     }
 
-    /// Gives up waiting.
+    /// Removes a request whose caller has stopped waiting.
     pub(crate) fn forget(&mut self, opaque: i32) {
         self.waiters.remove(&opaque);
     }
 
-    /// Hands an answer to who waits for it; false when nobody does, because it came too late or
-    /// was never asked for.
+    /// Delivers a response to the waiting caller. Returns false if the response is late or
+    /// unsolicited.
     pub(crate) fn answer(&mut self, response: RemotingCommand) -> bool {
         self.waiters.remove(&response.opaque).is_some_and(|waiter| waiter.send(response).is_ok())
     }
 
-    /// Fails everyone.
+    /// Fails all pending requests.
     pub(crate) fn clear(&mut self) {
         self.waiters.clear();
     }

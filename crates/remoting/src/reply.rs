@@ -1,22 +1,22 @@
-//! What a service answers.
+//! The response type of a service.
 
 use bytes::Bytes;
 use protocol::RemotingCommand;
 
-/// An answer: a command, and the body in as many slices as it lies in.
+/// A response: a command and additional body slices.
 ///
-/// The slices are written as they are, behind the command's own body: no copy is made of them.
-/// Opaque, serialisation and the response flag are set by the connection to match the request.
+/// The slices are written after the command's own body, without being copied. The connection sets
+/// the opaque, the serialization type and the response flag to match the request.
 #[derive(Clone, Debug)]
 pub struct Reply {
-    /// Code, remark, header, and the first part of the body.
+    /// The response code, remark, header, and the first part of the body.
     pub command: RemotingCommand,
     /// The rest of the body.
     pub body: Vec<Bytes>,
 }
 
 impl Reply {
-    /// An answer whose body is these slices.
+    /// Creates a response whose body continues with the slices in `body`.
     pub fn with_slices(command: RemotingCommand, body: Vec<Bytes>) -> Self {
         Self { command, body }
     }

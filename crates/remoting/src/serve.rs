@@ -1,4 +1,5 @@
-//! What answers requests: a service, and the fast path that lives in a connection's task.
+//! The traits for handling requests: [`Service`], and the [`FastPath`] that runs in the connection
+//! task.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -11,68 +12,69 @@ use crate::connection::Connection;
 use crate::outbox::Outbox;
 use crate::reply::Reply;
 
-/// Serves the requests of every connection of a [`Server`](crate::Server), or those that peers
-/// send to a [`Client`](crate::Client).
+/// Handles the requests that a [`Server`](crate::Server) receives, or that peers send to a
+/// [`Client`](crate::Client).
 ///
-/// For one connection: `opened` first, then `fast_path`, then `serve` any number of times, `closed`
-/// last and once. `closed` is not called when the whole node dies. A `serve` that is under way when
-/// the connection ends runs to its end (its answer goes nowhere); one that suspends for long should
-/// watch [`Connection::closed`].
+/// For each connection, the call order is `opened`, `fast_path`, any number of `serve` calls, and
+/// finally `closed`. `closed` is not called if the whole node dies. A `serve` future that is
+/// running when the connection ends runs to completion, and its response is discarded. A handler
+/// that waits for a long time should watch [`Connection::closed`].
 pub trait Service: Send + Sync + 'static {
-    /// A connection stands.
+    /// Called when a connection has been established.
     fn opened(&self, _connection: &Connection) {}
 
-    /// The fast path of this connection, if it is to have one.
+    /// Returns the fast path for this connection, if the service has one.
     fn fast_path(&self, _connection: &Connection) -> Option<Box<dyn FastPath>> {
         None
     }
 
-    /// One request on the ordinary path, run in a task of its own. `None`: nothing is answered
-    /// (or it is answered elsewhere). The answer to a oneway request is dropped. Requests of one
-    /// connection run concurrently and are answered in any order.
+    /// Handles one request on the ordinary path, in its own task. Returns `None` to send no
+    /// response, or if the response is sent elsewhere. The response to a oneway request is
+    /// discarded. Requests of one connection run concurrently and can complete in any order.
     fn serve(
         &self,
         connection: Connection,
         request: RemotingCommand,
     ) -> Boxed<'static, Option<Reply>>;
 
-    /// How long this request may wait for its turn between its arrival and [`Service::serve`]. One
-    /// that waited longer is answered `SYSTEM_BUSY` and not served: its client has given up, and may
-    /// have asked elsewhere. `None`: it is served whenever its turn comes.
+    /// Returns how long a request may be queued between its arrival and [`Service::serve`], or
+    /// `None` for no limit. A request that was queued for longer is rejected with `SYSTEM_BUSY`,
+    /// because its client has timed out and may have retried elsewhere.
     fn patience(&self, _request: &RemotingCommand) -> Option<Duration> {
         None
     }
 
-    /// Whether this request is most often answered without waiting, and with little work. The first few of a
-    /// read begin in the connection's own task, and get one of their own only when they wait.
+    /// Returns true if this request usually completes quickly and without waiting. The first few
+    /// such requests from each socket read run inline in the connection task, and move to their own
+    /// task only if they must wait.
     fn is_quick(&self, _request: &RemotingCommand) -> bool {
         false
     }
 
-    /// The connection is gone. Its pending requests have failed already.
+    /// Called after the connection has ended and its pending requests have failed.
     fn closed(&self, _connection: &Connection) {}
 }
 
-/// Serves whole batches of requests inside the connection's own task: it never waits, and it costs
-/// no task, channel or timer per message.
+/// Serves batches of requests inline in the connection task. It never blocks, and needs no task,
+/// channel or timer per message.
 pub trait FastPath: Send {
-    /// All complete frames of one read, oldest first, not looked into yet: there may be answers
-    /// among them, which it must leave. Takes out the requests it serves and leaves the others, in
-    /// their order, to the ordinary path. Replies that are owed at once go to `out`; those owed
-    /// later come from [`FastPath::poll_owed`].
+    /// Receives all complete frames of one read, undecoded and in order. Removes the requests that
+    /// it handles, and leaves the rest in order for the ordinary path. It must not remove response
+    /// frames. Immediate responses go to `out`, and deferred responses come from
+    /// [`FastPath::poll_owed`].
     fn serve(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox);
 
-    /// Puts replies that have become owed into `out` and returns `Ready`, or returns `Pending` when
-    /// there is none and the waker is registered. Called again after each `Ready`. What it puts
-    /// in at one time should be bounded: writing happens between two calls.
+    /// Writes the deferred responses that are now ready to `out` and returns `Ready`. If there are
+    /// none, registers the waker and returns `Pending`. It is called again after each `Ready`. Each
+    /// batch should be bounded, because the socket is written only between calls.
     fn poll_owed(&mut self, context: &mut Context<'_>, out: &mut Outbox) -> Poll<()>;
 
-    /// Requests accepted and not yet answered. Above a bound the connection stops reading, and
-    /// shutdown waits for it to become 0.
+    /// Returns the number of accepted requests whose response is pending. Above a limit, the
+    /// connection stops reading. A graceful shutdown waits for this number to reach 0.
     fn unanswered(&self) -> usize;
 
-    /// The *response* frames that [`FastPath::serve`] left of one read, oldest first. Takes out
-    /// those that answer requests which it wrote itself (through `out`); the others go to those who
-    /// wait in [`Connection::request`]. For a client that pipelines: by default it takes none.
+    /// Receives the *response* frames of one read that [`FastPath::serve`] left, in order. Removes
+    /// the responses to requests that this fast path wrote to `out`; the rest go to the callers of
+    /// [`Connection::request`]. Pipelining clients use this. The default removes nothing.
     fn answers(&mut self, _frames: &mut Vec<Frame>) {}
 }

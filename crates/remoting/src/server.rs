@@ -1,4 +1,4 @@
-//! The listening side: an accept loop that survives, and the connections it made.
+//! The server: an accept loop that tolerates errors, and the connections that it has accepted.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +16,7 @@ use crate::handles::ServerHandles;
 use crate::open::{OpenWith, open};
 use crate::serve::Service;
 
-/// A listening server. Dropping it stops nothing: see [`Server::shutdown`].
+/// A listening server. Dropping it does not stop the server; call [`Server::shutdown`].
 pub struct Server {
     inner: Arc<Inner>,
     local_addr: SocketAddr,
@@ -34,10 +34,10 @@ struct Inner {
 }
 
 impl Server {
-    /// Listens on `HOST:PORT` (port 0: a free one) and serves every connection with `service`.
+    /// Listens on `HOST:PORT` and serves every connection with `service`. Port 0 picks a free port.
     ///
     /// # Errors
-    /// What [`runtime::Net::listen`] says.
+    /// Returns the error of [`runtime::Net::listen`].
     pub async fn start(
         handles: ServerHandles,
         address: &str,
@@ -62,10 +62,10 @@ impl Server {
         Ok(Server { inner, local_addr, accepting: Mutex::new(vec![accepting]) })
     }
 
-    /// Listens on another address, too: same service, same bounds.
+    /// Listens on an additional address, with the same service and limits.
     ///
     /// # Errors
-    /// What [`runtime::Net::listen`] says.
+    /// Returns the error of [`runtime::Net::listen`].
     pub async fn also_listen(&self, address: &str) -> io::Result<SocketAddr> {
         let listener = self.inner.handles.net.listen(address).await?;
         let local_addr = listener.local_addr();
@@ -79,18 +79,19 @@ impl Server {
         self.accepting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The address it listens on.
+    /// Returns the bound listen address.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// How many connections stand.
+    /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.inner.connections().len()
     }
 
-    /// Stops accepting and reading, lets requests in flight be answered (up to `drain_max`), closes
-    /// all connections, and returns when their services know. Again is harmless.
+    /// Shuts down gracefully. Stops accepting and reading, waits up to `drain_max` for in-flight
+    /// requests, and closes all connections. Returns after the service has been notified of each
+    /// close. Idempotent.
     pub async fn shutdown(&self) {
         self.inner.stop.stop();
         let accepting = std::mem::take(&mut *self.accepting());
@@ -158,7 +159,8 @@ async fn accept(inner: Arc<Inner>, listener: Listener) {
         match accepted {
             Ok(stream) => inner.take(stream),
             Err(error) => {
-                // Too many open files, say. The listener itself is fine: wait for some to close.
+                // The listener is still usable after errors such as too many open files, so back
+                // off and retry.
                 tracing::warn!(%local, "accept failed, trying again: {error}");
                 let pause = inner.handles.clock.sleep(inner.config.accept_pause);
                 race(inner.stop.stopped(), pause).await;

@@ -1,4 +1,4 @@
-//! What the handles of a connection and the task that drives it share.
+//! The state shared between a connection's handles and the task that drives it.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,41 +18,40 @@ use crate::outbox::{FrameTooLarge, Outbox};
 use crate::pending::Pending;
 use crate::reply::Reply;
 
-/// How far the life of a connection has come.
+/// The lifecycle phase of a connection.
 #[derive(Clone, Debug)]
 pub(crate) enum Phase {
-    /// Reading and writing.
+    /// The connection reads and writes.
     Open,
-    /// Reading nothing more; ends when everything owed is written.
+    /// The connection has stopped reading, and ends once all pending responses are written.
     Draining,
-    /// Ends at the next poll of its task, for this reason.
+    /// The connection ends at the next poll of its task, for the given reason.
     Closing(Arc<str>),
-    /// Ended, for this reason.
+    /// The connection has ended, for the given reason.
     Ended(Arc<str>),
 }
 
-/// What the driving task is told when it looks in.
+/// The shared state as the connection task sees it at the start of a round.
 pub(crate) struct Orders {
-    /// What to do.
     pub(crate) phase: Phase,
-    /// Bytes of handles and ordinary replies that wait behind what the task writes now.
+    /// The number of queued bytes that have not been moved to the task's write buffer yet.
     pub(crate) queued_bytes: usize,
-    /// Requests on the ordinary path.
+    /// The number of in-flight requests on the ordinary path.
     pub(crate) in_flight: usize,
 }
 
-/// The shared part of one connection.
+/// The shared state of one connection.
 pub(crate) struct Shared {
     pub(crate) id: u64,
     pub(crate) peer: SocketAddr,
     pub(crate) local: SocketAddr,
     pub(crate) clock: Clock,
     pub(crate) limits: Limits,
-    /// Requests in flight over all connections.
+    /// The limiter for in-flight requests across all connections.
     gate: Arc<Gate>,
-    /// Raised when the connection is over and its service knows.
+    /// Signaled after the connection has ended and its service has been notified.
     pub(crate) ended: Stop,
-    /// The last read, in nanoseconds of the monotonic clock.
+    /// The time of the last read, in nanoseconds on the monotonic clock.
     read_at: AtomicU64,
     state: Mutex<State>,
 }
@@ -62,7 +61,7 @@ struct State {
     queue: Outbox,
     pending: Pending,
     in_flight: usize,
-    /// Those of them that only wait.
+    /// The number of in-flight requests that are suspended.
     suspended: usize,
     waker: Option<Waker>,
 }
@@ -76,11 +75,13 @@ impl State {
 }
 
 impl Shared {
-    /// Below this, what is being written takes in more. The fast path and the queue both refill
-    /// here, the queue first, so that neither starves the other behind a slow peer.
+    /// The write buffer is refilled when it holds fewer bytes than this. The queue and then the
+    /// fast path refill at the same threshold, so that neither starves the other when the peer is
+    /// slow.
     pub(crate) const REFILL_BYTES: usize = 256 << 10;
 
-    /// A connection between `ends`: the peer's address, then this side's.
+    /// Creates the state of a connection. `ends` is the remote address followed by the local
+    /// address.
     pub(crate) fn new(
         id: u64,
         ends: (SocketAddr, SocketAddr),
@@ -102,8 +103,8 @@ impl Shared {
         Self { id, peer, local, clock, limits, gate, ended, read_at, state }
     }
 
-    /// Registers the task's waker, moves what waits into `out` if that is about to run dry, and
-    /// says how things stand.
+    /// Registers the task's waker, moves queued data to `out` if `out` is running low, and returns
+    /// the current state.
     pub(crate) fn look_in(&self, context: &Context<'_>, out: &mut Outbox) -> Orders {
         let mut state = self.state();
         match &mut state.waker {
@@ -120,7 +121,7 @@ impl Shared {
         }
     }
 
-    /// Queues a request of ours that wants an answer.
+    /// Queues an outgoing request, and returns its opaque and the receiver for its response.
     pub(crate) fn ask(
         &self,
         mut command: RemotingCommand,
@@ -134,7 +135,7 @@ impl Shared {
         Ok((command.opaque, waiter))
     }
 
-    /// Queues a request of ours that wants none.
+    /// Queues an outgoing oneway request.
     pub(crate) fn tell(&self, mut command: RemotingCommand) -> Result<(), RemotingError> {
         let mut state = self.state();
         self.admit(&state)?;
@@ -144,8 +145,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Queues an answer. Answers have no bound of their own: they are bounded by the requests in
-    /// flight, and reading stops while more than the outbound bound waits.
+    /// Queues a response. Responses need no limit of their own, because in-flight requests are
+    /// limited and reading stops while the outbound limit is exceeded.
     pub(crate) fn answer(&self, reply: Reply) -> Result<(), FrameTooLarge> {
         let mut state = self.state();
         if matches!(state.phase, Phase::Ended(_)) {
@@ -156,22 +157,23 @@ impl Shared {
         Ok(())
     }
 
-    /// Whether something waits to be taken in by [`Shared::look_in`].
+    /// Returns true if queued data is waiting for [`Shared::refill`].
     pub(crate) fn has_queued(&self) -> bool {
         !self.state().queue.is_empty()
     }
 
-    /// Nobody waits for `opaque` any more.
+    /// Removes the pending request `opaque` after its caller has stopped waiting.
     pub(crate) fn forget(&self, opaque: i32) {
         self.state().pending.forget(opaque);
     }
 
-    /// Hands a response to who waits for it; false when nobody does.
+    /// Delivers a response to the waiting caller. Returns false if there is none.
     pub(crate) fn resolve(&self, response: RemotingCommand) -> bool {
         self.state().pending.answer(response)
     }
 
-    /// Takes a place on the ordinary path, or says how many are taken.
+    /// Acquires an in-flight permit for this connection. At the limit, returns the number of
+    /// permits in use as the error.
     pub(crate) fn enter(&self) -> Result<(), usize> {
         let mut state = self.state();
         let at_work = state.in_flight.saturating_sub(state.suspended);
@@ -182,7 +184,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Gives the place back.
+    /// Releases an in-flight permit.
     pub(crate) fn leave(&self) {
         let mut state = self.state();
         state.in_flight -= 1;
@@ -191,20 +193,21 @@ impl Shared {
         }
     }
 
-    /// One request in flight only waits from now on; false when too many of all connections do.
+    /// Marks one in-flight request as suspended. Returns false if too many requests are suspended
+    /// across all connections.
     pub(crate) fn suspend(&self) -> bool {
         let suspended = self.gate.suspend();
         self.state().suspended += usize::from(suspended);
         suspended
     }
 
-    /// It goes on.
+    /// Marks a suspended request as running again.
     pub(crate) fn resume(&self) {
         self.gate.resume();
         self.state().suspended -= 1;
     }
 
-    /// Asks for the end: at once, without writing what waits.
+    /// Requests an immediate close, which discards queued data.
     pub(crate) fn close(&self, cause: &str) {
         let mut state = self.state();
         if matches!(state.phase, Phase::Open | Phase::Draining) {
@@ -213,7 +216,7 @@ impl Shared {
         }
     }
 
-    /// Asks for the end once everything owed is written.
+    /// Requests a close after all pending responses are written.
     pub(crate) fn drain(&self) {
         let mut state = self.state();
         if matches!(state.phase, Phase::Open) {
@@ -222,7 +225,7 @@ impl Shared {
         }
     }
 
-    /// The stream is gone: everyone who waits fails now. The first cause stays.
+    /// Marks the connection as ended and fails all pending requests. Only the first cause is kept.
     pub(crate) fn fail(&self, cause: &str) {
         let mut state = self.state();
         if !matches!(state.phase, Phase::Ended(_)) {
@@ -233,27 +236,27 @@ impl Shared {
         }
     }
 
-    /// Whether it is closing or over.
+    /// Returns true if the connection is closing or has ended.
     pub(crate) fn is_closed(&self) -> bool {
         matches!(self.state().phase, Phase::Closing(_) | Phase::Ended(_))
     }
 
-    /// Bytes that wait in the queue of handles and ordinary replies.
+    /// Returns the size of the queued requests and ordinary-path responses, in bytes.
     pub(crate) fn queued_bytes(&self) -> usize {
         self.state().queue.len_bytes()
     }
 
-    /// Notes that bytes came.
+    /// Records the time of a read.
     pub(crate) fn note_read(&self, now: Monotonic) {
         self.read_at.store(nanos(now), Ordering::Relaxed);
     }
 
-    /// When the last bytes came.
+    /// Returns the time of the last read.
     pub(crate) fn read_at(&self) -> Monotonic {
         Monotonic(Duration::from_nanos(self.read_at.load(Ordering::Relaxed)))
     }
 
-    /// The error of a request on this connection, now that it is closing or over.
+    /// Builds the error for a request on a connection that is closing or has ended.
     pub(crate) fn closed_error(&self, sent: bool) -> RemotingError {
         let cause = match &self.state().phase {
             Phase::Closing(cause) | Phase::Ended(cause) => cause.clone(),

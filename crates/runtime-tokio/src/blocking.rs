@@ -1,4 +1,5 @@
-//! Waiting for the device on one of tokio's workers, without holding up its other tasks.
+//! Runs a short blocking disk operation on a tokio worker without stalling the runtime's other
+//! tasks.
 
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -6,19 +7,20 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// A short wait that turns out long is noticed within two of these.
+/// The watchdog's polling interval. It detects an unexpectedly long wait within two intervals.
 const WATCH_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Whether the caller's runtime can hand a worker's tasks to another thread.
+/// Returns true if the current runtime can move a worker's tasks to another thread.
 pub(crate) fn can_hand_over() -> bool {
     Handle::try_current().is_ok_and(|here| here.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
-/// The one wait of this process for which a worker keeps its tasks.
+/// The blocking call that currently runs on a worker without a handover. There is at most one per
+/// process.
 struct ShortWait {
-    /// Counts them.
+    /// The sequence number of the latest such call.
     number: u64,
-    /// The worker's runtime, while it waits.
+    /// The worker's runtime, while the call is blocking.
     runtime: Option<Handle>,
     is_watched: bool,
 }
@@ -29,10 +31,12 @@ fn short_wait() -> MutexGuard<'static, ShortWait> {
     WAIT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Does `work`, which is expected to take little longer than handing this worker's tasks to another thread.
-/// The caller has just yielded: no other worker can take over a task that it woke since.
+/// Runs `work` directly on this worker. `work` should take little longer than handing the worker's
+/// tasks to another thread would. The caller must have just yielded, because no other worker can
+/// steal a task that the caller has woken since.
 ///
-/// Idle workers sleep meanwhile, so sockets and timers may have nobody. If it lasts, one of them is woken.
+/// Idle workers stay asleep meanwhile, so sockets and timers may go unpolled. If `work` takes long,
+/// the watchdog wakes a worker.
 pub(crate) fn briefly<T>(work: impl FnOnce() -> T) -> T {
     static WATCHER: LazyLock<Option<JoinHandle<()>>> = LazyLock::new(|| {
         std::thread::Builder::new().name("hotfire-watch".into()).spawn(watch).ok()
@@ -53,7 +57,8 @@ pub(crate) fn briefly<T>(work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Wakes a worker while a short wait lasts. After an interval without any it sleeps until the next.
+/// The watchdog thread. Wakes a worker while a blocking call is overdue, and parks after an
+/// interval without any calls.
 fn watch() {
     loop {
         let before = short_wait().number;
@@ -88,7 +93,7 @@ mod tests {
                 fired.send(())
             });
             let waited = runtime.spawn(async move {
-                // The worker that has the timers wakes, and no other.
+                // Only the worker that drives the timers wakes up.
                 tokio::time::sleep(Duration::from_millis(30)).await;
                 briefly(|| has_fired.recv_timeout(Duration::from_secs(60)))
             });

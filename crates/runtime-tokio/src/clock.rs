@@ -1,4 +1,4 @@
-//! This machine's clocks.
+//! The system clocks and timers.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -9,17 +9,17 @@ use runtime::{Boxed, ClockBackend, Monotonic};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Deadlines further away than this are as good as never, and adding them cannot overflow.
+/// Deadlines are capped at this value, which is effectively never and prevents overflow.
 const SLEEP_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
-/// Whether a time service keeps this machine's wall clock right.
+/// Returns true if a time service such as NTP synchronizes the wall clock.
 ///
 /// # Errors
-/// The operating system does not tell.
+/// Returns an error if the `adjtimex` system call fails.
 pub fn clock_is_synchronised() -> io::Result<bool> {
     let mut state = MaybeUninit::<libc::timex>::zeroed();
     #[expect(unsafe_code, reason = "std knows no time service")]
-    // SAFETY: zeroes are a value of every field, and with `modes` 0 the call only fills them.
+    // SAFETY: all zeroes is a valid `timex`, and with `modes` 0 the call only writes to it.
     let (answer, state) = unsafe { (libc::adjtimex(state.as_mut_ptr()), state.assume_init()) };
     if answer == -1 {
         return Err(io::Error::last_os_error());
@@ -27,9 +27,9 @@ pub fn clock_is_synchronised() -> io::Result<bool> {
     Ok(state.status & libc::STA_UNSYNC == 0)
 }
 
-/// `CLOCK_REALTIME` and `CLOCK_MONOTONIC`.
+/// The clock backend, based on `CLOCK_REALTIME` and `CLOCK_MONOTONIC`.
 pub(crate) struct MachineClock {
-    /// Where our monotonic clock began.
+    /// The origin of the monotonic clock.
     origin: Instant,
 }
 
@@ -41,7 +41,7 @@ impl MachineClock {
 
 impl ClockBackend for MachineClock {
     fn now_ms(&self) -> u64 {
-        // A wall clock before 1970 is one that nobody set; zero is as wrong as it is.
+        // A wall clock before 1970 was never set, so zero is an equally good value.
         SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
@@ -51,7 +51,7 @@ impl ClockBackend for MachineClock {
         let seconds = libc::time_t::try_from(at_ms / 1000).unwrap_or(libc::time_t::MAX);
         let mut local = MaybeUninit::<libc::tm>::zeroed();
         #[expect(unsafe_code, reason = "std knows no local time")]
-        // SAFETY: both pointers are to live values, and zeroes are a value of every field.
+        // SAFETY: both pointers refer to live values, and all zeroes is a valid `tm`.
         let local = unsafe {
             if libc::localtime_r(&seconds, local.as_mut_ptr()).is_null() {
                 return 0;
@@ -70,8 +70,8 @@ impl ClockBackend for MachineClock {
         Box::pin(async move { tokio::time::sleep_until(deadline.into()).await })
     }
 
-    /// tokio's timers count whole milliseconds and wake one or two later; the kernel's do not, and they
-    /// wake when the clock is set.
+    /// Uses a kernel timer, which is precise and also fires when the clock is set. tokio's timers
+    /// have millisecond resolution and fire one or two milliseconds late.
     fn sleep_until_ms(&self, at_ms: u64) -> Boxed<'static, ()> {
         let left = Duration::from_millis(at_ms.saturating_sub(self.now_ms()));
         if left.is_zero() {
@@ -80,20 +80,20 @@ impl ClockBackend for MachineClock {
         let rough = self.sleep_until(self.monotonic() + left);
         Box::pin(async move {
             match alarm(at_ms) {
-                // It is over whatever the answer is.
+                // The wait is over whether or not the result is an error.
                 Ok(alarm) => drop(alarm.readable().await),
-                // Too many open files.
+                // Fall back to tokio's timer, for example when too many files are open.
                 Err(_) => rough.await,
             }
         })
     }
 }
 
-/// A file that can be read once the wall clock shows `at_ms`, or was set.
+/// Creates a timerfd that becomes readable when the wall clock reaches `at_ms` or is set.
 fn alarm(at_ms: u64) -> io::Result<AsyncFd<OwnedFd>> {
     let flags = libc::TFD_NONBLOCK | libc::TFD_CLOEXEC;
     #[expect(unsafe_code, reason = "std and tokio know no such timer")]
-    // SAFETY: the call takes no pointer, and what it returns is nobody else's.
+    // SAFETY: the call takes no pointers, and the returned descriptor has no other owner.
     let timer = unsafe {
         match libc::timerfd_create(libc::CLOCK_REALTIME, flags) {
             -1 => return Err(io::Error::last_os_error()),
@@ -106,14 +106,14 @@ fn alarm(at_ms: u64) -> io::Result<AsyncFd<OwnedFd>> {
     let when = libc::itimerspec { it_interval: once, it_value };
     let flags = libc::TFD_TIMER_ABSTIME | libc::TFD_TIMER_CANCEL_ON_SET;
     #[expect(unsafe_code, reason = "as above")]
-    // SAFETY: the descriptor is open, `when` lives, and nobody asks for the old value.
+    // SAFETY: the descriptor is open, `when` is live, and the old-value pointer may be null.
     let answer =
         unsafe { libc::timerfd_settime(timer.as_raw_fd(), flags, &when, std::ptr::null_mut()) };
     if answer == -1 {
         return Err(io::Error::last_os_error());
     }
     #[expect(unsafe_code, reason = "tokio cannot know how long a file stays open")]
-    // SAFETY: the descriptor is the timer's own, which is closed when it is dropped.
+    // SAFETY: `timer` owns the descriptor, which stays open until `timer` is dropped.
     let timer = unsafe { AsyncFd::register_with_interest(timer, Interest::READABLE) };
     Ok(timer?)
 }

@@ -1,4 +1,4 @@
-//! Names in directories, and what a file system says about itself.
+//! Directory operations and file system statistics.
 
 use std::ffi::CString;
 use std::fs::File;
@@ -10,7 +10,7 @@ use std::path::Path;
 
 use runtime::{DiskSpace, Entry, EntryKind};
 
-/// Creates the directory and every missing one above it; their names are durable afterwards.
+/// Durably creates the directory and any missing parents.
 pub(crate) fn create(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -27,18 +27,18 @@ pub(crate) fn create(path: &Path) -> io::Result<()> {
     sync(above)
 }
 
-/// The path itself, or the nearest one above it that exists: on the file system where it is or
-/// would be made.
+/// Returns `path` or its nearest existing ancestor, which identifies the file system that contains
+/// or would contain `path`.
 pub(crate) fn existing(path: &Path) -> &Path {
     path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"))
 }
 
-/// Makes the names in the directory durable.
+/// Fsyncs a directory, which makes its entries durable.
 pub(crate) fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// The files and directories in it; nothing when it does not exist.
+/// Lists a directory. Returns an empty list if it does not exist.
 pub(crate) fn list(path: &Path) -> io::Result<Vec<Entry>> {
     let names = match std::fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -48,7 +48,7 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<Entry>> {
     for name in names {
         let name = name?;
         let metadata = match name.metadata() {
-            // Removed since it was listed.
+            // The entry was removed after it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             metadata => metadata?,
         };
@@ -61,7 +61,8 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<Entry>> {
     Ok(entries)
 }
 
-/// Everything below it, with paths from there; nothing when it does not exist.
+/// Lists a directory recursively, with paths relative to it. Returns an empty list if it does not
+/// exist.
 pub(crate) fn walk(path: &Path) -> io::Result<Vec<Entry>> {
     let mut found = Vec::new();
     let mut above = vec![(String::new(), path.to_owned())];
@@ -78,23 +79,23 @@ pub(crate) fn walk(path: &Path) -> io::Result<Vec<Entry>> {
     Ok(found)
 }
 
-/// Makes the whole file system durable that holds the directory.
+/// Flushes the whole file system that contains `directory`.
 pub(crate) fn sync_all(directory: &File) -> io::Result<()> {
     #[expect(unsafe_code, reason = "std has no form of it")]
-    // SAFETY: it takes a number only, and the descriptor is open while `directory` is borrowed.
+    // SAFETY: the call takes no pointers, and the descriptor is open while `directory` is borrowed.
     match unsafe { libc::syncfs(directory.as_raw_fd()) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
     }
 }
 
-/// The space of the file system that holds the path.
+/// Returns the total and available space of the file system that contains `path`.
 pub(crate) fn space(path: &Path) -> io::Result<DiskSpace> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let mut answer = MaybeUninit::<libc::statvfs>::zeroed();
     #[expect(unsafe_code, reason = "statvfs has no safe form in std")]
-    // SAFETY: `path` ends with a zero byte, `answer` is a statvfs to write to, and all of its
-    // fields are integers, for which zeroes are a value.
+    // SAFETY: `path` is NUL-terminated and `stats` is a writable `statvfs`. All of its fields are
+    // integers, so all zeroes is a valid value.
     let answer = unsafe {
         if libc::statvfs(path.as_ptr(), answer.as_mut_ptr()) != 0 {
             return Err(io::Error::last_os_error());
@@ -104,9 +105,8 @@ pub(crate) fn space(path: &Path) -> io::Result<DiskSpace> {
     Ok(in_bytes(&answer))
 }
 
-/// What `df` makes of it: blocks that the file system keeps for others than this user count
-/// neither as used nor as free. Taken for used, they would let a half empty disk seem full, and
-/// its messages go.
+/// Computes the space as `df` does: reserved blocks count as neither used nor free. Counting them
+/// as used could make a half-empty disk look full and cause messages to be deleted.
 fn in_bytes(answer: &libc::statvfs) -> DiskSpace {
     let (block, available) = (answer.f_frsize, answer.f_bavail);
     let used = answer.f_blocks.saturating_sub(answer.f_bfree);
@@ -118,12 +118,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_kept_for_others_are_not_used_ones() {
-        // SAFETY: all of its fields are integers, for which zeroes are a value.
+    fn reserved_blocks_do_not_count_as_used() {
+        // SAFETY: all fields of `statvfs` are integers, so all zeroes is a valid value.
         #[expect(unsafe_code, reason = "libc offers no other value of it")]
         let mut answer = unsafe { MaybeUninit::<libc::statvfs>::zeroed().assume_init() };
         (answer.f_frsize, answer.f_blocks) = (4096, 1_000);
-        // 210 blocks are used, and of the 790 free ones 640 are kept for others.
+        // 210 blocks are used, and 640 of the 790 free blocks are reserved.
         (answer.f_bfree, answer.f_bavail) = (790, 150);
         let space = in_bytes(&answer);
         assert_eq!(space, DiskSpace { total: 360 * 4096, available: 150 * 4096 });

@@ -1,7 +1,7 @@
-//! Files of this machine, below one root.
+//! The disk backend for real files below one root directory.
 //!
-//! Every system call that may wait for the device runs on tokio's blocking threads, or as [`crate::blocking`]
-//! says; only writes to a segment and views of it happen where the caller is.
+//! Every system call that can block on the device runs on tokio's blocking threads, or as described
+//! in [`crate::blocking`]. Only segment writes and slices run inline on the caller's thread.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -25,25 +25,24 @@ use crate::sparse::Sparse;
 use crate::sync_thread::{Place, move_to};
 use crate::{blocking, directory, limits, lock, memory};
 
-/// The pause before a file is opened again after too many were open.
+/// The backoff before an operation is retried after hitting the open file limit.
 const PAUSE_WITHOUT_FILES: Duration = Duration::from_secs(1);
 
-/// A directory of this machine, and some that may be on other disks.
+/// A root directory, and additional directories that may be on other disks.
 pub(crate) struct MachineDisk {
     root: PathBuf,
-    /// Absolute paths are taken below these alone.
+    /// The only directories below which absolute paths are accepted.
     directories: Vec<PathBuf>,
-    /// A directory of each file system, open from the start: a sync of everything reports each
-    /// failed write since this descriptor was opened, also one that somebody else's sync was told
-    /// before.
+    /// One directory on each file system, opened at startup. `syncfs` reports every write failure
+    /// since its descriptor was opened, even if another fsync has already reported that failure.
     opened: Vec<Arc<File>>,
-    /// By the directory of their segments.
+    /// The direct I/O rings, keyed by the directory of their segments.
     rings: Arc<Mutex<BTreeMap<PathBuf, Weak<Ring>>>>,
     handle: Handle,
 }
 
 impl MachineDisk {
-    /// Takes `root`, creating it when missing, and the other directories as they are.
+    /// Opens `root`, creating it if necessary. The other directories are not created.
     pub(crate) fn open(root: &Path, others: &[PathBuf], handle: Handle) -> io::Result<Self> {
         let named = |error| naming("open the directory", root, error);
         let root = directory::create(root).and_then(|()| root.canonicalize()).map_err(named)?;
@@ -62,8 +61,9 @@ impl MachineDisk {
         Ok(Self { root, directories: others.to_vec(), opened, rings: Arc::default(), handle })
     }
 
-    /// Does `work` with the real path on a blocking thread; errors name it. Too many open files are
-    /// no failure of the disk: the work is done once some were closed.
+    /// Runs `work` on a blocking thread with the resolved path, and adds the path to any error.
+    /// Hitting the open file limit is not a disk failure, so `work` is retried until descriptors
+    /// are available.
     fn blocking<'a, T: Send + 'static>(
         &'a self,
         verb: &'static str,
@@ -103,7 +103,7 @@ impl MachineDisk {
         })
     }
 
-    /// The segment that `open` maps, with the ring of its directory.
+    /// Opens a mapped segment with `open`, and attaches the ring of its directory, if any.
     fn mapped<'a>(
         &'a self,
         verb: &'static str,
@@ -119,7 +119,7 @@ impl MachineDisk {
         })
     }
 
-    /// The real path of a name below the root, or below one of the other directories.
+    /// Resolves a path below the root or below one of the additional directories.
     fn resolve(&self, path: &str) -> io::Result<PathBuf> {
         let named = Path::new(path);
         let other = self.directories.iter().find_map(|other| named.strip_prefix(other).ok());
@@ -128,7 +128,7 @@ impl MachineDisk {
             let refusal = format!("{path}: not a plain path below the root");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, refusal));
         }
-        // An absolute path takes the place of the root.
+        // `join` replaces the root if `path` is absolute.
         Ok(self.root.join(path))
     }
 }
@@ -279,8 +279,8 @@ impl DiskBackend for MachineDisk {
     }
 }
 
-/// Who may read a file whose place this one is to take, or which it keeps: accounts stand in files, too, and
-/// nobody else may see the new text either.
+/// For a temporary file, returns the permissions of the file that it replaces or backs up. Some
+/// files contain credentials, so the new contents must not be more widely readable than the old.
 fn mode_of_replaced(path: &Path) -> Option<u32> {
     let beside = path.to_str()?.strip_suffix(".tmp")?;
     let kept = beside.strip_suffix(".bak");
@@ -292,7 +292,7 @@ fn naming(verb: &str, path: &Path, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{verb} {}: {error}", path.display()))
 }
 
-/// A segment and the threads that wait for its device.
+/// Adapts a segment file to the async backend trait, and decides which thread blocks on the device.
 struct MachineSegment<S> {
     segment: S,
     handle: Handle,
@@ -308,14 +308,15 @@ impl<S: MachineFile> MachineSegment<S> {
         self.pace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The task waits for the device itself, so that its next sync needs no thread to be woken: on a thread of
-    /// its own if it can, else on a worker that hands its other tasks to a spare thread. For a lone sender on a
-    /// fast device neither pays.
+    /// Fsyncs within the calling task, so that its next fsync does not have to wake a thread. The
+    /// task moves to a dedicated thread if it can, and otherwise blocks a worker after handing that
+    /// worker's tasks to a spare thread. For a single sender on a fast device neither is worth the
+    /// cost, so the fsync runs directly on the worker.
     async fn sync_in_task(&self, range: Range<u64>) -> io::Result<()> {
         let mut is_lone = self.pace().is_lone(&range);
         if is_lone {
             move_to(Place::Worker).await;
-            // Other senders show themselves.
+            // Yield, so that any other senders can append and be detected.
             tokio::task::yield_now().await;
             is_lone = self.pace().is_lone(&range);
         }
@@ -330,10 +331,10 @@ impl<S: MachineFile> MachineSegment<S> {
         synced
     }
 
-    /// Waits for the device where it does not hold others up.
+    /// Runs `work` on a blocking thread, so that it does not stall other tasks.
     async fn waiting(&self, work: impl FnOnce(&S) + Send + 'static) {
         let segment = self.segment.clone();
-        // Advice: a thread that could not give it changes nothing.
+        // `work` is only a hint to the kernel, so a failure is ignored.
         let _ = self.handle.spawn_blocking(move || work(&segment)).await;
     }
 }

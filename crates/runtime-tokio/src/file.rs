@@ -1,5 +1,5 @@
-//! What the two kinds of files offer: mapped ones ([`crate::segment`]) and those with holes
-//! ([`crate::sparse`]), and how both are written. The verbs are those of the door, [`runtime::SegmentBackend`].
+//! The common interface and write helpers of mapped files ([`crate::segment`]) and sparse files
+//! ([`crate::sparse`]). The methods mirror [`runtime::SegmentBackend`].
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -11,28 +11,29 @@ use bytes::Bytes;
 
 use crate::memory::Advice;
 
-/// So many parts go to the kernel in one call.
+/// The maximum number of parts in one vectored write.
 const PARTS_AT_ONCE: usize = 16;
 
-/// So many bytes are written through at once: see [`MachineFile::write_through`].
+/// The size of the range that is zero-filled ahead of appends; see [`MachineFile::prezero`].
 pub(crate) const THROUGH_LEN: usize = 256 << 10;
 
-/// Bytes that direct I/O takes.
+/// A buffer that is aligned for direct I/O.
 #[repr(align(4096))]
 pub(crate) struct Aligned<const LEN: usize>(pub(crate) [u8; LEN]);
 
 pub(crate) static ZEROS: Aligned<THROUGH_LEN> = Aligned([0; THROUGH_LEN]);
 
-/// Writes the parts one behind the other from `offset` on.
+/// Writes the parts consecutively, starting at `offset`.
 ///
 /// # Errors
-/// What the operating system says; a part of them may stand there then.
+/// Returns the I/O error. Some of the data may have been written in that case.
 pub(crate) fn write_parts(file: &File, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
     let mut at = offset;
     for some in parts.chunks(PARTS_AT_ONCE) {
         let len = some.iter().map(|part| part.len() as u64).sum::<u64>();
         let written = if some.len() > 1 { write_gathered(file, at, some)? } else { 0 };
-        // Seldom more than nothing is left: when a signal came, or the disk is nearly full.
+        // Write any remainder. Short writes are rare, and happen after a signal or on a nearly full
+        // disk.
         let mut skip = written;
         let mut from = at + written;
         for part in some {
@@ -46,13 +47,14 @@ pub(crate) fn write_parts(file: &File, offset: u64, parts: &[&[u8]]) -> io::Resu
     Ok(())
 }
 
-/// Writes as much of the parts as the kernel takes at once, and says how much it was.
+/// Issues one vectored write and returns the number of bytes written.
 fn write_gathered(file: &File, offset: u64, parts: &[&[u8]]) -> io::Result<u64> {
     let mut slices = [IoSlice::new(&[]); PARTS_AT_ONCE];
     slices.iter_mut().zip(parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
     let offset = libc::off_t::try_from(offset).map_err(io::Error::other)?;
     #[expect(unsafe_code, reason = "std writes several parts at the file's own position only")]
-    // SAFETY: an IoSlice is an iovec, and the first `parts.len()` of them are borrowed parts.
+    // SAFETY: `IoSlice` has the layout of `iovec`, and the first `parts.len()` slices borrow live
+    // parts.
     let written = unsafe {
         libc::pwritev(file.as_raw_fd(), slices.as_ptr().cast(), parts.len() as libc::c_int, offset)
     };
@@ -65,7 +67,7 @@ fn write_gathered(file: &File, offset: u64, parts: &[&[u8]]) -> io::Result<u64> 
     }
 }
 
-/// Gives these bytes of the file real blocks; what they hold stays.
+/// Allocates disk blocks for `range` without changing its contents.
 pub(crate) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
     let number = |number| {
         let too_long = |_| io::Error::new(io::ErrorKind::InvalidInput, "longer than a file can be");
@@ -77,19 +79,19 @@ pub(crate) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
     }
     loop {
         #[expect(unsafe_code, reason = "std has no form of it")]
-        // SAFETY: it takes numbers only, and the descriptor is open while `file` is borrowed.
+        // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
         let code = unsafe { libc::posix_fallocate(file.as_raw_fd(), from, len) };
         match code {
             0 => return Ok(()),
             libc::EINTR => {}
-            // A quota is a disk that is full for this user.
+            // Report an exceeded quota as a full disk.
             libc::EDQUOT => return Err(io::Error::from_raw_os_error(libc::ENOSPC)),
             code => return Err(io::Error::from_raw_os_error(code)),
         }
     }
 }
 
-/// A file of this machine behind the door's segments. Clones are the same file.
+/// The blocking file operations that back a segment. Clones refer to the same file.
 pub(crate) trait MachineFile: Clone + Send + Sync + 'static {
     fn len(&self) -> u64;
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
@@ -97,26 +99,28 @@ pub(crate) trait MachineFile: Clone + Send + Sync + 'static {
         self.write_at(offset, parts)
     }
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes>;
-    /// Waits until the range has reached the device, where the caller is.
+    /// Blocks the calling thread until `range` is durable.
     fn sync(&self, range: Range<u64>) -> io::Result<()>;
     /// See [`runtime::SegmentFile::allocated`].
     fn allocated(&self) -> u64 {
         self.len()
     }
-    /// Waits until there are blocks up to `to`, where the caller is.
+    /// Allocates blocks up to `to`, blocking the calling thread.
     fn allocate(&self, _to: u64) -> io::Result<()> {
         Ok(())
     }
     fn data_end(&self) -> io::Result<u64>;
     fn advise(&self, advice: Advice, range: Range<u64>);
-    /// Reads `range` into memory, where the caller is.
+    /// Reads `range` into memory, blocking the calling thread.
     fn load(&self, _range: Range<u64>) {}
-    /// Makes the pages that appends to `range` will need, where the caller is.
+    /// Pre-faults the pages that appends to `range` will need, blocking the calling thread.
     fn prepare(&self, _range: Range<u64>) {}
-    /// Has zeros written from `end`, where the last append ended, to the next multiple of [`THROUGH_LEN`]. A
-    /// block's first write changes the file system's own records, and a sync has to wait for those, too.
+    /// Writes zeros from `end`, the end of the last append, to the next multiple of
+    /// [`PREZERO_LEN`]. The first write to a block changes file system metadata, which an fsync
+    /// would otherwise have to wait for.
     fn write_through(&self, _end: u64) {}
-    /// Whether [`MachineFile::prepare`] is of use.
+    /// Returns true if appends go through the page cache, so that [`MachineFile::prepare`] is
+    /// useful.
     fn appends_to_page_cache(&self) -> bool {
         true
     }
@@ -129,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_stand_one_behind_the_other_however_many_there_are() {
+    fn any_number_of_parts_is_written_contiguously() {
         let file = tempfile::tempfile().unwrap();
         let parts: Vec<Vec<u8>> =
             (0..50u8).map(|at| vec![at; usize::from(at % 7) * 1000]).collect();

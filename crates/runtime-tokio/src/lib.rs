@@ -1,9 +1,10 @@
-//! The five doors opened onto this machine: tokio, memory maps and the operating system.
+//! The production implementation of the `runtime` traits, built on tokio, memory maps and system
+//! calls.
 //!
-//! *Invariant:* this package decides nothing. It knows no message, no log and no protocol; whoever
-//! looks for a policy (when to sync, whom to connect to) looks above. Everything it promises is
-//! written at the traits of `runtime` and checked by `runtime::testing::suite`, which the
-//! simulated twin passes too.
+//! *Invariant:* this crate contains no policy. It knows nothing about messages, logs or protocols,
+//! and higher layers decide when to fsync and where to connect. Its guarantees are documented on
+//! the traits in `runtime` and checked by `runtime::testing::suite`, which the simulator also
+//! passes.
 
 #![expect(clippy::disallowed_methods, reason = "these are the doors that the others go through")]
 
@@ -35,25 +36,25 @@ pub use clock::clock_is_synchronised;
 pub use limits::raise_open_files;
 pub use signal::{StopSignals, stop_requested};
 
-/// The doors of this process.
+/// The factory for the production [`Runtime`].
 pub struct TokioRuntime;
 
 impl TokioRuntime {
-    /// Opens the doors: files below `root` (created when missing), this machine's network and
-    /// clocks, tasks on the tokio runtime this is called from.
+    /// Creates a runtime with files below `root`, the system's network and clocks, and tasks on the
+    /// current tokio runtime. Creates `root` if it is missing.
     ///
     /// # Errors
-    /// `root` cannot be created or is no directory; there is no source of entropy; the caller is
-    /// outside any tokio runtime.
+    /// Returns an error if `root` cannot be created or is not a directory, if there is no entropy
+    /// source, or if it is called outside a tokio runtime.
     pub fn open(root: &Path) -> io::Result<Runtime> {
         Self::open_with(root, &[])
     }
 
-    /// As [`TokioRuntime::open`], and the disk also takes absolute paths that are one of these
-    /// directories or lie below one: they may be on other disks. None of them is created.
+    /// Like [`TokioRuntime::open`], but the disk also accepts absolute paths within `directories`,
+    /// which may be on other disks. These directories are not created.
     ///
     /// # Errors
-    /// As for [`TokioRuntime::open`].
+    /// See [`TokioRuntime::open`].
     pub fn open_with(root: &Path, directories: &[PathBuf]) -> io::Result<Runtime> {
         let handle = tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
         Ok(Runtime {

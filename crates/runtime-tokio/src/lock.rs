@@ -1,24 +1,24 @@
-//! The exclusive lock of a file, and who holds it.
+//! Exclusive file locks, and identification of the lock holder.
 //!
-//! An open-file-description lock: it excludes a second opening by this process as well as by
-//! another, and also a Java broker on the same store, whose `FileChannel.tryLock` is the older
-//! kind of the same lock. The kernel does not tell who holds the newer kind, so the holder writes
-//! its process id into the file.
+//! These are open file description (OFD) locks. They exclude a second open by this or any other
+//! process, including a Java broker on the same store, whose `FileChannel.tryLock` uses the
+//! compatible POSIX record lock. The kernel does not report the holder of an OFD lock, so the
+//! holder writes its process id into the file.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-/// Takes the lock; it is held until the file is dropped.
+/// Acquires the lock, which is held until the returned file is dropped.
 pub(crate) fn take(path: &Path) -> io::Result<File> {
     if path.is_dir() {
         return take_directory(path);
     }
     let mut file =
         OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-    let mut wish = whole_file();
-    match control(&file, libc::F_OFD_SETLK, &mut wish) {
+    let mut request = whole_file();
+    match control(&file, libc::F_OFD_SETLK, &mut request) {
         Ok(()) => {}
         Err(error) if is_held(&error) => {
             let refusal = format!("{} holds the lock", holder(&mut file));
@@ -31,8 +31,8 @@ pub(crate) fn take(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Takes the lock of a directory. Locks of bytes need a file that is open for writing, so this is
-/// the other kind, which excludes this process and others alike, but no Java broker.
+/// Locks a directory. Byte-range locks need a file that is open for writing, so this uses `flock`,
+/// which excludes this and other processes but not a Java broker.
 fn take_directory(path: &Path) -> io::Result<File> {
     let directory = File::open(path)?;
     match directory.try_lock() {
@@ -40,7 +40,7 @@ fn take_directory(path: &Path) -> io::Result<File> {
         Err(TryLockError::WouldBlock) => {
             Err(io::Error::new(io::ErrorKind::WouldBlock, "another process holds the lock"))
         }
-        // Some network file systems lock no directories.
+        // Some network file systems cannot lock directories.
         Err(TryLockError::Error(error)) => {
             tracing::warn!(path = %path.display(), %error, "the directory cannot be locked: see to \
                 it that no second broker uses it");
@@ -49,15 +49,16 @@ fn take_directory(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Who holds the lock, if anybody does. The file need not be writable, and is not changed.
+/// Describes the holder of the lock, or returns `None` if it is free. The file need not be
+/// writable, and is not modified.
 pub(crate) fn held_by(path: &Path) -> io::Result<Option<String>> {
     let mut file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    let mut wish = whole_file();
-    control(&file, libc::F_OFD_GETLK, &mut wish)?;
-    let is_free = wish.l_type == libc::F_UNLCK as libc::c_short;
+    let mut request = whole_file();
+    control(&file, libc::F_OFD_GETLK, &mut request)?;
+    let is_free = request.l_type == libc::F_UNLCK as libc::c_short;
     Ok(if is_free { None } else { Some(holder(&mut file)) })
 }
 
@@ -65,12 +66,12 @@ fn is_held(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EACCES))
 }
 
-/// Who holds the lock of the file, as well as it can be known.
+/// Describes the holder of the lock on a best-effort basis.
 fn holder(file: &mut File) -> String {
-    let mut wish = whole_file();
-    let asked = control(file, libc::F_OFD_GETLK, &mut wish);
+    let mut request = whole_file();
+    let asked = control(file, libc::F_OFD_GETLK, &mut request);
     let mut written = String::new();
-    let pid = match (asked, wish.l_pid) {
+    let pid = match (asked, request.l_pid) {
         (Ok(()), pid @ 1..) => Some(pid),
         _ => file.read_to_string(&mut written).ok().and_then(|_| written.trim().parse().ok()),
     };
@@ -81,7 +82,7 @@ fn holder(file: &mut File) -> String {
     }
 }
 
-/// A write lock of all bytes, now and later.
+/// Builds a write lock request for the whole file, including future growth.
 fn whole_file() -> libc::flock {
     libc::flock {
         l_type: libc::F_WRLCK as libc::c_short,
@@ -94,8 +95,8 @@ fn whole_file() -> libc::flock {
 
 fn control(file: &File, command: libc::c_int, lock: &mut libc::flock) -> io::Result<()> {
     #[expect(unsafe_code, reason = "std knows flock(2) only, which a Java broker does not see")]
-    // SAFETY: the descriptor is open for as long as `file` is borrowed, and the two commands we
-    // give read and write one `flock`, which `lock` is.
+    // SAFETY: the descriptor is open while `file` is borrowed, and both commands used here access
+    // only the `flock` that `lock` points to.
     let result = unsafe { libc::fcntl(file.as_raw_fd(), command, std::ptr::from_mut(lock)) };
     if result == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_comes_second_is_told_which_process_came_first() {
+    fn a_lock_conflict_names_the_holding_process() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lock");
         let first = take(&path).unwrap();

@@ -1,4 +1,4 @@
-//! What the kernel is told and asked about the memory behind a file.
+//! Page cache hints and queries for mapped files.
 
 use std::fs::File;
 use std::io;
@@ -9,25 +9,27 @@ use std::sync::LazyLock;
 
 use memmap2::{MmapOptions, MmapRaw};
 
-/// The page of every machine that this is built for; a larger one only makes ranges coarser.
+/// The page size of all supported platforms. A larger page size only makes ranges coarser.
 const PAGE: usize = 4096;
-/// The largest unit of the page cache. One of them costs the kernel and the device far less than 512 pages.
+/// The largest unit of the page cache. One huge page costs the kernel and the device far less than
+/// 512 small pages.
 pub(crate) const HUGE_PAGE: usize = 2 << 20;
-/// The kernel keeps a list of differently advised pieces of a mapping: they are at least this long.
+/// The granularity of `MADV_RANDOM` advice. It is large because the kernel tracks each differently
+/// advised range of a mapping separately.
 const CHUNK: usize = 64 << 20;
 /// `MADV_POPULATE_READ`, Linux 5.14.
 const POPULATE_READ: libc::c_int = 22;
 
-/// What may be said about a range. All of it is advice: a kernel that knows it not ignores it.
+/// A hint about a range of a mapping. A kernel that does not support a hint ignores it.
 #[derive(Clone, Copy)]
 pub(crate) enum Advice {
-    /// Read the pages from the device, now.
+    /// Read the pages from the device now.
     Load,
-    /// Let go of the pages.
+    /// Release the pages.
     Release,
 }
 
-/// Follows the advice for `range` of the mapping, which is within it.
+/// Applies `advice` to `range`, which must lie within the mapping.
 pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Range<usize>) {
     let start = range.start / PAGE * PAGE;
     let len = range.end - start;
@@ -35,17 +37,16 @@ pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Rang
         Advice::Load => POPULATE_READ,
         Advice::Release => libc::MADV_DONTNEED,
     };
-    // Whoever asks says for how much. The kernel's own read-ahead, which every touch of the mapping sets
-    // off, would go on: 8 MiB that are not even written yet take the processor for 20 ms, and are kept in
-    // pieces of 2 MiB, of which a sync writes all for one message.
+    // Disable the kernel's read-ahead, because the caller specifies the exact range. Otherwise each
+    // access to the mapping triggers it: reading 8 MiB of unwritten data costs 20 ms of CPU, and
+    // the data is cached in 2 MiB pages that an fsync writes in full for a single message.
     let ours = start / CHUNK * CHUNK;
     let ours_len = (range.end.div_ceil(CHUNK) * CHUNK).min(mapping.len()) - ours;
     #[expect(unsafe_code, reason = "memmap2 does not offer these")]
-    // SAFETY: the ranges are whole pages of a live shared mapping of a file, or end where it ends.
-    // None of these changes what it shows: populating faults pages in, RANDOM and WILLNEED are
-    // about reading ahead, DONTNEED of a shared file mapping only drops this process' page table
-    // entries (what was written through them stays written), and fadvise of it drops clean pages
-    // of the cache.
+    // SAFETY: the ranges are whole pages of a live shared file mapping, or end at its end. None of
+    // these calls changes the contents. Populating faults pages in, and RANDOM and WILLNEED only
+    // affect read-ahead. DONTNEED on a shared file mapping only drops this process's page table
+    // entries, so written data is kept. `posix_fadvise` only drops clean pages from the cache.
     unsafe {
         if matches!(advice, Advice::Load) {
             let from = mapping.as_mut_ptr().add(ours).cast();
@@ -61,7 +62,7 @@ pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Rang
     }
 }
 
-/// Reads `range` of a file into the page cache, and nothing after it.
+/// Reads `range` of a file into the page cache, without read-ahead.
 pub(crate) fn load(path: &Path, range: Range<usize>) -> io::Result<()> {
     let file = File::open(path)?;
     let mapping = MmapOptions::new().map_raw_read_only(&file)?;
@@ -71,9 +72,10 @@ pub(crate) fn load(path: &Path, range: Range<usize>) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks that a touch of the mapping from `from` on makes one huge page and no more. False if the kernel has none.
+/// Advises the kernel to back each access from `from` onward with exactly one huge page. Returns
+/// false if huge pages are unavailable.
 pub(crate) fn use_huge_pages(mapping: &MmapRaw, from: usize) -> bool {
-    // With pages of 64 KiB a huge one has 512 MiB.
+    // With 64 KiB base pages, a huge page is 512 MiB, which is too large.
     static FITS: LazyLock<bool> = LazyLock::new(|| {
         let len = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
         len.is_ok_and(|len| len.trim().parse() == Ok(HUGE_PAGE))
@@ -82,23 +84,24 @@ pub(crate) fn use_huge_pages(mapping: &MmapRaw, from: usize) -> bool {
     *FITS && advise(memmap2::Advice::HugePage) && advise(memmap2::Advice::Random)
 }
 
-/// A mapping through which the page cache is given huge pages of a file. It is not the readers': with this
-/// advice the kernel does not count a read as a use, and evicts those pages first.
+/// A mapping that is used only to load a file into the page cache as huge pages. Readers use a
+/// separate mapping, because with this advice the kernel does not count reads as accesses and
+/// evicts those pages first.
 pub(crate) struct HugePages(MmapRaw);
 
 impl HugePages {
-    /// `None` if the kernel has none.
+    /// Maps `file`, or returns `None` if huge pages are unavailable.
     pub(crate) fn of(file: &File) -> Option<Self> {
         let mapping = MmapOptions::new().map_raw_read_only(file).ok()?;
         use_huge_pages(&mapping, 0).then_some(Self(mapping))
     }
 
-    /// Loads `range`, which is whole huge pages, and leaves them unmapped.
+    /// Loads `range`, which must consist of whole huge pages, and leaves the pages unmapped.
     pub(crate) fn load(&self, range: Range<usize>) {
         assert!(range.end <= self.0.len(), "the range is within the file");
         for code in [POPULATE_READ, libc::MADV_DONTNEED] {
             #[expect(unsafe_code, reason = "memmap2 has no safe form of the second")]
-            // SAFETY: the range is within a live shared mapping of a file, which nobody reads.
+            // SAFETY: the range is within a live shared file mapping that is never read.
             let _ = unsafe {
                 libc::madvise(self.0.as_mut_ptr().add(range.start).cast(), range.len(), code)
             };
@@ -106,18 +109,18 @@ impl HugePages {
     }
 }
 
-/// Keeps the pages of these bytes in memory until they are unmapped.
+/// Locks the pages of `bytes` in memory until they are unmapped.
 pub(crate) fn pin(bytes: &[u8]) -> io::Result<()> {
     #[expect(unsafe_code, reason = "std cannot lock memory")]
-    // SAFETY: the range is a live one, and locking its pages changes none of their bytes. Pages
-    // that are shared with other memory of this process stay in memory, too.
+    // SAFETY: the range is live, and locking pages does not change their contents. Other data on
+    // the same pages is also locked.
     let answer = unsafe { libc::mlock(bytes.as_ptr().cast(), bytes.len()) };
     if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Whether every page of `range` is in memory; true when the kernel does not say.
+/// Returns true if every page of `range` is in memory, or if the kernel cannot report it.
 pub(crate) fn is_loaded(mapping: &MmapRaw, range: Range<usize>) -> bool {
-    /// So many pages are asked for at once.
+    /// The number of pages queried per system call.
     const AT_ONCE: usize = 256;
     let mut start = range.start / PAGE * PAGE;
     while start < range.end {
@@ -137,7 +140,8 @@ pub(crate) fn is_loaded(mapping: &MmapRaw, range: Range<usize>) -> bool {
     true
 }
 
-/// The offset behind the last data of a file; `len` where the file system does not tell.
+/// Returns the end offset of the file's last data extent, or `len` if the file system does not
+/// report holes.
 pub(crate) fn data_end(file: &File, len: u64) -> io::Result<u64> {
     let (mut from, mut end) = (0, 0);
     loop {
@@ -149,19 +153,19 @@ pub(crate) fn data_end(file: &File, len: u64) -> io::Result<u64> {
     }
 }
 
-/// Where the next data or hole begins; `None` behind the last. The descriptor is used with
-/// positions only, so that its own does not matter.
+/// Returns the offset of the next data extent or hole, or `None` past the last one. Moving the file
+/// position is harmless, because all I/O on the descriptor is positional.
 fn seek(file: &File, from: u64, whence: libc::c_int, len: u64) -> io::Result<Option<u64>> {
     let from = libc::off_t::try_from(from).map_err(io::Error::other)?;
     #[expect(unsafe_code, reason = "std cannot ask for holes")]
-    // SAFETY: it takes numbers only, and the descriptor is open while `file` is borrowed.
+    // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
     let found = unsafe { libc::lseek(file.as_raw_fd(), from, whence) };
     if let Ok(found) = u64::try_from(found) {
         return Ok(Some(found));
     }
     match io::Error::last_os_error() {
         error if error.raw_os_error() == Some(libc::ENXIO) => Ok(None),
-        // A file system without holes: everything may be data.
+        // The file system does not support holes, so treat the whole file as data.
         error if error.raw_os_error() == Some(libc::EINVAL) => {
             Ok(if whence == libc::SEEK_DATA { Some(0) } else { Some(len) })
         }

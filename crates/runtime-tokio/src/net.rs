@@ -1,7 +1,7 @@
-//! TCP of this machine.
+//! The TCP network backend.
 //!
-//! Buffers are left to the kernel: fixed ones switch its autotuning off and cost up to twenty times
-//! the throughput on a long line.
+//! Socket buffer sizes are left to the kernel. Fixed sizes disable autotuning, which can reduce
+//! throughput twentyfold on a high-latency link.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,15 +15,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tokio::time::{Instant, timeout_at};
 
-/// Connections that may wait to be accepted.
+/// The maximum number of connections waiting to be accepted.
 const BACKLOG: u32 = 1024;
-/// A silent peer is asked for a sign of life after this long, and then again at the interval.
+/// The idle time before the first TCP keepalive probe. Further probes follow at
+/// `KEEPALIVE_INTERVAL`.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// Nobody waits longer than this, and a deadline cannot overflow.
+/// The cap on connect timeouts, which prevents deadline overflow.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
-/// The sockets of this process.
+/// The network backend, based on tokio's TCP sockets.
 pub(crate) struct MachineNet;
 
 impl NetBackend for MachineNet {
@@ -50,8 +51,8 @@ impl NetBackend for MachineNet {
                 before(deadline, timeout, lookup_host(address)).await.map_err(named)?.collect();
             let mut failed = no_address();
             for (number, candidate) in candidates.iter().enumerate() {
-                // Each gets an equal share of what is left, so that one that never answers does
-                // not eat the time of the others.
+                // Each address gets an equal share of the remaining time, so that an unresponsive
+                // address cannot use up the whole timeout.
                 let now = Instant::now();
                 let share = deadline.saturating_duration_since(now)
                     / u32::try_from(candidates.len() - number).unwrap_or(u32::MAX);
@@ -74,7 +75,7 @@ impl NetBackend for MachineNet {
 
 fn bind(address: SocketAddr) -> io::Result<MachineListener> {
     let socket = new_socket(address)?;
-    // A restart takes the port back from the connections that still linger in TIME_WAIT.
+    // Allow a restarted process to bind the port while old connections are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     let listener = socket.listen(BACKLOG)?;
@@ -89,7 +90,8 @@ fn new_socket(address: SocketAddr) -> io::Result<TcpSocket> {
     if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }
 
-/// The future's result, or `TimedOut` naming the whole time that was allowed.
+/// Awaits `future` until `deadline`. On expiry, returns a `TimedOut` error that quotes the total
+/// timeout `allowed`.
 async fn before<T>(
     deadline: Instant,
     allowed: Duration,
@@ -118,7 +120,7 @@ impl ListenerBackend for MachineListener {
         Box::pin(async move {
             loop {
                 let (stream, _) = self.listener.accept().await?;
-                // A peer that is gone already is no failure of the listener.
+                // A peer that has already disconnected is not a listener error.
                 if let Ok(stream) = MachineStream::new(stream) {
                     return Ok(Stream::new(stream));
                 }
@@ -139,7 +141,7 @@ struct MachineStream {
 
 impl MachineStream {
     fn new(stream: TcpStream) -> io::Result<Self> {
-        // Replies leave in one vectored write; what the kernel would wait for never comes.
+        // Responses are sent in a single vectored write, so Nagle's algorithm would only add delay.
         stream.set_nodelay(true)?;
         let keepalive =
             TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
@@ -149,7 +151,7 @@ impl MachineStream {
     }
 }
 
-/// An IPv4 peer of an IPv6 socket is an IPv4 peer.
+/// Converts an IPv4-mapped IPv6 address to plain IPv4.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

@@ -1,8 +1,11 @@
-//! Closing a file that was removed.
+//! Closes deleted files without stalling the disk.
 //!
-//! Whoever closes it last frees its pages and blocks. For 1 GiB that takes half a second, in which a device
-//! that discards them takes no write. So it is done in steps, after the worker's other tasks have gone to
-//! another thread. *Invariant:* the space is free when the drop returns: the cleaner asks for it next.
+//! The last close of a deleted file frees its pages and blocks. For 1 GiB this takes half a second,
+//! during which a device that discards the blocks accepts no writes. The file is therefore
+//! truncated in steps, after the worker's other tasks have moved to another thread.
+//!
+//! *Invariant:* the space is free when the drop returns, because the cleaner checks free space
+//! next.
 
 use std::fs::File;
 use std::ops::Deref;
@@ -12,14 +15,15 @@ use std::time::{Duration, Instant};
 
 use crate::blocking::can_hand_over;
 
-/// So many bytes are freed at once.
+/// The number of bytes freed per step.
 const STEP: u64 = 16 << 20;
-/// After each step the device is left to others for twice as long as it took, up to this.
+/// The maximum pause between steps. Each pause is twice as long as the preceding step, to let other
+/// I/O through.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-/// `F_SETSIG`: which signal says that somebody wants a leased file.
+/// `F_SETSIG`, which selects the signal that reports a lease break.
 const SET_SIGNAL: libc::c_int = 10;
 
-/// An open file.
+/// A file handle that frees a deleted file's space gradually when it is dropped.
 pub(crate) struct OpenFile(Option<File>);
 
 impl OpenFile {
@@ -27,7 +31,7 @@ impl OpenFile {
         Self(Some(file))
     }
 
-    /// Frees what the file holds if it was removed. Nothing may read it afterwards.
+    /// Frees the file's space if the file was deleted. The file must not be read afterwards.
     pub(crate) fn free_if_removed(&mut self) {
         if is_removed(self) && can_hand_over() {
             tokio::task::block_in_place(|| shrink(self));
@@ -55,7 +59,8 @@ fn is_removed(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
 }
 
-/// Cuts a removed file down to one step, unless somebody else has it open: a backup, say.
+/// Truncates a deleted file in steps until at most one step remains, unless it is also open
+/// elsewhere, for example by a backup.
 fn shrink(file: &File) {
     let mut len = file.metadata().map_or(0, |metadata| metadata.len());
     if len <= STEP || !is_only_opening(file) {
@@ -71,13 +76,15 @@ fn shrink(file: &File) {
     }
 }
 
-/// The kernel gives a write lease only then.
+/// Returns true if no other descriptor has the file open. The kernel grants a write lease only in
+/// that case.
 fn is_only_opening(file: &File) -> bool {
     #[expect(unsafe_code, reason = "std knows no leases")]
-    // SAFETY: these commands take numbers only, and the descriptor is open while `file` is borrowed.
+    // SAFETY: these commands take no pointers, and the descriptor is open while `file` is borrowed.
     let set =
         |command, value: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, value) == 0 };
-    // SIGURG is ignored; the default, SIGIO, would end the process.
+    // SIGURG is ignored by default, whereas the default lease signal, SIGIO, would kill the
+    // process.
     set(SET_SIGNAL, libc::SIGURG)
         && set(libc::F_SETLEASE, libc::F_WRLCK)
         && set(libc::F_SETLEASE, libc::F_UNLCK)
@@ -88,7 +95,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_file_is_cut_only_when_nobody_else_can_read_it() {
+    async fn a_file_is_truncated_only_when_it_has_no_other_readers() {
         let directory = tempfile::tempdir().unwrap();
         let (path, link) = (directory.path().join("file"), directory.path().join("link"));
         let mut file = OpenFile::new(File::create_new(&path).unwrap());

@@ -1,4 +1,5 @@
-//! How a segment is being appended to: fast, with many short syncs, or by one sender who waits for each of them.
+//! Detects a segment's write pattern: high throughput, frequent small fsyncs, or a single sender
+//! that waits for each fsync.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -6,33 +7,36 @@ use std::time::{Duration, Instant};
 use crate::file::THROUGH_LEN;
 use crate::memory::HUGE_PAGE;
 
-/// A log that fills a huge page within this time, 40 MiB/s, gets huge pages. A slower one does not: some file
-/// systems write all of a page for one message.
+/// A log gets huge pages if it fills one within this time, which is 40 MiB/s. Slower logs do not,
+/// because some file systems write a whole huge page to flush one message.
 const FILLED_WITHIN: Duration = Duration::from_millis(50);
-/// How many huge pages are made ahead of the one that is written.
+/// The number of huge pages prepared ahead of the page being written.
 const PAGES_AHEAD: u64 = 2;
-/// With so many syncs in [`THROUGH_LEN`] bytes, writing them through first saves more than it costs.
+/// The number of fsyncs per [`PREZERO_LEN`] bytes from which writing zeros ahead saves more than it
+/// costs.
 const SHORT_SYNCS_MIN: u32 = 8;
-/// After so many syncs in a row of one short append each, the next is expected to be the same.
+/// The number of consecutive fsyncs, each covering one small append, that indicates a single
+/// sender.
 const LONE_SYNCS_MIN: u32 = 4;
 const LONE_LEN_MAX: u64 = 16 << 10;
-/// On a slower device, handing over to another thread is a small part of a sync.
+/// The maximum fsync latency for the single-sender optimization. On a slower device, a thread
+/// handover is negligible compared to the fsync.
 const LONE_SYNC_MAX: Duration = Duration::from_millis(1);
 
-/// What the last appends and syncs of a segment were like.
+/// Statistics on a segment's recent appends and fsyncs.
 #[derive(Default)]
 pub(crate) struct Pace {
     last_append: Range<u64>,
-    /// When the page that is written was begun.
+    /// When writing to the current huge page started.
     page_begun: Option<Instant>,
-    /// The end of the huge pages that were asked for.
+    /// The end offset of the huge pages requested so far.
     prepared_to: u64,
-    /// Since the last multiple of [`THROUGH_LEN`].
+    /// The number of fsyncs since the last multiple of [`PREZERO_LEN`].
     syncs: u32,
     lone_syncs: u32,
 }
 
-/// What makes the next appends cheaper.
+/// A preparation that makes upcoming appends cheaper.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Ahead {
     HugePages(Range<u64>),
@@ -40,7 +44,7 @@ pub(crate) enum Ahead {
 }
 
 impl Pace {
-    /// Notes an append.
+    /// Records an append, and returns the preparation to perform, if any.
     pub(crate) fn appended(
         &mut self,
         range: Range<u64>,
@@ -65,12 +69,12 @@ impl Pace {
         Some(Ahead::HugePages(from..self.prepared_to))
     }
 
-    /// Whether a sync of `range` is expected to be short, and nobody to append meanwhile.
+    /// Returns true if an fsync of `range` is expected to be fast, with no concurrent appends.
     pub(crate) fn is_lone(&self, range: &Range<u64>) -> bool {
         self.lone_syncs >= LONE_SYNCS_MIN && self.is_one_short_append(range)
     }
 
-    /// Notes a sync.
+    /// Records an fsync and its duration.
     pub(crate) fn synced(&mut self, range: &Range<u64>, took: Duration) {
         self.syncs = self.syncs.saturating_add(1);
         let was_lone = self.is_one_short_append(range) && took <= LONE_SYNC_MAX;
@@ -88,7 +92,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// What 7 MiB in appends of `len` ask for, one each `interval`, each synced.
+    /// Returns the preparations requested while writing 7 MiB in appends of `len` bytes, one per
+    /// `interval`, each followed by an fsync.
     fn asked(len: u64, interval: Duration) -> Vec<Ahead> {
         let (mut pace, mut now, mut asked) = (Pace::default(), Instant::now(), Vec::new());
         for range in (0..7 * MIB / len).map(|number| number * len..(number + 1) * len) {
@@ -108,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_sender_or_a_slow_sync_ends_being_lone() {
+    fn a_second_sender_or_a_slow_fsync_ends_single_sender_mode() {
         let lone = || {
             let mut pace = Pace::default();
             for at in 0..4 {

@@ -1,15 +1,19 @@
-//! Appends that bypass the page cache: they are copied into a ring of reused blocks, and written from there
-//! to their segment with `O_DIRECT`.
+//! Direct I/O for appends. Data is copied into a ring of reusable blocks, and written from there to
+//! its segment with `O_DIRECT`, bypassing the page cache.
 //!
-//! Until a block is in its segment it also has a slot in a mapped file, so it outlives a killed process;
-//! [`replay`] writes it to the segments. The file is drawn in the store's `FORMAT.md`. The ring itself is no
-//! file: the kernel would write all of it back twice a minute, while syncs wait.
+//! Until a block is written to its segment, it is also kept in a slot of a mapped file, so that it
+//! survives a process crash. [`replay`] writes such blocks to the segments. The store's `FORMAT.md`
+//! describes the file. The ring itself is anonymous memory, because the kernel would write back a
+//! file-backed ring twice a minute and delay fsyncs.
 //!
 //! *Invariants:*
-//! - Each aligned [`BLOCK_LEN`] of a segment goes through the ring or through the page cache, never both.
-//! - A block is reused only when all of it is in its segment and no reader holds it. An append waits for a device that
-//!   is most of the ring behind, but never for a slow reader: without a free block it goes to the page cache.
-//! - An idle ring keeps one block, and those that readers hold. The page cache has the others then.
+//! - Each aligned [`BLOCK_LEN`] range of a segment goes through either the ring or the page cache,
+//!   never both.
+//! - A block is reused only when it is fully written to its segment and no reader holds it. An
+//!   append waits if the device lags by most of the ring, but never for a slow reader: without a
+//!   free block, it falls back to the page cache.
+//! - An idle ring keeps one block, plus the blocks that readers hold. The data of the other blocks
+//!   is then in the page cache.
 
 use std::collections::VecDeque;
 use std::ffi::OsStr;
@@ -32,20 +36,23 @@ use crate::file::{Aligned, ZEROS, allocate, write_parts};
 use crate::sync_thread::ShortSlices;
 use crate::{directory, memory};
 
-/// No page of the cache spans a block of the ring and a cached one.
+/// The block size equals the huge page size, so that no cache page spans both a ring block and a
+/// cached range.
 const BLOCK_LEN: usize = memory::HUGE_PAGE;
-/// The device's cache is flushed when it has been given so much: it may take no write during a flush, and
-/// one of 100 MiB lasts longer than the ring.
+/// The device's write cache is flushed after this many bytes. A device may accept no writes during
+/// a flush, and flushing 100 MiB takes longer than filling the ring.
 const UNFLUSHED_MAX: usize = 3 * BLOCK_LEN;
-/// A ring that fills no block for this long gives its memory back.
+/// The ring releases its memory after this long without filling a block.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
-/// Direct writes begin and end at multiples of this, in the file and in memory.
+/// The alignment of direct writes, both in the file and in memory.
 const ALIGNMENT: usize = 4096;
-/// A block's entry in the table at the start of the file: length and checksum, then its [`Label`].
+/// The size of a block's entry in the table at the start of the file: the length, the checksum, and
+/// the [`Label`].
 const ENTRY_LEN: usize = 64;
 const LABEL_LEN: usize = ENTRY_LEN - 8;
 
-/// Where a block belongs: its offset in the segment (8 bytes), and the segment's name, padded with zeros.
+/// A block's destination: its offset in the segment (8 bytes), and the segment's file name, padded
+/// with zeros.
 type Label = [u8; LABEL_LEN];
 
 /// The ring for the segments of one directory.
@@ -55,28 +62,28 @@ pub(crate) struct Ring {
     warned: Once,
 }
 
-/// What the blocks of a ring share.
+/// The mappings and counters shared by all blocks of a ring.
 struct Shared {
-    /// What readers see.
+    /// The ring's anonymous memory, from which readers are served.
     memory: MmapRaw,
-    /// A table, and as many slots as there are blocks.
+    /// The mapped file: the entry table, followed by one slot per block.
     file: MmapRaw,
-    /// The one that was used last is used next, so that few of them are dirty.
+    /// The free slots, reused in LIFO order to keep few of them dirty.
     free_slots: Mutex<Vec<usize>>,
-    /// The bytes that were written since the last flush.
+    /// The number of bytes written since the last device flush.
     unflushed: AtomicUsize,
 }
 
 struct State {
-    /// Oldest first.
+    /// The blocks in use, oldest first.
     blocks: VecDeque<Arc<Block>>,
-    /// The numbers of the others, which take no memory.
+    /// The numbers of the unused blocks, which occupy no memory.
     unused: Vec<usize>,
-    /// To the thread that writes blocks; `None` once the ring is closed.
+    /// The channel to the writer thread, or `None` once the ring is closed.
     writer: Option<mpsc::Sender<Arc<Block>>>,
 }
 
-/// Closes its ring when dropped.
+/// Owns a ring and closes it on drop.
 pub(crate) struct OpenRing {
     pub(crate) ring: Arc<Ring>,
     path: PathBuf,
@@ -84,7 +91,8 @@ pub(crate) struct OpenRing {
 }
 
 impl OpenRing {
-    /// Creates the file, with blocks for `len` bytes. They take memory only once they are used.
+    /// Creates the ring file with blocks for `len` bytes. Blocks occupy memory only once they are
+    /// used.
     pub(crate) fn create(path: &Path, len: u64) -> io::Result<Self> {
         let blocks = (len / BLOCK_LEN as u64).clamp(1, (BLOCK_LEN / ENTRY_LEN) as u64);
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
@@ -106,7 +114,7 @@ impl OpenRing {
             let writer = std::thread::Builder::new().name("hotfire-ring".into()).spawn(write)?;
             Ok(Self { ring, path: path.to_owned(), writer: Some(writer) })
         });
-        // The error we have says more than the one we might get here.
+        // Ignore a cleanup failure, because the original error is more informative.
         started.inspect_err(|_| drop(std::fs::remove_file(path)))
     }
 }
@@ -116,11 +124,11 @@ impl Drop for OpenRing {
         let mut state = locked(&self.ring.state);
         state.end_last();
         state.writer = None;
-        // The writer may want it.
+        // Release the lock before joining, because the writer thread may need it.
         drop(state);
-        // If it panicked, its blocks are not written.
+        // If the writer panicked, its blocks remain unwritten.
         let _ = self.writer.take().map(JoinHandle::join);
-        // Otherwise the file stays for the next start.
+        // Remove the file only if all blocks are written. Otherwise the next startup replays it.
         if locked(&self.ring.state)
             .blocks
             .iter()
@@ -133,28 +141,29 @@ impl Drop for OpenRing {
 }
 
 impl State {
-    /// Hands the newest block to the writer: nothing more goes into it.
+    /// Seals the newest block and sends it to the writer thread.
     fn end_last(&self) {
         if let (Some(last), Some(writer)) = (self.blocks.back(), &self.writer)
             && !last.is_ended.swap(true, Ordering::AcqRel)
         {
-            // Without a writer, the next sync writes it.
+            // If the writer has exited, the next fsync writes the block.
             let _ = writer.send(last.clone());
         }
     }
 
-    /// The number of a block that can be used: an unused one of the `count`, or the oldest free one.
+    /// Returns the number of a block to use, out of `count`: an unused block, or else the oldest
+    /// reusable block.
     fn take_free(&mut self, count: usize) -> Option<usize> {
-        // The others are left for readers to hold.
+        // Limit the unwritten blocks, so that the rest stay available for readers to hold.
         let unwritten_max = count - count / 8 - 1;
         if let Some(block) = self.blocks.iter().nth_back(unwritten_max) {
-            // It keeps its error for the next sync.
+            // The block stores any error and reports it at the next fsync.
             let _ = block.write();
         }
         self.unused.pop().or_else(|| self.take_oldest_free())
     }
 
-    /// Takes the oldest block out that is written and that no reader holds; gives its number.
+    /// Removes the oldest block that is written and not held by a reader, and returns its number.
     fn take_oldest_free(&mut self) -> Option<usize> {
         let is_free = |block: &Arc<Block>| {
             block.is_written.load(Ordering::Acquire) && Arc::strong_count(block) == 1
@@ -162,7 +171,7 @@ impl State {
         let at = self.blocks.iter().position(is_free)?;
         match Arc::try_unwrap(self.blocks.remove(at)?) {
             Ok(block) => Some(block.number),
-            // A reader was faster.
+            // A reader acquired the block in the meantime.
             Err(block) => {
                 self.blocks.insert(at, block);
                 None
@@ -172,12 +181,12 @@ impl State {
 }
 
 impl Ring {
-    /// Writes the blocks that have ended, until the ring is closed.
+    /// Writes sealed blocks until the ring is closed.
     fn keep_writing(&self, ended: &mpsc::Receiver<Arc<Block>>, idle_after: Duration) {
         let _slices = ShortSlices::ask();
         loop {
             match ended.recv_timeout(idle_after) {
-                // A block keeps its error for the next sync.
+                // The block stores any error and reports it at the next fsync.
                 Ok(block) => drop(block.write()),
                 Err(RecvTimeoutError::Timeout) => self.shrink(),
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -185,18 +194,19 @@ impl Ring {
         }
     }
 
-    /// Gives back the memory of free blocks and slots. The page cache gets their bytes first: the store reads the
-    /// end of its log without asking whether that waits for the device.
+    /// Releases the memory of free blocks and slots. Their data is first loaded into the page
+    /// cache, because the store reads the tail of its log without checking whether that would
+    /// block.
     fn shrink(&self) {
         let written: Vec<(PathBuf, Range<usize>)> = (locked(&self.state).blocks.iter())
             .filter(|block| block.is_written.load(Ordering::Acquire))
             .map(|it| (it.segment.clone(), it.start as usize..it.start as usize + it.bytes().len()))
             .collect();
         for (segment, range) in &written {
-            // Retention may have taken it.
+            // Retention may have deleted the segment.
             let _ = memory::load(segment, range.clone());
         }
-        // One at a time: appends wait meanwhile.
+        // Release one block per lock acquisition, because appends wait for the lock.
         for _ in &written {
             let mut state = locked(&self.state);
             let Some(number) = state.take_oldest_free() else { break };
@@ -208,7 +218,8 @@ impl Ring {
         }
     }
 
-    /// A block for the bytes of `segment` from `start` on; `None` when they go to the page cache.
+    /// Starts a block for `segment` at offset `start`. Returns `None` if the data must go through
+    /// the page cache instead.
     fn begin(&self, state: &mut State, segment: &Path, start: u64) -> Option<Arc<Block>> {
         state.end_last();
         let (mut label, name) = ([0; LABEL_LEN], segment.file_name()?.as_bytes());
@@ -239,24 +250,24 @@ impl Ring {
     }
 }
 
-/// One use of a block of the ring.
+/// One use of a ring block, for one range of a segment.
 struct Block {
     shared: Arc<Shared>,
     number: usize,
-    /// Its place in the file, until it is written.
+    /// The block's slot in the ring file, which it holds until it is written.
     slot: usize,
     segment: PathBuf,
-    /// The offset of its first byte in the segment.
+    /// The segment offset of the block's first byte.
     start: u64,
-    /// How many bytes it holds. They never change.
+    /// The number of bytes appended. Appended bytes never change.
     len: AtomicUsize,
-    /// Up to where the next write is padded with zeros.
+    /// The offset up to which the next write is padded with zeros.
     pad_to: AtomicUsize,
-    /// Whether `len` is final.
+    /// True once the block is sealed and `len` is final.
     is_ended: AtomicBool,
-    /// Whether all of it is in the segment, for good.
+    /// True once the sealed block is fully written to the segment.
     is_written: AtomicBool,
-    /// Held during a write.
+    /// The write progress. The lock is held during a write.
     progress: Mutex<Progress>,
 }
 
@@ -266,23 +277,24 @@ enum Progress {
         written: usize,
     },
     Done,
-    /// Final, as a failed sync is.
+    /// A write failed. The failure is permanent, like a failed fsync.
     Failed(io::ErrorKind, String),
 }
 
 #[expect(unsafe_code, reason = "the ring is a mapping that one thread writes while others read")]
 impl Block {
-    /// Length and checksum in one word, so that a process that is killed leaves a pair that matches.
+    /// Returns the word that stores the length and the checksum. They share one word so that they
+    /// still match after a crash.
     fn entry(&self) -> &AtomicU64 {
-        // SAFETY: the word is aligned, within the table of a mapping that lives as long as `self`, and
-        // only ever accessed through this.
+        // SAFETY: the word is aligned, lies within the table of a mapping that outlives `self`, and
+        // is only accessed through this method.
         unsafe {
             AtomicU64::from_ptr(self.shared.file.as_mut_ptr().add(self.slot * ENTRY_LEN).cast())
         }
     }
 
     fn set_label(&self, label: &Label) {
-        // SAFETY: the bytes are this block's own part of the table, which nobody reads.
+        // SAFETY: the bytes belong to this block's own table entry, which has no readers.
         unsafe {
             self.shared
                 .file
@@ -299,18 +311,20 @@ impl Block {
     }
 
     fn bytes(&self) -> &[u8] {
-        // SAFETY: the first `len` bytes were written before `len` was, and not again while `self` lives.
+        // SAFETY: the first `len` bytes were written before `len` was published, and do not change
+        // while `self` lives.
         unsafe { std::slice::from_raw_parts(self.memory(), self.len.load(Ordering::Acquire)) }
     }
 
-    /// Appends; `_state` proves that nobody else does.
+    /// Appends `bytes`. `_state` proves that the caller holds the lock, so there is no concurrent
+    /// append.
     fn push(&self, _state: &mut State, bytes: &[u8]) {
         let len = self.len.load(Ordering::Relaxed);
         assert!(len + bytes.len() <= BLOCK_LEN, "appends are split at the ends of blocks");
         let slot = self.shared.file.as_mut_ptr().wrapping_add((self.slot + 1) * BLOCK_LEN);
         for to in [slot, self.memory()] {
-            // SAFETY: the range is within this block and after everything that readers see. A block that has
-            // not ended still has its slot.
+            // SAFETY: the range is within this block and after all data that readers can see. An
+            // unsealed block still owns its slot.
             unsafe { to.add(len).copy_from_nonoverlapping(bytes.as_ptr(), bytes.len()) };
         }
         let before = u64::from_be(self.entry().load(Ordering::Relaxed)) as u32;
@@ -321,7 +335,7 @@ impl Block {
 }
 
 impl Block {
-    /// Writes what the segment lacks of it.
+    /// Writes the block's unwritten bytes to the segment.
     fn write(&self) -> io::Result<()> {
         let mut progress = locked(&self.progress);
         let (file, written) = match &mut *progress {
@@ -329,7 +343,8 @@ impl Block {
             Progress::Done => return Ok(()),
             Progress::Failed(kind, cause) => return Err(io::Error::new(*kind, cause.clone())),
         };
-        // In this order: the length of an ended block is final.
+        // Load the sealed flag before the length, because the length is final only once the block
+        // is sealed.
         let (is_ended, bytes) = (self.is_ended.load(Ordering::Acquire), self.bytes());
         if bytes.len() > *written
             && let Err(error) = self.write_from(file, bytes, *written / ALIGNMENT * ALIGNMENT)
@@ -349,7 +364,8 @@ impl Block {
 
     fn write_from(&self, file: &File, bytes: &[u8], from: usize) -> io::Result<()> {
         let (pages, rest) = bytes[from..].split_at(bytes.len() / ALIGNMENT * ALIGNMENT - from);
-        // A copy: the ring's own page has bytes of its last use, and is being appended to.
+        // Copy the last partial page, because the ring's page contains stale bytes and is still
+        // being appended to.
         let mut last = Aligned([0; ALIGNMENT]);
         last.0[..rest.len()].copy_from_slice(rest);
         let padding = self
@@ -360,7 +376,7 @@ impl Block {
         let parts = [pages, &last.0[..rest.len().next_multiple_of(ALIGNMENT)], padding];
         let at = self.start + from as u64;
         match write_parts(file, at, &parts) {
-            // A device with larger sectors.
+            // The device needs a larger alignment, so fall back to a buffered write.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
                 write_parts(&OpenOptions::new().write(true).open(&self.segment)?, at, &parts)
             }
@@ -375,7 +391,7 @@ impl Block {
     }
 }
 
-/// Keeps a block from being reused while a slice of it is held.
+/// Prevents a block from being reused while a slice of it is held.
 struct Held(Arc<Block>);
 
 impl AsRef<[u8]> for Held {
@@ -384,22 +400,23 @@ impl AsRef<[u8]> for Held {
     }
 }
 
-/// What the ring has of one segment.
+/// The part of one segment that is in the ring.
 pub(crate) struct InRing {
     ring: Arc<Ring>,
     path: PathBuf,
-    /// By offset in the segment. What is gone from here is in the file.
+    /// The blocks, indexed by segment offset. Ranges without a live block are read from the file.
     blocks: Box<[Mutex<Weak<Block>>]>,
 }
 
 impl InRing {
-    /// `None` for a segment whose last page a direct write would make longer.
+    /// Returns `None` if `len` is not aligned, because a direct write of the last page would extend
+    /// the segment.
     pub(crate) fn new(ring: Arc<Ring>, path: &Path, len: usize) -> Option<Self> {
         let blocks = (0..len.div_ceil(BLOCK_LEN)).map(|_| Mutex::default()).collect();
         len.is_multiple_of(ALIGNMENT).then(|| Self { ring, path: path.to_owned(), blocks })
     }
 
-    /// `range` split at the ends of blocks, each piece with the block that has it.
+    /// Splits `range` at block boundaries, and pairs each piece with its ring block, if any.
     fn pieces(
         &self,
         range: Range<usize>,
@@ -411,7 +428,7 @@ impl InRing {
         })
     }
 
-    /// Appends at `offset`; what finds no block is written to `file`.
+    /// Appends `bytes` at `offset`. Data for which no block is available is written to `file`.
     pub(crate) fn append(&self, file: &File, offset: usize, bytes: &[u8]) -> io::Result<()> {
         let mut state = locked(&self.ring.state);
         for (piece, mut block) in self.pieces(offset..offset + bytes.len()) {
@@ -438,14 +455,15 @@ impl InRing {
         Ok(())
     }
 
-    /// Has the next write of the block with `range` go on with zeros to the end of that; false without a block.
+    /// Makes the next write of the block containing `range` pad with zeros to the end of `range`.
+    /// Returns false if the range is not in the ring.
     pub(crate) fn pad(&self, range: Range<usize>) -> bool {
         let Some((piece, Some(block))) = self.pieces(range).next() else { return false };
         block.pad_to.store(piece.end - block.start as usize, Ordering::Relaxed);
         true
     }
 
-    /// Refuses a write past the ring to a range that is in it.
+    /// Returns an error if `range` overlaps the ring, where it must not be overwritten directly.
     pub(crate) fn check_outside(&self, range: Range<usize>) -> io::Result<()> {
         if self.pieces(range).any(|(_, block)| block.is_some()) {
             Err(appended_before())
@@ -454,7 +472,8 @@ impl InRing {
         }
     }
 
-    /// The bytes of `range`; `mapped` is the whole file. A copy only where they are in several places.
+    /// Returns the bytes of `range`. `mapped` is the whole file. The bytes are copied only if they
+    /// span several sources.
     pub(crate) fn slice(&self, mapped: &Bytes, range: Range<usize>) -> Bytes {
         let within = range.start % BLOCK_LEN..range.start % BLOCK_LEN + range.len();
         match self.pieces(range.clone()).find_map(|(piece, block)| Some((piece, block?))) {
@@ -476,12 +495,12 @@ impl InRing {
         copy.into()
     }
 
-    /// The pieces of `range` that are read from the file.
+    /// Returns the pieces of `range` that are not in the ring and must be read from the file.
     pub(crate) fn outside(&self, range: Range<usize>) -> impl Iterator<Item = Range<usize>> {
         self.pieces(range).filter_map(|(piece, block)| block.is_none().then_some(piece))
     }
 
-    /// Returns when the device has been given all that was appended in `range`. The caller flushes it.
+    /// Writes all data appended in `range` to the device. The caller must then flush the device.
     pub(crate) fn write(&self, range: Range<usize>) -> io::Result<()> {
         self.pieces(range).filter_map(|(_, block)| block).try_for_each(|block| block.write())?;
         self.ring.shared.unflushed.store(0, Ordering::Relaxed);
@@ -489,11 +508,12 @@ impl InRing {
     }
 }
 
-/// Writes what a killed process left in the ring at `path` to the segments in `directory`, and removes it.
+/// Writes the blocks that a crashed process left in the ring file at `path` to the segments in
+/// `directory`, and removes the file.
 ///
-/// After a power loss entries and blocks are of different moments; their checksums then leave them out. If
-/// a segment has other bytes than the ring, a broker that knows no ring has gone on with the log: the ring
-/// is kept under another name, and the log stays as it is.
+/// After a power loss, entries and blocks can be inconsistent, and their checksums exclude them. If
+/// a segment conflicts with the ring, a broker without ring support has continued the log. The ring
+/// file is then renamed, and the log is left unchanged.
 pub(crate) fn replay(path: &Path, directory: &Path) -> io::Result<()> {
     let ring = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -518,7 +538,8 @@ pub(crate) fn replay(path: &Path, directory: &Path) -> io::Result<()> {
     remove(path)
 }
 
-/// Gives `each` the segment, the offset there and the bytes of every valid block of a ring's file.
+/// Calls `each` with the segment, the segment offset and the bytes of every valid block in a ring
+/// file.
 fn each_block(
     ring: &File,
     directory: &Path,
@@ -543,7 +564,7 @@ fn each_block(
             .write(true)
             .open(directory.join(OsStr::from_bytes(name)))
         {
-            // Retention took it.
+            // Retention has deleted the segment.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             segment => each(&segment?, start, &bytes)?,
         }
@@ -551,16 +572,18 @@ fn each_block(
     Ok(())
 }
 
-/// Takes a block that nobody uses out of this process' memory.
+/// Releases the memory of an unused block.
 fn give_back(mapping: &MmapRaw, number: usize) {
     #[expect(unsafe_code, reason = "this advice turns anonymous memory into zeros")]
-    // SAFETY: no `Block` has this part of the mapping, and the caller holds the lock under which one gets it.
+    // SAFETY: no `Block` uses this part of the mapping, and the caller holds the lock that is
+    // needed to acquire it.
     let _ = unsafe {
         mapping.unchecked_advise_range(UncheckedAdvice::DontNeed, number * BLOCK_LEN, BLOCK_LEN)
     };
 }
 
-/// Durably: a ring that came back after a power loss would undo a cut of the log.
+/// Removes the ring file durably. If it reappeared after a power loss, it could undo a log
+/// truncation.
 fn remove(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path)?;
     directory::sync(path.parent().unwrap_or(path))
@@ -584,7 +607,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 mod tests {
     use super::*;
 
-    /// A ring of two blocks, and a segment of eight.
+    /// Opens a ring of two blocks and a segment of eight blocks.
     fn open(directory: &Path) -> (OpenRing, InRing, File) {
         open_with(directory, 2)
     }
@@ -597,7 +620,8 @@ mod tests {
         (open, segment, file)
     }
 
-    /// Where direct I/O works: a directory for temporary files may be in memory.
+    /// Creates a directory that supports direct I/O. The default temporary directory may be in
+    /// memory.
     fn directory() -> tempfile::TempDir {
         tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap()
     }
@@ -609,13 +633,13 @@ mod tests {
     }
 
     #[test]
-    fn a_start_takes_from_the_ring_only_what_is_valid_and_fits_the_log() {
+    fn replay_applies_only_valid_blocks_that_match_the_log() {
         for (changed, at, expected) in [
             ("ring", 2 * BLOCK_LEN, b"message\0"),
-            // As a power loss leaves it: the block, or its label, is of another moment.
+            // As after a power loss, the block or its label does not match the checksum.
             ("ring", BLOCK_LEN + 3, &[0; 8]),
             ("ring", 15, &[0; 8]),
-            // Another broker went on.
+            // Another broker has continued the log.
             ("0", 0, b"\x01\0\0\0\0\0\0\0"),
         ] {
             let directory = directory();
@@ -643,7 +667,7 @@ mod tests {
     fn appends_that_are_faster_than_the_writer_stay_within_the_ring() {
         let directory = directory();
         let (open, segment, file) = open(directory.path());
-        // A writer that never gets to it.
+        // Replace the writer with one that never writes.
         locked(&open.ring.state).writer = Some(mpsc::channel().0);
         for at in (0..8).map(|number| number * BLOCK_LEN) {
             segment.append(&file, at, b"message").unwrap();
@@ -653,7 +677,7 @@ mod tests {
     }
 
     #[test]
-    fn while_the_device_keeps_up_the_kernel_has_two_blocks_of_the_file_to_write_back() {
+    fn at_most_two_slots_are_dirty_while_the_device_keeps_up() {
         let directory = directory();
         let (_open, segment, file) = open_with(directory.path(), 8);
         for number in 0..8 {
@@ -678,7 +702,7 @@ mod tests {
             segment.write(0..8 * BLOCK_LEN).unwrap();
         };
         (0..4).for_each(fill);
-        // The writer lets go of the blocks that it was sent.
+        // Wait until the writer has dropped its references to the blocks.
         while locked(&open.ring.state).blocks.iter().any(|block| Arc::strong_count(block) > 1) {
             std::thread::yield_now();
         }

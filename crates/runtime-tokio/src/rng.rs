@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use runtime::Rng;
 
-/// The root stream, seeded once.
+/// Creates the root random stream, seeded from `/dev/urandom`.
 pub(crate) fn from_entropy() -> io::Result<Rng> {
     let mut seed = [0; 32];
     File::open("/dev/urandom")

@@ -1,9 +1,9 @@
-//! One file, mapped whole.
+//! A segment file that is memory-mapped in full.
 //!
-//! Readers hold views of the mapping. Writers hand their bytes to the kernel: a page that is first touched
-//! through a mapping costs five times as much as one that is written, and each sync would take the right to
-//! write from it again. Both see the same pages. A range that a reader can see is never rewritten (the
-//! door's rule).
+//! Readers hold views of the mapping, and writers use write system calls; both see the same pages.
+//! Writing through the mapping would be slower, because a first page fault costs five times as much
+//! as a write, and each fsync write-protects the page again. As the `runtime` trait requires, a
+//! range that a reader can see is never rewritten.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -22,58 +22,59 @@ use crate::memory::{self, Advice, HUGE_PAGE, HugePages};
 use crate::open_file::OpenFile;
 use crate::ring::{InRing, Ring};
 
-/// The unit of `st_blocks`, whatever the file system's own block is.
+/// The unit of `st_blocks`, independent of the file system's block size.
 const STAT_BLOCK: u64 = 512;
 
-/// So many bytes are handed to the device at once, and as many again while they are on their way.
+/// The size of one write-back chunk. At most two chunks are in flight.
 const AT_ONCE: usize = 8 << 20;
-/// Of `sync_file_range`: what was changed before and since is written, and waited for.
+/// The `sync_file_range` flags that write all dirty pages of the range and wait for completion.
 const WHOLE: libc::c_uint = libc::SYNC_FILE_RANGE_WAIT_BEFORE
     | libc::SYNC_FILE_RANGE_WRITE
     | libc::SYNC_FILE_RANGE_WAIT_AFTER;
 
-/// A mapped file. Clones share the mapping, which lasts as long as they and every view of it.
+/// A mapped file. Clones share the mapping, which lives as long as any clone or view.
 #[derive(Clone)]
 pub(crate) struct Segment {
     shared: Arc<Shared>,
-    /// The view of all of it, from which the others are cut: one count per view, no allocation.
+    /// A view of the whole mapping. Slicing it costs one reference count and no allocation.
     whole: Bytes,
-    /// With direct I/O: where its newest bytes are.
+    /// With direct I/O, the ring that contains the segment's newest bytes.
     in_ring: Option<Arc<InRing>>,
 }
 
-/// What a segment's clones and views share.
+/// The state shared by a segment's clones and views.
 struct Shared {
     mapping: MmapRaw,
-    /// Made when it is first needed.
+    /// The mapping for loading huge pages, created on first use.
     huge_pages: OnceLock<Option<HugePages>>,
-    /// After the mappings, so that it is the last to go.
+    /// Declared after the mappings, so that it is dropped last.
     file: OpenFile,
-    /// Up to where it has blocks.
+    /// The offset up to which disk blocks are allocated.
     allocated: AtomicU64,
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        // Before the mapping goes, which is quick once it has no pages.
+        // Free the file first, because unmapping is fast once the mapping has no pages.
         self.file.free_if_removed();
     }
 }
 
 impl Segment {
-    /// Creates a file of zeroes of which the first `allocated` bytes have blocks. Leaves nothing
-    /// behind when it fails.
+    /// Creates a zero-filled file with disk blocks for its first `allocated` bytes. Removes the
+    /// file on failure.
     pub(crate) fn create(path: &Path, len: u64, allocated: u64) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
         let made = allocate(&file, 0..allocated).and_then(|()| file.set_len(len));
         made.and_then(|()| Self::map(file, allocated)).inspect_err(|_| {
-            // The error we have says more than the one we might get here.
+            // Ignore a cleanup failure, because the original error is more informative.
             let _ = std::fs::remove_file(path);
         })
     }
 
-    /// Opens a file as long as it is. Holes amid its data (copies and other brokers' files have
-    /// them) are filled first; what follows it gets blocks when it is asked for.
+    /// Opens an existing file at its current length. Blocks are allocated for holes within the
+    /// data, which copied files and other brokers' files can have. Space after the data is
+    /// allocated on demand.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         let metadata = file.metadata()?;
@@ -95,13 +96,13 @@ impl Segment {
         Ok(Self { whole: Bytes::from_owner(View(shared.clone())), shared, in_ring: None })
     }
 
-    /// The same, with appends that go through `ring`, if there is one.
+    /// Routes this segment's appends through `ring`, if there is one.
     pub(crate) fn through(self, ring: Option<Arc<Ring>>, path: &Path) -> Self {
         let in_ring = ring.and_then(|ring| InRing::new(ring, path, self.shared.mapping.len()));
         Self { in_ring: in_ring.map(Arc::new), ..self }
     }
 
-    /// Loads the huge pages that lie within `range`, if the kernel has such.
+    /// Loads the huge pages that lie within `range`, if the kernel supports them.
     fn load_huge(&self, range: Range<usize>) {
         let Shared { file, huge_pages, .. } = &*self.shared;
         let whole = range.start.next_multiple_of(HUGE_PAGE)..range.end / HUGE_PAGE * HUGE_PAGE;
@@ -112,7 +113,7 @@ impl Segment {
         }
     }
 
-    /// Where the parts go, if the segment has blocks there.
+    /// Returns the range that `parts` would occupy at `offset`, or an error if it is not allocated.
     fn room_for(&self, offset: u64, parts: &[&[u8]]) -> io::Result<Range<usize>> {
         let len = parts.iter().map(|part| part.len()).sum();
         let range = self.inside(offset, len)?;
@@ -123,7 +124,7 @@ impl Segment {
         Ok(range)
     }
 
-    /// The range in this process' numbers, if the segment has it.
+    /// Converts the range to `usize`, or returns an error if it exceeds the segment.
     fn inside(&self, offset: u64, len: usize) -> io::Result<Range<usize>> {
         let start = usize::try_from(offset).unwrap_or(usize::MAX);
         match start.checked_add(len) {
@@ -168,7 +169,7 @@ impl MachineFile for Segment {
         })
     }
 
-    /// Waits until the range has reached the device.
+    /// Blocks until `range` is durable.
     fn sync(&self, range: Range<u64>) -> io::Result<()> {
         let len = range.end.saturating_sub(range.start);
         let range = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
@@ -178,17 +179,17 @@ impl MachineFile for Segment {
         if let Some(ring) = &self.in_ring {
             ring.write(range.clone())?;
         }
-        // A little at a time, so that whoever reads meanwhile does not stand behind all of it.
-        // The next piece is on its way before anybody waits for the one before.
+        // Write back in chunks, so that concurrent reads do not queue behind the whole range. Each
+        // chunk is submitted before waiting for the previous chunk.
         let pieces = range.clone().step_by(AT_ONCE).filter(|from| from + AT_ONCE < range.end);
-        let mut under_way = None;
+        let mut in_flight = None;
         for from in pieces {
             write_back(&self.shared.file, from, libc::SYNC_FILE_RANGE_WRITE)?;
-            if let Some(before) = under_way.replace(from) {
+            if let Some(before) = in_flight.replace(from) {
                 write_back(&self.shared.file, before, WHOLE)?;
             }
         }
-        // MS_SYNC, from the start of the first page.
+        // This calls `msync` with MS_SYNC, from the start of the first page.
         self.shared.mapping.flush_range(range.start, range.len())
     }
 
@@ -205,12 +206,12 @@ impl MachineFile for Segment {
         Ok(())
     }
 
-    /// Behind the last byte that was ever written.
+    /// Returns the offset after the last byte that was ever written.
     fn data_end(&self) -> io::Result<u64> {
         memory::data_end(&self.shared.file, self.len())
     }
 
-    /// Gives the kernel a piece of advice about a range, if the segment has it.
+    /// Applies `advice` to `range`. Does nothing if the range exceeds the segment.
     fn advise(&self, advice: Advice, range: Range<u64>) {
         let len = range.end.saturating_sub(range.start);
         if let Ok(range) = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX)) {
@@ -242,7 +243,8 @@ impl MachineFile for Segment {
         {
             return;
         }
-        // Zeros were there before. If the device fails, the next sync says so.
+        // The range already reads as zeros, so a failure is harmless. The next fsync reports device
+        // errors.
         let _ = write_parts(&self.shared.file, end, &[&ZEROS.0[..range.len()]])
             .and_then(|()| write_back(&self.shared.file, range.start, libc::SYNC_FILE_RANGE_WRITE));
     }
@@ -251,7 +253,7 @@ impl MachineFile for Segment {
         self.in_ring.is_none()
     }
 
-    /// Whether all of the range is in memory.
+    /// Returns true if the whole range is in memory.
     fn is_loaded(&self, range: Range<u64>) -> bool {
         let len = range.end.saturating_sub(range.start);
         let is_loaded = |range| memory::is_loaded(&self.shared.mapping, range);
@@ -267,31 +269,32 @@ impl MachineFile for Segment {
     }
 }
 
-/// Keeps the mapping while views of it are held.
+/// Keeps the mapping alive while views of it exist.
 struct View(Arc<Shared>);
 
 impl AsRef<[u8]> for View {
     fn as_ref(&self) -> &[u8] {
         #[expect(unsafe_code, reason = "readers hold views of the mapping, not copies")]
-        // SAFETY: the pointer and length are the mapping's, which lives as long as `self`. The
-        // file is not shortened while it is mapped (it is locked by this process), and a range
-        // that is looked at is not written any more.
+        // SAFETY: the pointer and the length describe the mapping, which lives as long as `self`.
+        // The file is not truncated while it is mapped, because this process holds the lock, and a
+        // range that is being read is never written again.
         unsafe {
             std::slice::from_raw_parts(self.0.mapping.as_ptr(), self.0.mapping.len())
         }
     }
 }
 
-/// Hands a piece of the file to the device, and with [`WHOLE`] waits until it has all of it: not until it is
-/// durable.
+/// Starts write-back of one chunk. With [`WRITE_AND_WAIT`], also waits until the device has
+/// received it, which does not make it durable.
 fn write_back(file: &File, from: usize, how: libc::c_uint) -> io::Result<()> {
     #[expect(unsafe_code, reason = "std has no form of it")]
-    // SAFETY: it takes numbers only, and the descriptor is open while `file` is borrowed.
+    // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
     let code = unsafe { libc::sync_file_range(file.as_raw_fd(), from as i64, AT_ONCE as i64, how) };
     match code {
         0 => Ok(()),
         _ => match io::Error::last_os_error() {
-            // A file system that knows no ranges: the sync that follows does all.
+            // The file system does not support range write-back, so the following fsync does all
+            // the work.
             error
                 if matches!(
                     error.raw_os_error(),
@@ -354,7 +357,7 @@ mod tests {
     fn a_segment_that_finds_no_space_leaves_no_file_behind() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("segment");
-        // More than any file system has.
+        // This is larger than any file system.
         assert!(Segment::create(&path, 1 << 62, 1 << 62).is_err());
         assert!(!path.exists());
     }
@@ -372,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_takes_nothing_from_views_and_writers() {
+    fn an_fsync_does_not_disturb_views_or_writers() {
         let dir = tempfile::tempdir().unwrap();
         let segment = Segment::create(&dir.path().join("segment"), 1 << 20, 1 << 20).unwrap();
         segment.write_at(0, &[&[7; 10_000]]).unwrap();
@@ -381,7 +384,7 @@ mod tests {
         segment.write_at(10_000, &[b"behind"]).unwrap();
         assert!(view.iter().all(|byte| *byte == 7));
         assert_eq!(segment.slice(9_999, 7).unwrap(), "\u{7}behind");
-        // What is pinned cannot be taken out of the table; a sync is a sync all the same.
+        // An fsync must also work on pinned pages, which cannot be unmapped.
         let _ = segment.pin(true);
         segment.sync(0..1 << 20).unwrap();
         assert_eq!(
@@ -391,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_sync_takes_all_of_it() {
+    fn an_fsync_of_several_chunks_succeeds() {
         let dir = tempfile::tempdir().unwrap();
         let len = 3 * AT_ONCE as u64 + 5;
         let segment = Segment::create(&dir.path().join("segment"), len, len).unwrap();

@@ -1,4 +1,4 @@
-//! The operator's request to stop.
+//! The signals that request a graceful shutdown.
 
 use std::future::pending;
 use std::io;
@@ -7,19 +7,19 @@ use runtime::sync::{Either, race};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-/// The signals that ask this process to stop: SIGTERM, SIGINT, and SIGHUP unless the process was
-/// started with SIGHUP ignored, as `nohup` does.
+/// Listens for the shutdown signals: SIGTERM, SIGINT, and SIGHUP unless the process was started
+/// with SIGHUP ignored, as by `nohup`.
 ///
-/// From [`StopSignals::install`] on they no longer kill the process; a signal that arrives before
-/// anybody waits for it is kept. Clones see the same signal.
+/// After [`StopSignals::install`], these signals no longer kill the process. A signal that arrives
+/// before any task waits for it is remembered. Clones observe the same signal.
 #[derive(Clone, Debug)]
 pub struct StopSignals(watch::Receiver<Option<&'static str>>);
 
 impl StopSignals {
-    /// Installs the handlers.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// The handlers cannot be installed.
+    /// Returns an error if a handler cannot be installed.
     pub fn install() -> io::Result<Self> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -27,7 +27,7 @@ impl StopSignals {
             true => None,
             false => Some(signal(SignalKind::hangup())?),
         };
-        let (tell, told) = watch::channel(None);
+        let (sender, receiver) = watch::channel(None);
         tokio::spawn(async move {
             let stop = race(terminate.recv(), interrupt.recv());
             let name = match race(stop, next(&mut hangup)).await {
@@ -35,31 +35,31 @@ impl StopSignals {
                 Either::Left(Either::Right(_)) => "SIGINT",
                 Either::Right(()) => "SIGHUP",
             };
-            tell.send_replace(Some(name));
-            // The handlers stay: a second signal must not kill what is being closed.
-            tell.closed().await;
+            sender.send_replace(Some(name));
+            // Keep the handlers installed, so that a second signal cannot interrupt the shutdown.
+            sender.closed().await;
         });
-        Ok(Self(told))
+        Ok(Self(receiver))
     }
 
-    /// Returns the signal's name once the process has been asked to stop.
+    /// Waits for a shutdown signal and returns its name.
     pub async fn requested(&self) -> &'static str {
-        let mut told = self.0.clone();
-        let name = told.wait_for(Option::is_some).await.ok().and_then(|name| *name);
+        let mut receiver = self.0.clone();
+        let name = receiver.wait_for(Option::is_some).await.ok().and_then(|name| *name);
         match name {
             Some(name) => name,
-            // Only when the tokio runtime is shut down.
+            // This happens only when the tokio runtime shuts down.
             None => pending().await,
         }
     }
 }
 
-/// Returns the signal's name once the process is asked to stop. From the first call on these
-/// signals no longer kill the process; one that came before is not seen: a server installs
-/// [`StopSignals`] when it begins.
+/// Waits for a shutdown signal and returns its name. After the first call, these signals no longer
+/// kill the process. Earlier signals are not observed, so a server should install [`StopSignals`]
+/// at startup instead.
 ///
 /// # Errors
-/// The handlers cannot be installed.
+/// Returns an error if a handler cannot be installed.
 pub async fn stop_requested() -> io::Result<&'static str> {
     Ok(StopSignals::install()?.requested().await)
 }
@@ -73,11 +73,11 @@ async fn next(signal: &mut Option<Signal>) {
     }
 }
 
-/// Whether the process was started with this signal ignored.
+/// Returns true if the process was started with this signal ignored.
 fn is_ignored(signal: libc::c_int) -> bool {
     #[expect(unsafe_code, reason = "the standard library does not offer it")]
-    // SAFETY: a null new action changes nothing, and the old one is written into `now`, for which
-    // all zeros are a valid value.
+    // SAFETY: a null new action changes nothing, and the old action is written to `now`, for which
+    // all zeroes is a valid value.
     unsafe {
         let mut now: libc::sigaction = std::mem::zeroed();
         libc::sigaction(signal, std::ptr::null(), &mut now) == 0

@@ -1,7 +1,9 @@
-//! One file with holes, read and written at positions: long by format and mostly empty.
+//! A sparse file with positional I/O, for files that have a large fixed length but are mostly
+//! empty.
 //!
-//! It is not mapped: a mapped hole that finds no room on a full disk is a SIGBUS, a write is an
-//! error; and mappings are counted by the kernel, which allows some 65,000 to a process.
+//! The file is not mapped, for two reasons. On a full disk, writing to a mapped hole raises SIGBUS,
+//! whereas a write call returns an error. The kernel also limits a process to about 65,000
+//! mappings.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -16,7 +18,7 @@ use crate::file::{MachineFile, write_parts};
 use crate::memory::{self, Advice};
 use crate::open_file::OpenFile;
 
-/// A file with holes. Clones share the descriptor.
+/// A sparse file. Clones share the descriptor.
 #[derive(Clone)]
 pub(crate) struct Sparse {
     file: Arc<OpenFile>,
@@ -24,17 +26,18 @@ pub(crate) struct Sparse {
 }
 
 impl Sparse {
-    /// Creates a file of zeroes without blocks. Leaves nothing behind when it fails.
+    /// Creates a zero-filled file without allocating blocks. Removes the file on failure.
     pub(crate) fn create(path: &Path, len: u64) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
         file.set_len(len).inspect_err(|_| {
-            // The error we have says more than the one we might get here.
+            // Ignore a cleanup failure, because the original error is more informative.
             let _ = std::fs::remove_file(path);
         })?;
         Ok(Self { file: Arc::new(OpenFile::new(file)), len })
     }
 
-    /// Opens a file as long as it is, to read alone where more is not allowed.
+    /// Opens an existing file at its current length. Falls back to read-only if the file is not
+    /// writable.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let both = OpenOptions::new().read(true).write(true).open(path);
         let file = match both {
@@ -75,7 +78,7 @@ impl MachineFile for Sparse {
         Ok(bytes.into())
     }
 
-    /// Waits until all of the file has reached the device; the kernel has no less to offer.
+    /// Blocks until the whole file is durable, because the kernel cannot fsync only a range.
     fn sync(&self, range: Range<u64>) -> io::Result<()> {
         let len = range.end.saturating_sub(range.start);
         self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
@@ -86,7 +89,7 @@ impl MachineFile for Sparse {
         memory::data_end(&self.file, self.len)
     }
 
-    // Nothing is mapped, so there is nothing to advise about.
+    // The file is not mapped, so memory advice does not apply.
 
     fn advise(&self, _advice: Advice, _range: Range<u64>) {}
 
@@ -110,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gibibyte_of_holes_takes_no_room_and_ends_behind_its_data() {
+    fn holes_use_no_space_and_data_end_covers_the_data() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sparse");
         let sparse = Sparse::create(&path, 1 << 30).unwrap();

@@ -1,8 +1,8 @@
-//! A thread of its own for a task that syncs again and again.
+//! Moves a task that fsyncs repeatedly to a dedicated thread.
 //!
-//! One sync waits for the device up to four times, and each time for a processor afterwards, while the device
-//! has nothing to do. A worker has used its share and waits for a whole time slice. A thread that only syncs,
-//! and asks for short slices, gets the processor at once.
+//! One fsync waits for the device up to four times, and after each wait it needs a CPU while the
+//! device is idle. A busy worker has used up its CPU share and must wait a whole time slice. A
+//! thread that only fsyncs and requests short time slices is scheduled immediately.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -14,10 +14,10 @@ use runtime::sync::{Either, race};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// The shortest that Linux gives.
+/// The shortest time slice that Linux allows.
 const SHORT_SLICE: Duration = Duration::from_micros(100);
 
-/// Where a task runs.
+/// The kind of thread on which a task runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
     Worker,
@@ -25,12 +25,13 @@ pub(crate) enum Place {
 }
 
 thread_local! {
-    /// While a task is polled that can move.
+    /// The current thread kind. It is set only while a movable task is being polled.
     static HERE: Cell<Option<Place>> = const { Cell::new(None) };
     static WANTS_TO_MOVE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs a task that may call [`move_to`], and does not unwind. It ends with this future, wherever it is.
+/// Runs a task that may call [`move_to`]. The task must not unwind. Dropping this future ends the
+/// task, whichever thread it is on.
 pub(crate) async fn run(mut task: Boxed<'static, ()>) {
     while let Some(leaving) = until_it_moves(Place::Worker, task).await {
         let (mut back, is_back) = oneshot::channel();
@@ -46,7 +47,7 @@ pub(crate) async fn run(mut task: Boxed<'static, ()>) {
     }
 }
 
-/// `None` when the task has ended.
+/// Polls `task` until it requests a move, and returns it. Returns `None` if the task completes.
 async fn until_it_moves(here: Place, mut task: Boxed<'static, ()>) -> Option<Boxed<'static, ()>> {
     let moves = poll_fn(|context| {
         HERE.set(Some(here));
@@ -60,11 +61,12 @@ async fn until_it_moves(here: Place, mut task: Boxed<'static, ()>) -> Option<Box
     moves.await.then_some(task)
 }
 
-/// Goes on at `place`; false in a task that cannot move.
+/// Continues the current task on the given kind of thread. Returns false if the task is not
+/// movable.
 pub(crate) async fn move_to(place: Place) -> bool {
     poll_fn(|_| match HERE.get() {
         Some(here) if here != place => {
-            // No wake: it is polled where it arrives.
+            // No wake-up is needed, because the destination thread polls the task.
             WANTS_TO_MOVE.set(true);
             Poll::Pending
         }
@@ -73,12 +75,13 @@ pub(crate) async fn move_to(place: Place) -> bool {
     .await
 }
 
-/// While it lives, the thread that made it has the same share of the processors in shorter slices, and goes
-/// first when it wakes. That needs no privilege. Linux before 6.12 ignores it.
+/// A guard that gives the current thread shorter time slices with the same CPU share, so that it is
+/// scheduled first when it wakes. This needs no privileges. Linux before 6.12 ignores it.
 pub(crate) struct ShortSlices(u64);
 
 impl ShortSlices {
-    /// `None` if the kernel refuses, or the operator has chosen another scheduling policy.
+    /// Returns `None` if the kernel rejects the request or the operator has chosen another
+    /// scheduling policy.
     pub(crate) fn ask() -> Option<Self> {
         replace_slice(SHORT_SLICE.as_nanos() as u64).map(Self)
     }
@@ -90,10 +93,11 @@ impl Drop for ShortSlices {
     }
 }
 
-/// Sets this thread's time slice and gives the one before, in ns. Its nice value stays.
+/// Sets this thread's time slice, in nanoseconds, and returns the previous value. The nice value is
+/// unchanged.
 fn replace_slice(slice: u64) -> Option<u64> {
     #[expect(unsafe_code, reason = "std cannot ask the scheduler")]
-    // SAFETY: the structure is numbers only, and the kernel is told its size.
+    // SAFETY: the structure contains only integers, and its size is passed to the kernel.
     unsafe {
         let mut own: libc::sched_attr = std::mem::zeroed();
         let is_usual =

@@ -1,4 +1,4 @@
-//! Tasks on tokio.
+//! The task backend, based on tokio.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 
 use crate::sync_thread;
 
-/// One tokio runtime; its shutdown is this node's death.
+/// Spawns tasks on one tokio runtime. Shutting that runtime down ends all of the node's tasks.
 pub(crate) struct MachineTasks(Handle);
 
 impl MachineTasks {
@@ -30,7 +30,7 @@ impl TaskBackend for MachineTasks {
 
 fn logging_panics(name: &'static str, mut task: Boxed<'static, ()>) -> impl Future<Output = ()> {
     std::future::poll_fn(move |context| {
-        // The task is never polled again after it unwound, so nobody sees what broke.
+        // The task is never polled again after a panic, so its broken state is never observed.
         match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))) {
             Ok(progress) => progress,
             Err(panic) => {
@@ -41,7 +41,7 @@ fn logging_panics(name: &'static str, mut task: Boxed<'static, ()>) -> impl Futu
     })
 }
 
-/// What `panic!` was given.
+/// Extracts the message from a panic payload.
 fn message(panic: &(dyn Any + Send)) -> &str {
     panic
         .downcast_ref::<&'static str>()

@@ -1,8 +1,8 @@
-//! A process that is killed keeps what it wrote: the page cache is the kernel's.
+//! Tests that written data survives SIGKILL, because the page cache belongs to the kernel.
 //!
-//! The child appends numbered records, syncs now and then, and tells each on its standard output.
-//! The parent kills it in the middle, with a signal that cannot be caught, and reads the file. The
-//! simulated twin's *kill* (as opposed to its *power loss*) is modelled on what this shows.
+//! The child appends numbered records, fsyncs occasionally, and prints each record number. The
+//! parent kills the child midway and reads the file. The simulator's *kill* fault, as opposed to
+//! its *power loss*, is modeled on this behavior.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -10,14 +10,14 @@ use std::process::{Command, Stdio};
 
 use runtime_tokio::TokioRuntime;
 
-/// Where the child works; its absence says that we are not the child.
+/// The variable that names the child's directory. It is set only in the child.
 const ROOT: &str = "HOTFIRE_KILL_TEST_ROOT";
-/// The length of its ring, if it is to have one.
+/// The variable that sets the child's ring length, if it uses a ring.
 const RING: &str = "HOTFIRE_KILL_TEST_RING";
 const SEGMENT_LEN: u64 = 32 << 20;
 const RECORD_LEN: u64 = 1000;
 
-/// The bytes of a record, different for each number.
+/// Returns the bytes of a record, which depend on its number.
 fn record(number: u64) -> Vec<u8> {
     (0..RECORD_LEN).map(|at| (number.wrapping_mul(31).wrapping_add(at) % 251) as u8 + 1).collect()
 }
@@ -44,7 +44,8 @@ async fn the_child_appends_until_it_is_killed() {
     }
 }
 
-/// Runs the child, kills it once it has told of `kill_after`, and returns the last it told.
+/// Runs the child, kills it after it reports record `kill_after`, and returns the last record that
+/// it reported.
 fn run_and_kill(root: &Path, ring_len: u64, kill_after: u64) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "the_child_appends_until_it_is_killed", "--nocapture"])
@@ -57,7 +58,7 @@ fn run_and_kill(root: &Path, ring_len: u64, kill_after: u64) -> u64 {
     for line in BufReader::new(child.stdout.take().unwrap()).lines() {
         let line = line.unwrap();
         let Some((_, number)) = line.split_once("appended ") else { continue };
-        // The kill may cut the last line.
+        // The kill may truncate the last line.
         let Ok(number) = number.parse::<u64>() else { break };
         last = Some(number);
         if number == kill_after {
@@ -69,15 +70,15 @@ fn run_and_kill(root: &Path, ring_len: u64, kill_after: u64) -> u64 {
 }
 
 #[tokio::test]
-async fn everything_told_before_a_sigkill_is_there() {
-    // With a ring of two blocks: all over three of its rounds.
+async fn every_reported_append_survives_a_sigkill() {
+    // With a ring of two blocks, spread the kill points over three laps of the ring.
     let with_ring = (0..20).map(|round| (4 << 20, round * 699));
     for (ring_len, kill_after) in [(0, 0), (0, 9), (0, 1234)].into_iter().chain(with_ring) {
         let root = tempfile::tempdir().unwrap();
         let last = run_and_kill(root.path(), ring_len, kill_after);
         assert!(last >= kill_after);
         let disk = TokioRuntime::open(root.path()).unwrap().disk;
-        // The dead hold no locks.
+        // The killed process no longer holds the lock.
         let _lock = disk.lock("lock").await.unwrap();
         disk.open_ring("ring", "log", 0).await.unwrap();
         let segment = disk.open_segment("log/0").await.unwrap();
@@ -97,7 +98,7 @@ async fn a_lock_held_by_another_process_names_it() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    // Nobody reads on, so the child soon waits at a full pipe, holding its lock.
+    // The test stops reading, so the child soon blocks on the full pipe while holding its lock.
     let mut out = BufReader::new(child.stdout.take().unwrap());
     let mut line = String::new();
     while !line.contains("appended") {

@@ -1,18 +1,18 @@
-//! The production twin keeps every promise of the doors.
+//! Runs the runtime conformance suite and further tests against the production runtime.
 
 #![expect(clippy::disallowed_methods, reason = "the test prepares a directory of its own")]
 
 use runtime_tokio::TokioRuntime;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn this_machine_keeps_the_promises_of_the_doors() {
+async fn the_conformance_suite_passes_on_multiple_threads() {
     let root = tempfile::tempdir().unwrap();
     let runtime = TokioRuntime::open(root.path()).unwrap();
     runtime::testing::suite(&runtime).await;
 }
 
 #[tokio::test]
-async fn one_thread_is_enough_to_keep_them() {
+async fn the_conformance_suite_passes_on_one_thread() {
     let root = tempfile::tempdir().unwrap();
     let runtime = TokioRuntime::open(root.path()).unwrap();
     runtime::testing::suite(&runtime).await;
@@ -39,7 +39,7 @@ async fn a_task_that_has_synced_can_be_cancelled_and_can_panic() {
 }
 
 #[tokio::test]
-async fn a_task_that_panics_ends_alone() {
+async fn a_panic_ends_only_its_own_task() {
     let root = tempfile::tempdir().unwrap();
     let runtime = TokioRuntime::open(root.path()).unwrap();
     let task = runtime.tasks.spawn("breaks", async { panic!("on purpose") });
@@ -59,7 +59,7 @@ async fn a_root_that_is_a_file_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn directories_elsewhere_are_used_by_their_absolute_paths_and_no_others_are() {
+async fn absolute_paths_are_accepted_only_in_the_listed_directories() {
     let root = tempfile::tempdir().unwrap();
     let other = tempfile::tempdir().unwrap();
     let directory = other.path().join("log");
@@ -78,7 +78,7 @@ async fn directories_elsewhere_are_used_by_their_absolute_paths_and_no_others_ar
 }
 
 #[tokio::test]
-async fn memory_that_is_pinned_stays_or_the_system_says_why_not() {
+async fn pinning_locks_memory_or_returns_an_os_error() {
     let root = tempfile::tempdir().unwrap();
     let runtime = TokioRuntime::open(root.path()).unwrap();
     let bytes = vec![7; 64 << 10];
@@ -95,7 +95,7 @@ async fn memory_that_is_pinned_stays_or_the_system_says_why_not() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_replaced_is_readable_by_nobody_new() {
+async fn replacing_a_file_preserves_its_permissions() {
     use std::os::unix::fs::PermissionsExt;
     let root = tempfile::tempdir().unwrap();
     let at = |name: &str| root.path().join(name);

@@ -1,4 +1,4 @@
-//! Time: two clocks, never mixed.
+//! The wall clock and the monotonic clock, which have separate types so that they are never mixed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,12 +6,13 @@ use std::time::Duration;
 use crate::Boxed;
 use crate::sync::{Either, race};
 
-/// A point on this node's monotonic clock: the time since an origin that only this process knows.
+/// An instant on this node's monotonic clock, measured from an origin that is private to this
+/// process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Monotonic(pub Duration);
 
 impl Monotonic {
-    /// The time from `earlier` to this point; zero if `earlier` is later.
+    /// Returns the time from `earlier` to this instant, or zero if `earlier` is later.
     pub fn since(self, earlier: Monotonic) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
@@ -25,7 +26,7 @@ impl std::ops::Add<Duration> for Monotonic {
     }
 }
 
-/// A wait that reached its deadline first.
+/// The error returned when a timeout expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Elapsed;
 
@@ -37,16 +38,17 @@ impl std::fmt::Display for Elapsed {
 
 impl std::error::Error for Elapsed {}
 
-/// What a twin provides.
+/// The interface that a runtime implementation provides for [`Clock`].
 pub trait ClockBackend: Send + Sync {
-    /// This node's wall clock, in milliseconds since the Unix epoch. It may drift and jump, also
-    /// backwards.
+    /// Returns this node's wall clock time, in milliseconds since the Unix epoch. It can drift, and
+    /// can jump in either direction.
     fn now_ms(&self) -> u64;
     /// See [`Clock::utc_offset_ms`].
     fn utc_offset_ms(&self, at_ms: u64) -> i64;
-    /// This node's monotonic clock. It never falls and no jump of the wall clock moves it.
+    /// Returns this node's monotonic time. It never decreases and is unaffected by wall clock
+    /// jumps.
     fn monotonic(&self) -> Monotonic;
-    /// Returns at `deadline` or a little later, never earlier.
+    /// Completes at `deadline` or slightly later, never earlier.
     fn sleep_until(&self, deadline: Monotonic) -> Boxed<'static, ()>;
     /// See [`Clock::sleep_until_ms`].
     fn sleep_until_ms(&self, at_ms: u64) -> Boxed<'static, ()> {
@@ -55,29 +57,29 @@ pub trait ClockBackend: Send + Sync {
     }
 }
 
-/// The door to time.
+/// A handle to the node's clocks and timers.
 #[derive(Clone)]
 pub struct Clock(Arc<dyn ClockBackend>);
 
 impl Clock {
-    /// Opens the door onto a twin.
+    /// Creates a handle to `backend`.
     pub fn new(backend: impl ClockBackend + 'static) -> Self {
         Self(Arc::new(backend))
     }
 
-    /// This node's wall clock in milliseconds since the Unix epoch: for timestamps that are stored
-    /// or shown. It may jump, so no timeout is measured with it.
+    /// Returns the wall clock time in milliseconds since the Unix epoch, for timestamps that are
+    /// stored or displayed. It can jump, so it must not be used for timeouts.
     pub fn now_ms(&self) -> u64 {
         self.0.now_ms()
     }
 
-    /// Local time minus UTC in ms, at the moment `at_ms` of the wall clock: for what operators give
-    /// in hours of their day.
+    /// Returns local time minus UTC, in milliseconds, at wall clock time `at_ms`. It is used for
+    /// settings that operators give in local hours.
     pub fn utc_offset_ms(&self, at_ms: u64) -> i64 {
         self.0.utc_offset_ms(at_ms)
     }
 
-    /// This node's monotonic clock: for timeouts, leases and intervals.
+    /// Returns the monotonic time, for timeouts, leases and intervals.
     pub fn monotonic(&self) -> Monotonic {
         self.0.monotonic()
     }
@@ -87,22 +89,23 @@ impl Clock {
         self.sleep_until(self.monotonic() + duration).await;
     }
 
-    /// Waits until the monotonic clock shows `deadline`.
+    /// Waits until the monotonic clock reaches `deadline`.
     pub fn sleep_until(&self, deadline: Monotonic) -> Boxed<'static, ()> {
         self.0.sleep_until(deadline)
     }
 
-    /// Waits until the wall clock shows `at_ms`, as exactly as the machine can. It may return earlier
-    /// when somebody sets that clock, and later when nobody tells that it was set: look at the clock
-    /// again, and sleep no longer than you would be late.
+    /// Waits until the wall clock reaches `at_ms`, as precisely as the platform allows. If the
+    /// clock is set meanwhile, this can return early, or late if the platform does not report the
+    /// change. Callers should recheck the clock and limit each sleep to the lateness that they can
+    /// tolerate.
     pub fn sleep_until_ms(&self, at_ms: u64) -> Boxed<'static, ()> {
         self.0.sleep_until_ms(at_ms)
     }
 
-    /// The future's output, unless `duration` passes first.
+    /// Returns the output of `future`, unless `duration` passes first.
     ///
     /// # Errors
-    /// [`Elapsed`] when the time is up; the future is dropped then.
+    /// Returns [`Elapsed`] and drops the future if the timeout expires.
     pub async fn timeout<F: Future>(
         &self,
         duration: Duration,
@@ -111,10 +114,10 @@ impl Clock {
         self.timeout_at(self.monotonic() + duration, future).await
     }
 
-    /// The future's output, unless the monotonic clock reaches `deadline` first.
+    /// Returns the output of `future`, unless the monotonic clock reaches `deadline` first.
     ///
     /// # Errors
-    /// [`Elapsed`] when the time is up; the future is dropped then.
+    /// Returns [`Elapsed`] and drops the future if the deadline passes.
     pub async fn timeout_at<F: Future>(
         &self,
         deadline: Monotonic,

@@ -1,10 +1,13 @@
-//! Files: preallocated segments for the logs, small files replaced whole for configuration.
+//! File access: preallocated segments for logs, and small, atomically replaced files for
+//! configuration.
 //!
-//! Paths are strings with `/`, relative to the node's root; an implementation may take absolute ones
-//! below directories that were named when it was opened, which may be on other disks. Nothing here is durable by itself: the
-//! bytes of a segment are after [`SegmentFile::sync`], the bytes of a small file after
-//! [`Disk::sync_file`], and the *name* of anything created, renamed or removed is only after
-//! [`Disk::sync_dir`] of its directory.
+//! Paths are `/`-separated strings relative to the node's root. An implementation may also accept
+//! absolute paths below directories that were listed when it was opened, which may be on other
+//! disks.
+//!
+//! Writes are not durable by default. A segment's data is durable after [`SegmentFile::sync`], and
+//! a small file's data after [`Disk::sync_file`]. A creation, rename or removal is durable only
+//! after [`Disk::sync_dir`] on the parent directory.
 
 use std::io;
 use std::ops::Range;
@@ -15,7 +18,7 @@ use bytes::Bytes;
 
 use crate::Boxed;
 
-/// What a directory entry is.
+/// The type of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EntryKind {
     /// A file.
@@ -24,31 +27,31 @@ pub enum EntryKind {
     Directory,
 }
 
-/// One name in a directory.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    /// The last part of its path.
+    /// The last component of the entry's path.
     pub name: String,
-    /// What it is.
+    /// Whether the entry is a file or a directory.
     pub kind: EntryKind,
-    /// Its length in bytes; 0 for a directory.
+    /// The length in bytes, or 0 for a directory.
     pub len: u64,
 }
 
-/// The space of the file system that holds the node's root, in bytes.
+/// The space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// What is used and what is available: without what is kept for other users.
+    /// The used space plus the available space, excluding space reserved for other users.
     pub total: u64,
-    /// What this process may still take.
+    /// The space available to this process.
     pub available: u64,
 }
 
-/// What a twin provides for files.
+/// The interface that a runtime implementation provides for [`Disk`].
 pub trait DiskBackend: Send + Sync {
     /// See [`Disk::create_segment`].
     fn create_segment<'a>(&'a self, path: &'a str, len: u64) -> Boxed<'a, io::Result<SegmentFile>>;
-    /// See [`Disk::create_growing`]. All blocks at once is the default.
+    /// See [`Disk::create_growing`]. The default allocates all blocks immediately.
     fn create_growing<'a>(
         &'a self,
         path: &'a str,
@@ -59,7 +62,7 @@ pub trait DiskBackend: Send + Sync {
     }
     /// See [`Disk::open_segment`].
     fn open_segment<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<SegmentFile>>;
-    /// See [`Disk::open_ring`]. No ring is the default.
+    /// See [`Disk::open_ring`]. The default uses no ring.
     fn open_ring<'a>(
         &'a self,
         _path: &'a str,
@@ -102,17 +105,17 @@ pub trait DiskBackend: Send + Sync {
     fn lock_holder<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<Option<String>>>;
     /// See [`Disk::space`].
     fn space(&self) -> io::Result<DiskSpace>;
-    /// See [`Disk::space_at`]. All on one file system is the default.
+    /// See [`Disk::space_at`]. The default assumes a single file system.
     fn space_at(&self, _path: &str) -> io::Result<DiskSpace> {
         self.space()
     }
-    /// See [`Disk::boot_id`]. The default is unknown.
+    /// See [`Disk::boot_id`]. The default returns `None`.
     fn boot_id(&self) -> Option<String> {
         None
     }
 }
 
-/// What a twin provides for one segment.
+/// The interface that a runtime implementation provides for [`SegmentFile`].
 #[expect(clippy::len_without_is_empty, reason = "a segment's length is a size, not a count")]
 pub trait SegmentBackend: Send + Sync {
     /// See [`SegmentFile::len`].
@@ -151,12 +154,12 @@ pub trait SegmentBackend: Send + Sync {
     fn pin(&self, pinned: bool) -> io::Result<()>;
 }
 
-/// The door to files.
+/// A handle to the node's files.
 #[derive(Clone)]
 pub struct Disk(Arc<dyn DiskBackend>, Arc<AtomicU64>);
 
 impl Disk {
-    /// Opens the door onto a twin.
+    /// Creates a handle to `backend`.
     pub fn new(backend: impl DiskBackend + 'static) -> Self {
         Self(Arc::new(backend), Arc::default())
     }
@@ -174,20 +177,20 @@ impl Disk {
         self.1.load(Ordering::Relaxed)
     }
 
-    /// Creates a segment of `len` zero bytes whose blocks are really allocated.
+    /// Creates a segment of `len` zero bytes with all of its disk blocks allocated.
     ///
     /// # Errors
-    /// `AlreadyExists`; `StorageFull` when the blocks cannot be had (nothing is left behind then);
-    /// `NotFound` when its directory is missing.
+    /// Returns `AlreadyExists` if the file exists, `NotFound` if its directory is missing, or
+    /// `StorageFull` if the blocks cannot be allocated, in which case no file is left behind.
     pub async fn create_segment(&self, path: &str, len: u64) -> io::Result<SegmentFile> {
         self.0.create_segment(path, len).await
     }
 
-    /// Creates a segment of `len` zero bytes of which the first `allocated` have blocks, and maybe
-    /// more; the others get them by [`SegmentFile::allocate`].
+    /// Creates a segment of `len` zero bytes with disk blocks for at least the first `allocated`
+    /// bytes. [`SegmentFile::allocate`] allocates the rest.
     ///
     /// # Errors
-    /// As for [`Disk::create_segment`].
+    /// See [`Disk::create_segment`].
     pub async fn create_growing(
         &self,
         path: &str,
@@ -197,85 +200,89 @@ impl Disk {
         self.0.create_growing(path, len, allocated.min(len)).await
     }
 
-    /// Opens an existing segment with the length it has. It has blocks to the end of its data, and
-    /// maybe more: see [`SegmentFile::allocate`].
+    /// Opens an existing segment at its current length. Disk blocks are allocated at least up to
+    /// the end of its data; see [`SegmentFile::allocate`].
     ///
     /// # Errors
-    /// `NotFound`, or what the operating system says.
+    /// Returns `NotFound` or another I/O error.
     pub async fn open_segment(&self, path: &str) -> io::Result<SegmentFile> {
         self.1.fetch_add(1, Ordering::Relaxed);
         self.0.open_segment(path).await
     }
 
-    /// Completes the segments in `directory` with what a killed process left in the ring at `path`. Then,
-    /// unless `len` is 0, [`SegmentFile::append`] to those that are opened later may bypass the page cache
-    /// through a ring of `len` bytes, until the result is dropped. Guarantees are the same either way.
+    /// Replays into the segments in `directory` any data that a crashed process left in the direct
+    /// I/O ring at `path`.
+    ///
+    /// Unless `len` is 0, [`SegmentFile::append`] on segments opened later may then bypass the page
+    /// cache through a ring of `len` bytes, until the result is dropped. The guarantees are the
+    /// same with and without a ring.
     ///
     /// # Errors
-    /// What the operating system says; the segments may lack their newest bytes then.
+    /// Returns an I/O error. The segments may lack their newest bytes in that case.
     pub async fn open_ring(&self, path: &str, directory: &str, len: u64) -> io::Result<DiskLock> {
         self.0.open_ring(path, directory, len).await
     }
 
-    /// Creates a sparse segment: `len` zero bytes whose blocks come with the first write into them.
-    /// For files that are long by format and mostly empty. It is not mapped: slices are copies, and
-    /// an open one costs a descriptor and little else.
+    /// Creates a sparse segment of `len` zero bytes, whose blocks are allocated on first write. It
+    /// suits files that have a large fixed length but are mostly empty. A sparse segment is not
+    /// mapped, so its slices are copies, and keeping it open costs little more than a descriptor.
     ///
     /// # Errors
-    /// `AlreadyExists`; `NotFound` when its directory is missing; what the operating system says.
+    /// Returns `AlreadyExists`, `NotFound` if its directory is missing, or another I/O error.
     pub async fn create_sparse(&self, path: &str, len: u64) -> io::Result<SegmentFile> {
         self.1.fetch_add(1, Ordering::Relaxed);
         self.0.create_sparse(path, len).await
     }
 
-    /// Opens an existing file as a sparse segment of the length it has; its holes stay holes. A
-    /// file that this process may only read opens, too: writing to it fails then.
+    /// Opens an existing file as a sparse segment, without filling its holes. A read-only file can
+    /// be opened, but writes to it fail.
     ///
     /// # Errors
-    /// `NotFound`, or what the operating system says.
+    /// Returns `NotFound` or another I/O error.
     pub async fn open_sparse(&self, path: &str) -> io::Result<SegmentFile> {
         self.1.fetch_add(1, Ordering::Relaxed);
         self.0.open_sparse(path).await
     }
 
-    /// The whole of a small file.
+    /// Reads a small file in full.
     ///
     /// # Errors
-    /// `NotFound`, or what the operating system says.
+    /// Returns `NotFound` or another I/O error.
     pub async fn read(&self, path: &str) -> io::Result<Bytes> {
         self.0.read(path).await
     }
 
-    /// Creates or truncates a small file and writes it. Not durable: see [`Disk::replace`].
+    /// Creates or truncates a small file and writes `bytes`. The write is not durable; see
+    /// [`Disk::replace`].
     ///
     /// # Errors
-    /// `StorageFull`, or what the operating system says; the file's content is unknown then.
+    /// Returns `StorageFull` or another I/O error. The file's contents are then undefined.
     pub async fn write(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         self.0.write(path, bytes).await
     }
 
-    /// Makes the content of a small file durable; not its name.
+    /// Makes a small file's contents durable, but not its directory entry.
     ///
     /// # Errors
-    /// A failed sync is final: what the file holds after a crash is unknown, and a later success
-    /// proves nothing about it.
+    /// A failed fsync is permanent. The file's contents after a crash are undefined, even if a
+    /// later fsync succeeds.
     pub async fn sync_file(&self, path: &str) -> io::Result<()> {
         self.0.sync_file(path).await
     }
 
-    /// Gives a file another name, taking the place of what had it. Atomic; durable after
+    /// Atomically renames a file, replacing any existing file at `to`. The rename is durable after
     /// [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// `NotFound`, or what the operating system says.
+    /// Returns `NotFound` or another I/O error.
     pub async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.0.rename(from, to).await
     }
 
-    /// Removes a file. Slices of it that are still held stay readable.
+    /// Removes a file. Existing slices of the file remain readable.
     ///
     /// # Errors
-    /// `NotFound`, or what the operating system says.
+    /// Returns `NotFound` or another I/O error.
     pub async fn remove_file(&self, path: &str) -> io::Result<()> {
         self.0.remove_file(path).await
     }
@@ -283,127 +290,127 @@ impl Disk {
     /// Removes an empty directory.
     ///
     /// # Errors
-    /// `DirectoryNotEmpty`, `NotFound`, or what the operating system says.
+    /// Returns `DirectoryNotEmpty`, `NotFound` or another I/O error.
     pub async fn remove_dir(&self, path: &str) -> io::Result<()> {
         self.0.remove_dir(path).await
     }
 
-    /// Creates a directory and every missing one above it, and makes their names durable.
+    /// Durably creates a directory and any missing parents.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns an I/O error if a directory cannot be created or fsynced.
     pub async fn create_dir(&self, path: &str) -> io::Result<()> {
         self.0.create_dir(path).await
     }
 
-    /// Makes the names in a directory durable: what was created, renamed or removed there.
+    /// Makes the creations, renames and removals in a directory durable.
     ///
     /// # Errors
-    /// What the operating system says; final, as for [`Disk::sync_file`].
+    /// Returns an I/O error. The failure is permanent, as for [`Disk::sync_file`].
     pub async fn sync_dir(&self, path: &str) -> io::Result<()> {
         self.0.sync_dir(path).await
     }
 
-    /// The entries of a directory, by name; empty when it does not exist.
+    /// Returns the entries of a directory, sorted by name, or an empty list if it does not exist.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns an I/O error if the directory cannot be read.
     pub async fn list(&self, path: &str) -> io::Result<Vec<Entry>> {
         let mut entries = self.0.list(path).await?;
         entries.sort();
         Ok(entries)
     }
 
-    /// Everything below a directory, in one go: names are paths relative to it, sorted; empty when
-    /// it does not exist.
+    /// Returns all entries below a directory, named by their relative paths and sorted, or an empty
+    /// list if it does not exist.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns an I/O error if a directory cannot be read.
     pub async fn walk(&self, path: &str) -> io::Result<Vec<Entry>> {
         let mut entries = self.0.walk(path).await?;
         entries.sort();
         Ok(entries)
     }
 
-    /// Makes everything durable that was written or named on this disk before the call: for more
-    /// files than are worth a sync each.
+    /// Makes all earlier writes and directory changes on this disk durable. Use it when there are
+    /// too many files to fsync individually.
     ///
     /// # Errors
-    /// Final for every file of the disk, as for [`SegmentFile::sync`].
+    /// A failure is permanent for every file on the disk, as for [`SegmentFile::sync`].
     pub async fn sync_all(&self) -> io::Result<()> {
         self.0.sync_all().await
     }
 
-    /// Keeps memory of this process that will go into files from being paged out, until it is given
-    /// back to the operating system. A hint: its bytes are as they were either way.
+    /// Prevents a buffer that is destined for files from being paged out, until its memory is
+    /// returned to the operating system. This is a hint and never changes the contents.
     ///
     /// # Errors
-    /// What the operating system says: most often that this user may not pin so much
-    /// (`ulimit -l`).
+    /// Returns an I/O error, usually because the locked memory limit (`ulimit -l`) is too low.
     pub fn pin_memory(&self, bytes: &[u8]) -> io::Result<()> {
         self.0.pin_memory(bytes)
     }
 
-    /// Takes the exclusive lock of a file, creating it if need be, or of a directory that exists;
-    /// held until dropped or until the process dies.
+    /// Acquires an exclusive lock on a file, which is created if necessary, or on an existing
+    /// directory. The lock is held until it is dropped or the process dies.
     ///
     /// # Errors
-    /// `WouldBlock` when another process holds it; the message says which, where it is known.
+    /// Returns `WouldBlock` if another process holds the lock. The message names that process if
+    /// it is known.
     pub async fn lock(&self, path: &str) -> io::Result<DiskLock> {
         self.0.lock(path).await
     }
 
-    /// Who holds the lock of a file, in words; `None` when nobody does or there is no such file.
-    /// Takes nothing and changes nothing, so it is true only for the moment.
+    /// Describes the holder of a file's lock, or returns `None` if the lock is free or the file
+    /// does not exist. This does not acquire the lock, so the result can be stale immediately.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns an I/O error if the lock cannot be queried.
     pub async fn lock_holder(&self, path: &str) -> io::Result<Option<String>> {
         self.0.lock_holder(path).await
     }
 
-    /// The space of the file system that holds the root.
+    /// Returns the space of the file system that contains the root.
     ///
     /// # Errors
-    /// What the operating system says. Unknown space is never zero.
+    /// Returns an I/O error if the query fails. Unknown space is never reported as zero.
     pub fn space(&self) -> io::Result<DiskSpace> {
         self.0.space()
     }
 
-    /// The space of the file system that holds `path`, or would hold it.
+    /// Returns the space of the file system that contains `path`, or would contain it.
     ///
     /// # Errors
-    /// As for [`Disk::space`].
+    /// See [`Disk::space`].
     pub fn space_at(&self, path: &str) -> io::Result<DiskSpace> {
         self.0.space_at(path)
     }
 
-    /// Replaces a small file whole: after a crash it holds the old content or the new, never a
-    /// mixture and never nothing. Durable when it returns.
+    /// Replaces a small file atomically and durably. After a crash, the file has either the old or
+    /// the new contents.
     ///
-    /// Scenario that each step is for: 1. the new bytes go to a temporary file, so a crash leaves
-    /// the old content; 2. they are synced before the name moves, so the name never points at
-    /// bytes that a power failure takes back; 3. the directory is synced, so the new name stays.
+    /// The new contents go to a temporary file, so that a crash leaves the old file intact. The
+    /// temporary file is fsynced before the rename, so that the name never refers to data that a
+    /// power loss could undo. Finally, the directory is fsynced to make the rename durable.
     ///
     /// # Errors
-    /// `StorageFull`, or what the operating system says; the old content stands, or, when only the
-    /// last step failed, either of the two.
+    /// Returns `StorageFull` or another I/O error. The file keeps its old contents, or has either
+    /// version if only the last step failed.
     pub async fn replace(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let temporary = self.write_aside(path, bytes).await?;
         self.rename(&temporary, path).await?;
         self.sync_dir(parent(path)).await
     }
 
-    /// Replaces a small file whole, as [`Disk::replace`] does, and keeps what it held as `kept`, in
-    /// the same directory. After a crash, `path` holds the old content or the new, or there is no
-    /// such file and `kept` holds the old; and `kept` is never older than the content before.
+    /// Replaces a small file like [`Disk::replace`], and keeps the previous version as `kept`, in
+    /// the same directory. After a crash, either `path` has the old or the new contents, or `path`
+    /// is missing and `kept` has the old contents. `kept` is never more than one version behind.
     ///
-    /// Scenario that the additional step is for: without the directory synced in between, a power
-    /// failure may take back the first name and not the second, and `kept` is two versions old.
+    /// The directory is also fsynced between the two renames. Otherwise a power loss could undo the
+    /// first rename but not the second, leaving `kept` two versions behind.
     ///
     /// # Errors
-    /// `StorageFull`, or what the operating system says; the old content stands under one of the
-    /// two names, or, when only the last step failed, the new one.
+    /// Returns `StorageFull` or another I/O error. The old contents remain under one of the two
+    /// names, or the new contents may be in place if only the last step failed.
     pub async fn replace_keeping(&self, path: &str, kept: &str, bytes: &[u8]) -> io::Result<()> {
         let temporary = self.write_aside(path, bytes).await?;
         match self.rename(path, kept).await {
@@ -415,7 +422,8 @@ impl Disk {
         self.sync_dir(parent(path)).await
     }
 
-    /// Writes what shall stand at `path` beside it, durably, and gives the name.
+    /// Durably writes `bytes` to a temporary file next to `path`, and returns the temporary file's
+    /// path.
     async fn write_aside(&self, path: &str, bytes: &[u8]) -> io::Result<String> {
         let temporary = format!("{path}.tmp");
         self.write(&temporary, bytes).await?;
@@ -424,7 +432,7 @@ impl Disk {
     }
 }
 
-/// The directory that holds `path`; the empty string for the node's root.
+/// Returns the parent directory of `path`, or the empty string for the node's root.
 fn parent(path: &str) -> &str {
     match path.rsplit_once('/') {
         Some(("", _)) => "/",
@@ -433,129 +441,131 @@ fn parent(path: &str) -> &str {
     }
 }
 
-/// One file of fixed length that is mapped, appended to and read by slices.
+/// A fixed-length file that is memory-mapped, appended to, and read in slices.
 ///
-/// A writer never rewrites a range that a reader may hold a slice of; the caller keeps to it. (A
-/// sparse one is not mapped and its slices are copies, so its ranges may be rewritten.)
+/// The caller must never rewrite a range of which a reader may hold a slice. Sparse segments are
+/// exempt, because they are not mapped and their slices are copies.
 #[derive(Clone)]
 pub struct SegmentFile {
     backend: Arc<dyn SegmentBackend>,
-    /// Asked once: every append compares with it.
+    /// Cached, because every append checks against it.
     len: u64,
 }
 
 impl SegmentFile {
-    /// Wraps a twin's segment.
+    /// Wraps a backend's segment.
     pub fn new(backend: impl SegmentBackend + 'static) -> Self {
         Self { len: backend.len(), backend: Arc::new(backend) }
     }
 
-    /// Its length in bytes, fixed when it was created.
+    /// Returns the length in bytes, which is fixed at creation.
     #[expect(clippy::len_without_is_empty, reason = "a segment's length is a size, not a count")]
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Writes the parts one behind the other from `offset` on. They survive the death of the
-    /// process from here on, but power loss only after [`SegmentFile::sync`].
+    /// Writes the parts consecutively, starting at `offset`. The data survives a process crash
+    /// immediately, but survives a power loss only after [`SegmentFile::sync`].
     ///
     /// # Errors
-    /// `InvalidInput` when the parts pass the segment's end, `StorageFull` when they pass
-    /// [`SegmentFile::allocated`] (nothing is written then). A sparse
-    /// segment may say `StorageFull`: the range is unknown then, and writing it again is sound.
-    /// What the operating system says otherwise.
+    /// Returns `InvalidInput` if the parts extend past the segment's end, or `StorageFull` if they
+    /// extend past [`SegmentFile::allocated`]; nothing is written in either case. A sparse segment
+    /// can also return `StorageFull`, after which the range is undefined but can safely be written
+    /// again. Other I/O errors are returned unchanged.
     pub fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.backend.write_at(offset, parts)
     }
 
-    /// [`SegmentFile::write_at`] for the end of a log: there are only zeros from `offset` on, and from now on
-    /// the segments of this directory are written only after these parts, by `append`, or before the first
-    /// append. Another opening of the file sees them after a sync or [`Disk::open_ring`].
+    /// Writes like [`SegmentFile::write_at`], at the end of a log. The segment must contain only
+    /// zeros from `offset` onward. Later writes to segments in this directory must either use
+    /// `append` after these parts, or lie before the first append. Other open handles to the file
+    /// see the data after an fsync or [`Disk::open_ring`].
     ///
     /// # Errors
-    /// As for [`SegmentFile::write_at`].
+    /// See [`SegmentFile::write_at`].
     pub fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.backend.append(offset, parts)
     }
 
-    /// The bytes `offset .. offset + len`. In production a view of the mapping, not a copy.
+    /// Returns the bytes `offset .. offset + len`. In production, this is a view of the mapping,
+    /// not a copy.
     ///
     /// # Errors
-    /// `InvalidInput` when the range passes the segment's end; an injected or real read error.
+    /// Returns `InvalidInput` if the range extends past the segment's end, or a real or injected
+    /// read error.
     pub fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes> {
         self.backend.slice(offset, len)
     }
 
-    /// Returns once everything written to `range` before the call survives power loss.
+    /// Makes all earlier writes to `range` durable against power loss.
     ///
     /// # Errors
-    /// **Final.** The kernel may have dropped the pages and marked them clean, so the range is
-    /// unknown for ever and no later success says anything about it. The caller stops
-    /// acknowledging.
+    /// **A failure is permanent.** The kernel may have dropped the pages and marked them clean, so
+    /// the range is undefined even if a later fsync succeeds. The caller must stop acknowledging
+    /// messages.
     pub async fn sync(&self, range: Range<u64>) -> io::Result<()> {
         self.backend.sync(range).await
     }
 
-    /// The offset up to which it has blocks: only before it may be written. The whole length of a
-    /// sparse segment.
+    /// Returns the offset up to which disk blocks are allocated. Only data before this offset can
+    /// be written. For a sparse segment, it is the full length.
     pub fn allocated(&self) -> u64 {
         self.backend.allocated()
     }
 
-    /// Gives it blocks up to `to`, or to its end if that comes first.
+    /// Allocates disk blocks up to `to`, or up to the end of the segment if that is smaller.
     ///
     /// # Errors
-    /// `StorageFull`, or what the operating system says; [`SegmentFile::allocated`] is as it was.
+    /// Returns `StorageFull` or another I/O error. [`SegmentFile::allocated`] is then unchanged.
     pub async fn allocate(&self, to: u64) -> io::Result<()> {
         self.backend.allocate(to.min(self.len)).await
     }
 
-    /// The offset behind the last byte that may be other than zero: behind it nothing was ever
-    /// written. Its length where the file system cannot tell.
+    /// Returns an offset after which nothing was ever written, so that all later bytes are zero.
+    /// Returns the full length if the file system does not report holes.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns an I/O error if the query fails.
     pub fn data_end(&self) -> io::Result<u64> {
         self.backend.data_end()
     }
 
-    /// Makes the pages of `range` present, so that a write to them makes none.
-    /// A hint: where it cannot be followed, nothing happens.
+    /// Pre-faults the pages of `range`, so that later writes do not have to allocate them. This is
+    /// a hint and may do nothing.
     pub async fn populate(&self, range: Range<u64>) {
         self.backend.populate(range).await;
     }
 
-    /// Reads `range` from the device into memory. A hint, like [`SegmentFile::populate`].
+    /// Reads `range` from the device into memory. This is a hint and may do nothing.
     pub async fn load(&self, range: Range<u64>) {
         self.backend.load(range).await;
     }
 
-    /// Whether all of `range` is in memory, so that reading it waits for no device. True where
-    /// nobody can tell.
+    /// Returns true if all of `range` is in memory, so that reading it does not block on the
+    /// device. Also returns true if that cannot be determined.
     pub fn is_loaded(&self, range: Range<u64>) -> bool {
         self.backend.is_loaded(range)
     }
 
-    /// Tells that `range` will not be read again soon: its memory may go to others. A hint.
+    /// Hints that `range` will not be read again soon, so its memory can be reclaimed.
     pub fn release(&self, range: Range<u64>) {
         self.backend.release(range);
     }
 
-    /// Keeps all of it in memory, or lets go of it again.
+    /// Locks the whole segment in memory, or unlocks it.
     ///
     /// # Errors
-    /// What the operating system says: most often that this user may not pin so much
-    /// (`ulimit -l`).
+    /// Returns an I/O error, usually because the locked memory limit (`ulimit -l`) is too low.
     pub fn pin(&self, pinned: bool) -> io::Result<()> {
         self.backend.pin(pinned)
     }
 }
 
-/// An exclusive lock on a file, given back when dropped.
+/// An exclusive file lock that is released on drop.
 pub struct DiskLock(#[expect(dead_code, reason = "held for its drop")] Box<dyn Send + Sync>);
 
 impl DiskLock {
-    /// Wraps what a twin holds while the lock is taken.
+    /// Wraps the backend's guard for the lock.
     pub fn new(held: impl Send + Sync + 'static) -> Self {
         Self(Box::new(held))
     }

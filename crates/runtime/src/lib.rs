@@ -1,11 +1,11 @@
-//! The five doors to the outside: clock, disk, net, rng and tasks.
+//! The runtime traits through which all I/O goes: clock, disk, network, random numbers and tasks.
 //!
-//! Each door is a small object-safe trait behind a cheap, cloneable handle. A constructor takes
-//! the handles it needs and no others, so its signature says what it may touch.
+//! Each is a small object-safe trait behind a cheap, cloneable handle. A constructor takes only the
+//! handles that it needs, so its signature shows what it can access.
 //!
-//! *Invariant:* this package knows no operating system and no simulator. `runtime-tokio` opens the
-//! doors onto this machine, `sim` opens them onto a seed, and [`testing`] is the one suite that
-//! both must pass.
+//! *Invariant:* this crate depends on neither the operating system nor the simulator.
+//! `runtime-tokio` implements the traits for production, `sim` implements them deterministically
+//! from a seed, and both must pass the conformance suite in [`testing`].
 
 mod clock;
 mod disk;
@@ -24,20 +24,20 @@ pub use net::{Listener, ListenerBackend, Net, NetBackend, Stream, StreamBackend}
 pub use rng::Rng;
 pub use task::{Task, TaskBackend, Tasks};
 
-/// A future the seam hands across.
+/// A boxed future, as returned by the runtime traits.
 pub type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// One node's view of the world; for wiring, and nothing else.
+/// All runtime handles of one node. It is meant only for wiring components together.
 #[derive(Clone)]
 pub struct Runtime {
-    /// Time.
+    /// The clocks and timers.
     pub clock: Clock,
-    /// Files.
+    /// The file system.
     pub disk: Disk,
-    /// Byte streams.
+    /// The network.
     pub net: Net,
-    /// Randomness.
+    /// The random number generator.
     pub rng: Rng,
-    /// Tasks.
+    /// The task spawner.
     pub tasks: Tasks,
 }

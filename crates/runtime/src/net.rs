@@ -1,4 +1,4 @@
-//! Byte streams: back-pressure, partial reads and writes, half-close, reset.
+//! Network byte streams, with back-pressure, partial reads and writes, half-close and reset.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,13 +11,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::Boxed;
 
-/// What a twin provides.
+/// The interface that a runtime implementation provides for [`Net`].
 pub trait NetBackend: Send + Sync {
     /// See [`Net::listen`].
     fn listen<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Listener>>;
     /// See [`Net::connect`].
     fn connect<'a>(&'a self, address: &'a str, timeout: Duration) -> Boxed<'a, io::Result<Stream>>;
-    /// See [`Net::resolve`]. Without a resolver, only an address that is written out is one.
+    /// See [`Net::resolve`]. The default accepts only literal IP addresses.
     fn resolve<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Vec<SocketAddr>>> {
         Box::pin(async move {
             let parsed = address.parse().map(|address| vec![address]);
@@ -26,7 +26,7 @@ pub trait NetBackend: Send + Sync {
     }
 }
 
-/// What a twin provides for a listening socket.
+/// The interface that a runtime implementation provides for [`Listener`].
 pub trait ListenerBackend: Send + Sync {
     /// See [`Listener::accept`].
     fn accept(&self) -> Boxed<'_, io::Result<Stream>>;
@@ -34,8 +34,8 @@ pub trait ListenerBackend: Send + Sync {
     fn local_addr(&self) -> SocketAddr;
 }
 
-/// What a twin provides for a stream. `poll_shutdown` half-closes: the peer reads to the end.
-/// Dropping a stream closes it.
+/// The interface that a runtime implementation provides for [`Stream`]. `poll_shutdown` half-closes
+/// the stream, so the peer can read the remaining data. Dropping a stream closes it.
 pub trait StreamBackend: AsyncRead + AsyncWrite + Send + Unpin {
     /// See [`Stream::local_addr`].
     fn local_addr(&self) -> SocketAddr;
@@ -43,36 +43,36 @@ pub trait StreamBackend: AsyncRead + AsyncWrite + Send + Unpin {
     fn peer_addr(&self) -> SocketAddr;
 }
 
-/// The door to the network.
+/// A handle to the node's network.
 #[derive(Clone)]
 pub struct Net(Arc<dyn NetBackend>);
 
 impl Net {
-    /// Opens the door onto a twin.
+    /// Creates a handle to `backend`.
     pub fn new(backend: impl NetBackend + 'static) -> Self {
         Self(Arc::new(backend))
     }
 
-    /// Listens on `HOST:PORT`; port 0 takes a free one.
+    /// Listens on `HOST:PORT`. Port 0 picks a free port.
     ///
     /// # Errors
-    /// `AddrInUse`, `AddrNotAvailable`, or what the operating system says, naming the address.
+    /// Returns `AddrInUse`, `AddrNotAvailable` or another I/O error that names the address.
     pub async fn listen(&self, address: &str) -> io::Result<Listener> {
         self.0.listen(address).await
     }
 
-    /// Connects to `HOST:PORT`, trying each address that the name has.
+    /// Connects to `HOST:PORT`, trying each address that the host resolves to.
     ///
     /// # Errors
-    /// `ConnectionRefused`; `TimedOut` when `timeout` passes first; what the resolver says.
+    /// Returns `ConnectionRefused`, `TimedOut` if `timeout` expires, or the resolver's error.
     pub async fn connect(&self, address: &str, timeout: Duration) -> io::Result<Stream> {
         self.0.connect(address, timeout).await
     }
 
-    /// The addresses of `HOST:PORT`, in the order in which they should be tried; at least one.
+    /// Resolves `HOST:PORT` to at least one address, in the order in which they should be tried.
     ///
     /// # Errors
-    /// It is no such pair, or the name has no address.
+    /// Returns an error if `address` is malformed or the host has no address.
     pub async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
         let found = self.0.resolve(address).await?;
         if found.is_empty() {
@@ -86,41 +86,40 @@ impl Net {
 pub struct Listener(Box<dyn ListenerBackend>);
 
 impl Listener {
-    /// Wraps a twin's listener.
+    /// Wraps a backend's listener.
     pub fn new(backend: impl ListenerBackend + 'static) -> Self {
         Self(Box::new(backend))
     }
 
-    /// The next connection. Cancel safe.
+    /// Accepts the next connection. Cancel safe.
     ///
     /// # Errors
-    /// What the operating system says; transient ones (too many open files) are worth a pause and
-    /// another try.
+    /// Returns an I/O error. Retry transient errors, such as too many open files, after a backoff.
     pub async fn accept(&self) -> io::Result<Stream> {
         self.0.accept().await
     }
 
-    /// The address it listens on.
+    /// Returns the bound address.
     pub fn local_addr(&self) -> SocketAddr {
         self.0.local_addr()
     }
 }
 
-/// A connection.
+/// A connected byte stream.
 pub struct Stream(Box<dyn StreamBackend>);
 
 impl Stream {
-    /// Wraps a twin's stream.
+    /// Wraps a backend's stream.
     pub fn new(backend: impl StreamBackend + 'static) -> Self {
         Self(Box::new(backend))
     }
 
-    /// This end's address.
+    /// Returns the local address.
     pub fn local_addr(&self) -> SocketAddr {
         self.0.local_addr()
     }
 
-    /// The other end's address.
+    /// Returns the remote address.
     pub fn peer_addr(&self) -> SocketAddr {
         self.0.peer_addr()
     }

@@ -1,16 +1,16 @@
-//! Probes: the only trace of the simulator inside the product.
+//! Probes, which are the simulator's only hooks in product code.
 //!
-//! They are no-ops in a release build (`debug_assertions` off), and silent where no observer is
-//! installed. The observer is of the thread, because one seed runs on one thread.
+//! Probes are no-ops in release builds (`debug_assertions` off) and when no observer is installed.
+//! The observer is thread-local, because each simulated run uses one thread.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// Who watches the probes of this thread.
+/// Receives the probe calls of the current thread.
 pub trait Observer {
-    /// The condition `name` was reached, and it held or not.
+    /// Records that the probe `name` was reached, and whether its condition was true.
     fn sometimes(&self, name: &'static str, held: bool);
-    /// Whether the site `name` shall misbehave this time.
+    /// Returns true if the `buggify!` site `name` should take its rare path this time.
     fn buggify(&self, name: &'static str) -> bool;
 }
 
@@ -18,24 +18,26 @@ thread_local! {
     static OBSERVER: RefCell<Option<Rc<dyn Observer>>> = const { RefCell::new(None) };
 }
 
-/// Installs the observer of this thread, or removes it.
+/// Installs the current thread's observer, or removes it if `observer` is `None`.
 pub fn install(observer: Option<Rc<dyn Observer>>) {
     OBSERVER.with(|slot| *slot.borrow_mut() = observer);
 }
 
-/// Tells the observer of this thread; called by [`sometimes!`](crate::sometimes).
+/// Reports a probe to the current thread's observer. Called by [`sometimes!`](crate::sometimes).
 pub fn report(name: &'static str, held: bool) {
     if let Some(observer) = OBSERVER.with(|slot| slot.borrow().clone()) {
         observer.sometimes(name, held);
     }
 }
 
-/// Asks the observer of this thread; called by [`buggify!`](crate::buggify).
+/// Returns true if the current thread's observer enables the site `name`. Called by
+/// [`buggify!`](crate::buggify).
 pub fn misbehave(name: &'static str) -> bool {
     OBSERVER.with(|slot| slot.borrow().clone()).is_some_and(|observer| observer.buggify(name))
 }
 
-/// Marks something that must happen in some run: a goal that the coverage report counts.
+/// Marks a situation that at least one simulated run must reach. The coverage report counts these
+/// probes.
 #[macro_export]
 macro_rules! sometimes {
     ($name:literal) => {
@@ -48,7 +50,8 @@ macro_rules! sometimes {
     };
 }
 
-/// Whether to take the rare path here: never in a release build, at the observer's will otherwise.
+/// Evaluates to true if the code should take its rare path here. The observer decides, and the
+/// result is always false in release builds.
 #[macro_export]
 macro_rules! buggify {
     ($name:literal) => {
@@ -56,7 +59,7 @@ macro_rules! buggify {
     };
 }
 
-/// Something that must hold wherever it is reached; checked unless it is a release build.
+/// Asserts an invariant. The assertion is disabled in release builds.
 #[macro_export]
 macro_rules! always {
     ($condition:expr, $($message:tt)+) => {

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
-/// A stream of random numbers. Clones share the stream; [`Rng::stream`] makes an independent one,
-/// so that a new draw in one place never shifts another.
+/// A stream of random numbers. Clones share the stream. [`Rng::stream`] derives an independent
+/// stream, so that adding a draw in one component does not change the numbers of another.
 #[derive(Clone)]
 pub struct Rng {
     seed: [u8; 32],
@@ -14,13 +14,14 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// The root stream of `seed`: entropy of the machine in production, the run's in simulation.
+    /// Creates the root stream. The seed is system entropy in production and the run's seed in
+    /// simulation.
     pub fn from_seed(seed: [u8; 32]) -> Self {
         Self { seed, stream: Arc::new(Mutex::new(ChaCha8Rng::from_seed(seed))) }
     }
 
-    /// The stream of that name. The same name of the same parent gives the same numbers, whatever
-    /// was drawn elsewhere before.
+    /// Derives the stream called `name`. The same parent and name always produce the same numbers,
+    /// regardless of earlier draws.
     pub fn stream(&self, name: &str) -> Rng {
         let mut keyed = ChaCha8Rng::from_seed(self.seed);
         keyed.set_stream(fnv64(name));
@@ -29,26 +30,28 @@ impl Rng {
         Rng::from_seed(seed)
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     pub fn next_u64(&self) -> u64 {
         self.locked().next_u64()
     }
 
-    /// A number in `0 .. bound`, by multiplication (bias below 2⁻³² for bounds below 2³²).
+    /// Returns a number in `0 .. bound`. It uses multiplication, whose bias is below 2⁻³² for
+    /// bounds below 2³².
     ///
     /// # Panics
-    /// When `bound` is 0.
+    /// Panics if `bound` is 0.
     pub fn below(&self, bound: u64) -> u64 {
         assert!(bound > 0, "nothing is below 0");
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// True with `probability` (0 never, 1 always). Draws exactly once.
+    /// Returns true with the given probability, from 0 (never) to 1 (always). Draws exactly one
+    /// number.
     pub fn chance(&self, probability: f64) -> bool {
         ((self.next_u64() >> 11) as f64 / (1u64 << 53) as f64) < probability
     }
 
-    /// Fills the buffer.
+    /// Fills `into` with random bytes.
     pub fn fill(&self, into: &mut [u8]) {
         self.locked().fill_bytes(into);
     }
@@ -58,7 +61,7 @@ impl Rng {
     }
 }
 
-/// FNV-1a, to turn a stream's name into its number.
+/// Hashes a stream's name to its ChaCha stream number with FNV-1a.
 fn fnv64(name: &str) -> u64 {
     name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -81,14 +84,14 @@ mod tests {
     }
 
     #[test]
-    fn below_stays_below_and_reaches_both_ends() {
+    fn below_covers_exactly_its_range() {
         let rng = Rng::from_seed([1; 32]);
         let seen: std::collections::BTreeSet<u64> = (0..200).map(|_| rng.below(5)).collect();
         assert_eq!(seen.into_iter().collect::<Vec<_>>(), [0, 1, 2, 3, 4]);
     }
 
     #[test]
-    fn chance_keeps_its_ends() {
+    fn chance_is_exact_at_zero_and_one() {
         let rng = Rng::from_seed([2; 32]);
         assert!((0..100).all(|_| !rng.chance(0.0)));
         assert!((0..100).all(|_| rng.chance(1.0)));

@@ -1,17 +1,17 @@
-//! Tasks: they die with their node.
+//! Task spawning. Tasks end when their node dies.
 
 use std::sync::Arc;
 
 use crate::Boxed;
 use crate::sync::{Stop, race};
 
-/// What a twin provides.
+/// The interface that a runtime implementation provides for [`Tasks`].
 pub trait TaskBackend: Send + Sync {
-    /// Runs the task until it ends or its node dies. A panic in it is a bug: the simulation fails,
-    /// production logs it and goes on.
+    /// Runs the task until it ends or its node dies. A panic in the task is a bug: the simulation
+    /// fails, whereas production logs the panic and continues.
     fn spawn(&self, name: &'static str, task: Boxed<'static, ()>);
 
-    /// The same for a task of [`Tasks::syncing`].
+    /// Like `spawn`, for a task that was started through [`Tasks::syncing`].
     fn spawn_syncing(&self, name: &'static str, task: Boxed<'static, ()>) {
         self.spawn(name, task);
     }
@@ -25,29 +25,29 @@ impl TaskBackend for Syncing {
     }
 }
 
-/// The door to tasks.
+/// A handle for spawning tasks on the node.
 #[derive(Clone)]
 pub struct Tasks(Arc<dyn TaskBackend>);
 
 impl Tasks {
-    /// Opens the door onto a twin.
+    /// Creates a handle to `backend`.
     pub fn new(backend: impl TaskBackend + 'static) -> Self {
         Self(Arc::new(backend))
     }
 
-    /// For tasks that sync one segment at a time and do little else. They behave as any other, and may get a
-    /// thread each.
+    /// Returns a spawner for tasks that mostly fsync one segment at a time. Such tasks behave like
+    /// any other, but may each get a dedicated thread.
     #[must_use]
     pub fn syncing(&self) -> Self {
         Self::new(Syncing(self.0.clone()))
     }
 
-    /// Starts a task that nobody waits for. `name` tells logs and traces what it is.
+    /// Spawns a detached task. `name` identifies it in logs and traces.
     pub fn detach(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.0.spawn(name, Box::pin(task));
     }
 
-    /// Starts a task that can be cancelled and waited for.
+    /// Spawns a task that can be cancelled and joined.
     pub fn spawn(
         &self,
         name: &'static str,
@@ -63,7 +63,7 @@ impl Tasks {
     }
 }
 
-/// Says that a task is over, also when it was dropped or panicked.
+/// Signals on drop that a task has ended, even if it was cancelled or panicked.
 struct Ended(Stop);
 
 impl Drop for Ended {
@@ -72,7 +72,7 @@ impl Drop for Ended {
     }
 }
 
-/// A running task. Dropping this neither stops it nor waits for it.
+/// A handle to a running task. Dropping the handle neither cancels the task nor waits for it.
 #[derive(Clone)]
 pub struct Task {
     cancel: Stop,
@@ -80,17 +80,17 @@ pub struct Task {
 }
 
 impl Task {
-    /// Drops the task at its next wait.
+    /// Cancels the task at its next await point.
     pub fn cancel(&self) {
         self.cancel.stop();
     }
 
-    /// Returns when the task has ended, whichever way.
+    /// Waits until the task has ended for any reason.
     pub async fn join(&self) {
         self.done.stopped().await;
     }
 
-    /// Whether the task has ended.
+    /// Returns true if the task has ended.
     pub fn is_done(&self) -> bool {
         self.done.is_stopped()
     }

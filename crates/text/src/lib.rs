@@ -1,4 +1,4 @@
-//! Numbers, times and bytes as people read and write them.
+//! Formats and parses numbers, times and bytes in human-readable form.
 
 mod position;
 
@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 pub use position::Position;
 
-/// A number with its thousands apart.
+/// Formats a number with thousands separators.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -21,16 +21,17 @@ pub fn grouped(number: u64) -> String {
     text
 }
 
-/// Milliseconds since 1970 as `YYYY-MM-DDThh:mm:ss.mmmZ`; a time that no calendar has as the number.
+/// Formats Unix milliseconds as `YYYY-MM-DDThh:mm:ss.mmmZ`, or as a plain number if the time is out
+/// of range.
 pub fn utc(ms: u64) -> String {
     let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     at.map_or_else(|| ms.to_string(), |at| format!("{at:.3}"))
 }
 
-/// A time such as `500ms`, `10s`, `5m`, `1h` or `2d`.
+/// Parses a positive duration such as `500ms`, `10s`, `5m`, `1h` or `2d`.
 ///
 /// # Errors
-/// What was expected instead.
+/// Returns a message that describes the expected format.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let digits = text.find(|char: char| !char.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
@@ -50,9 +51,9 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// At most `max` characters of what may be anything, on one line.
+/// Renders arbitrary bytes as a single line of at most `max` characters.
 pub fn preview(bytes: &[u8], max: usize) -> String {
-    // Four bytes make a character at most.
+    // A UTF-8 character has at most four bytes.
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(max * 4 + 4)]);
     let mut shown: String = text
         .chars()
@@ -66,7 +67,7 @@ pub fn preview(bytes: &[u8], max: usize) -> String {
     shown
 }
 
-/// Bytes in base64, with padding.
+/// Encodes bytes as padded base64.
 pub fn base64(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
@@ -96,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_shown_on_one_line_and_cut() {
+    fn previews_are_single_line_and_truncated() {
         assert_eq!(preview(b"a\nb\xffc", 10), "a·b·c");
         assert_eq!(preview("héllo wörld".as_bytes(), 5), "héll…");
         assert_eq!(preview(b"", 5), "");
     }
 
     #[test]
-    fn base64_is_that_of_rfc_4648() {
+    fn base64_follows_rfc_4648() {
         for (bytes, text) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v")] {
             assert_eq!(base64(bytes.as_bytes()), text);
         }

@@ -1,4 +1,4 @@
-//! Where reading a topic begins, as people write it.
+//! Parses the position at which a user wants to start reading a topic.
 
 use std::str::FromStr;
 
@@ -9,31 +9,32 @@ use jiff::{Timestamp, ZonedDateTime};
 
 use crate::duration;
 
-/// What is taken, for errors and help texts.
+/// The accepted formats, for error messages and help.
 const EXPECTED: &str = "expected first, last, how long ago (90s, 15m, 1h, 2d), a date or time \
                         (2026-11-20, '2026-11-20 09:30', 2026-11-20T09:30:00+08:00), or seconds or \
                         milliseconds since 1970";
-/// Numbers from here on are milliseconds (from 1973 on), lower ones seconds (until 5138).
+/// Numbers from this value upward are milliseconds (1973 or later). Smaller numbers are seconds
+/// (until 5138).
 const MILLISECONDS_FROM: u64 = 100_000_000_000;
-/// Lower numbers are no time that anybody means: 2026 is a year and 20261120 a date.
+/// Smaller numbers are not plausible timestamps: 2026 is a year, and 20261120 is a date.
 const SECONDS_FROM: u64 = 100_000_000;
 
-/// A place in every queue of a topic.
+/// A start position that applies to every queue of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
     /// The oldest message.
     First,
-    /// Behind the newest message.
+    /// The position after the newest message.
     Last,
-    /// The first message stored at or after this time, in ms since 1970.
+    /// The first message stored at or after this time, in Unix milliseconds.
     Time(u64),
 }
 
 impl Position {
-    /// Reads a place for somebody who sees all times in UTC: one without a zone is UTC, too.
+    /// Parses a position, interpreting a time without a zone as UTC.
     ///
     /// # Errors
-    /// What was expected instead.
+    /// Returns a message that describes the accepted formats.
     pub fn in_utc(text: &str, now_ms: u64) -> Result<Self, String> {
         let now = i64::try_from(now_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         Self::parse(text, now.unwrap_or(Timestamp::MAX), &TimeZone::UTC)
@@ -56,7 +57,7 @@ impl FromStr for Position {
     }
 }
 
-/// The milliseconds since 1970 that a text means. A time without a zone is one of `zone`.
+/// Parses `text` into Unix milliseconds. A time without a zone is interpreted in `zone`.
 fn time(text: &str, now: Timestamp, zone: &TimeZone) -> Result<u64, String> {
     if let Ok(ago) = duration(text) {
         return ms(now.saturating_sub(ago).unwrap_or(Timestamp::UNIX_EPOCH));
@@ -65,7 +66,7 @@ fn time(text: &str, now: Timestamp, zone: &TimeZone) -> Result<u64, String> {
         return digits(text, zone);
     }
     let refuse = |error: jiff::Error| format!("{error}; {EXPECTED}");
-    // The zone's name, an offset or Z, and at last neither.
+    // Try a named zone first, then an offset or `Z`, and finally a local time.
     if text.contains('[') {
         return ms(text.parse::<ZonedDateTime>().map_err(refuse)?.timestamp());
     }
@@ -75,8 +76,8 @@ fn time(text: &str, now: Timestamp, zone: &TimeZone) -> Result<u64, String> {
     }
 }
 
-/// Seconds or milliseconds since 1970, a date as `20261120`, or a time as RocketMQ's
-/// `consumeTimestamp` has it, `20261120093000`.
+/// Parses Unix seconds or milliseconds, a date such as `20261120`, or a time in the format of
+/// RocketMQ's `consumeTimestamp`, such as `20261120093000`.
 fn digits(text: &str, zone: &TimeZone) -> Result<u64, String> {
     let refuse = |error: jiff::Error| format!("{error}; {EXPECTED}");
     match (text.len(), text.parse::<u64>()) {
@@ -117,13 +118,13 @@ mod tests {
     }
 
     #[test]
-    fn words_are_the_ends_of_a_queue() {
+    fn first_and_last_are_parsed() {
         assert_eq!("first".parse(), Ok(Position::First));
         assert_eq!("last".parse(), Ok(Position::Last));
     }
 
     #[test]
-    fn a_time_is_taken_as_people_write_it() {
+    fn common_time_formats_are_parsed() {
         let hour = 3_600_000;
         let now = u64::try_from(NOW).unwrap() * 1000;
         for (text, expected) in [
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_refused_with_what_is_expected() {
+    fn invalid_times_are_rejected_with_the_accepted_formats() {
         for text in [
             "",
             "yesterday",

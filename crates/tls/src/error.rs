@@ -1,25 +1,25 @@
-//! What is wrong with keys and certificates.
+//! The errors for invalid keys and certificates.
 
-/// Why TLS cannot be had with these texts.
+/// The reason why the given keys and certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// There is no such thing in the text.
+    /// The PEM input does not contain the expected item.
     #[error("there is no {what} in it; {remedy}")]
     Missing {
-        /// What was looked for.
+        /// The kind of item that is missing.
         what: &'static str,
-        /// What to do.
+        /// A hint on how to fix the input.
         remedy: &'static str,
     },
-    /// It cannot be read.
+    /// An item cannot be parsed.
     #[error("{what} cannot be read: {why}")]
     Unreadable {
-        /// What.
+        /// The item that cannot be parsed.
         what: &'static str,
-        /// Why.
+        /// The parse error.
         why: String,
     },
-    /// A private key is there without its certificate, or the other way round.
+    /// A private key was given without its certificate, or a certificate without its key.
     #[error("a private key and its certificate go together, and only one of them is given")]
     Half,
     /// The private key is encrypted, and the password is missing or wrong.
@@ -28,7 +28,7 @@ pub enum TlsError {
          openssl pkcs8 -topk8 -nocrypt -in KEY -out NEW"
     )]
     Locked(String),
-    /// The library refuses them.
+    /// rustls rejected the keys or certificates.
     #[error("{0}")]
     Refused(#[from] rustls::Error),
 }

@@ -1,10 +1,11 @@
-//! TLS on the ports of plain connections.
+//! TLS that shares its ports with plaintext connections.
 //!
-//! [`Tls::over`] puts it over a [`runtime::Net`]: whoever listens there takes both, told apart by their first byte, and
-//! whoever connects speaks TLS if that is wanted. Nobody above has to know.
+//! [`Tls::over`] wraps a [`runtime::Net`]. Its listeners accept both TLS and plaintext,
+//! distinguished by the first byte, and its outgoing connections use TLS if so configured. Higher
+//! layers are unaware of TLS.
 //!
-//! *Invariant:* this package reads no file. Keys and certificates are texts that it is handed, and they may be
-//! others at any time: connections that begin later have the new ones.
+//! *Invariant:* this crate reads no files. The caller supplies keys and certificates as PEM strings
+//! and can replace them at any time. New connections then use the new ones.
 
 mod error;
 mod material;

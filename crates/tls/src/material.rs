@@ -1,4 +1,4 @@
-//! From texts to what a handshake needs.
+//! TLS settings, and their conversion from PEM strings to rustls configurations.
 
 use std::sync::Arc;
 
@@ -16,70 +16,72 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::error::TlsError;
 use crate::trust::{AnyServer, Authorities, Clients, Servers};
 
-/// Which connections a server takes.
+/// The kinds of connection that a server accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Plain ones.
+    /// Only plaintext connections.
     Disabled,
-    /// Both.
+    /// Both plaintext and TLS connections.
     Permissive,
-    /// Those with TLS.
+    /// Only TLS connections.
     Enforcing,
 }
 
-/// Whether clients show a certificate.
+/// Whether a server requests client certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// They are not asked for one.
+    /// No client certificate is requested.
     None,
-    /// Who has one shows it.
+    /// A client certificate is requested but not required.
     Optional,
-    /// Who has none is refused.
+    /// Clients without a certificate are rejected.
     Require,
 }
 
-/// A private key and the certificate that goes with it, both as PEM.
+/// A private key and its certificate, both in PEM format.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The certificate, and those between it and its authority.
+    /// The certificate, followed by any intermediate certificates.
     pub certificates: String,
     /// The private key.
     pub key: String,
-    /// What opens the key, if it is encrypted.
+    /// The password of the key, if it is encrypted.
     pub password: String,
 }
 
 impl std::fmt::Debug for Identity {
-    /// Without its secrets.
+    /// Omits all fields, because they include secrets.
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         to.debug_struct("Identity").finish_non_exhaustive()
     }
 }
 
-/// How a server speaks TLS.
+/// The TLS settings of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerTls {
-    /// Which connections it takes.
+    /// The kinds of connection that the server accepts.
     pub mode: Mode,
-    /// Who it is; with none, a certificate that it makes for itself at its start.
+    /// The server's key and certificate. If `None`, a self-signed certificate is generated at
+    /// startup.
     pub identity: Option<Identity>,
-    /// Whether clients show a certificate.
+    /// Whether the server requests client certificates.
     pub client_auth: ClientAuth,
-    /// The authorities of theirs, as PEM; with none, every certificate will do.
+    /// The CA certificates for verifying clients, in PEM format. If `None`, any client certificate
+    /// is accepted.
     pub trusted: Option<String>,
 }
 
-/// How connections to others speak TLS.
+/// The TLS settings of outgoing connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientTls {
-    /// What is shown to servers that ask for it.
+    /// The key and certificate to present to servers that request one.
     pub identity: Option<Identity>,
-    /// The authorities of servers, as PEM; with none, every server is believed. Which name or address a
-    /// certificate is for does not matter, as with RocketMQ: brokers are known by addresses that change.
+    /// The CA certificates for verifying servers, in PEM format. If `None`, any server is trusted.
+    /// As in RocketMQ, host names are not verified, because broker addresses change.
     pub trusted: Option<String>,
 }
 
-/// What handshakes begin with.
+/// The prepared configuration from which handshakes start.
 pub(crate) struct Ready {
     pub(crate) mode: Mode,
     pub(crate) acceptor: TlsAcceptor,
@@ -94,7 +96,8 @@ impl Ready {
     }
 }
 
-/// Without post-quantum keys, for which it is deprecated.
+/// Returns the ring crypto provider, which is deprecated because it lacks post-quantum key
+/// exchange.
 #[expect(deprecated, reason = "the other one takes a minute to build, in C")]
 fn cryptography() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
@@ -141,7 +144,7 @@ fn connector(tls: &ClientTls, provider: &Arc<CryptoProvider>) -> Result<TlsConne
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-/// A certificate that nobody else has signed.
+/// Generates a self-signed certificate.
 fn made_up(provider: &Arc<CryptoProvider>) -> Result<CertifiedKey, TlsError> {
     let unreadable = |error: rcgen::Error| TlsError::Unreadable {
         what: "a certificate that was just made",
@@ -154,8 +157,9 @@ fn made_up(provider: &Arc<CryptoProvider>) -> Result<CertifiedKey, TlsError> {
 }
 
 impl Identity {
-    /// Certificates of version 1, which `openssl x509 -req` made for long, are not held against their keys:
-    /// the library does not read them.
+    /// Loads the key and the certificate chain, and checks that they match. The check is skipped
+    /// for version 1 certificates, which `openssl x509 -req` long produced, because rustls cannot
+    /// parse them.
     fn read(&self, provider: &Arc<CryptoProvider>) -> Result<CertifiedKey, TlsError> {
         let certificates = certificates(&self.certificates)?;
         let key = provider.key_provider.load_private_key(self.private_key()?)?;
@@ -190,13 +194,14 @@ impl Identity {
     }
 }
 
-/// A text of PEM however it was saved: with a byte-order mark, with any ends of lines, with blanks around.
+/// Normalizes PEM input by removing byte-order marks, surrounding whitespace and empty lines, and
+/// by unifying line endings.
 fn lines(text: &str) -> String {
     let lines = text.split(['\n', '\r']).map(|line| line.trim_matches(['\u{feff}', ' ', '\t']));
     lines.filter(|line| !line.is_empty()).fold(String::new(), |text, line| text + line + "\n")
 }
 
-/// The first section, with the line that ends it.
+/// Returns the first PEM section, including its END line.
 fn section(text: &str) -> Option<&str> {
     let end = text.find("-----END ")?;
     Some(&text[..end + text[end..].find('\n')? + 1])
@@ -220,7 +225,7 @@ fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
 fn authorities(text: &str) -> Result<Authorities, TlsError> {
     let themselves = certificates(text)?;
     let mut roots = RootCertStore::empty();
-    // What cannot be read as an authority still counts for itself.
+    // A certificate that cannot be parsed as a CA is still trusted by exact match.
     roots.add_parsable_certificates(themselves.iter().cloned());
     Ok(Authorities { roots, themselves })
 }
@@ -229,7 +234,7 @@ fn authorities(text: &str) -> Result<Authorities, TlsError> {
 mod tests {
     use super::*;
 
-    /// A key and its certificate, as their files would hold them.
+    /// Generates a key and its certificate in PEM format.
     fn identity() -> Identity {
         let made = rcgen::generate_simple_self_signed(["broker".to_owned()]).expect("it is made");
         let (certificates, key) = (made.cert.pem(), made.signing_key.serialize_pem());
@@ -241,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn however_the_files_are_saved_they_mean_the_same() {
+    fn pem_formatting_variants_are_equivalent() {
         let plain = identity();
         let expected = read(&plain).unwrap().cert;
         type Change = fn(&str) -> String;
@@ -260,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_file_is_said() {
+    fn errors_describe_the_problem_with_the_file() {
         let good = identity();
         let swapped = Identity {
             certificates: good.key.clone(),
@@ -279,13 +284,14 @@ mod tests {
 
     #[test]
     fn an_encrypted_key_needs_its_password() {
-        // openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -aes-256-cbc -pass pass:secret
+        // Generated with: openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256
+        // -aes-256-cbc -pass pass:secret
         let key = include_str!("../tests/encrypted-key.pem").to_owned();
         let locked = Identity { key, ..identity() };
         assert!(matches!(read(&locked), Err(TlsError::Locked(_))));
         let wrong = Identity { password: "Secret".into(), ..locked.clone() };
         assert!(matches!(read(&wrong), Err(TlsError::Locked(_))));
-        // It is opened then, and another certificate's.
+        // The key now decrypts, but it does not match the certificate.
         let open = Identity { password: "secret".into(), ..locked };
         assert!(matches!(read(&open), Err(TlsError::Refused(_))));
     }

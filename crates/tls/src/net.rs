@@ -1,4 +1,4 @@
-//! A network whose connections may speak TLS.
+//! A network wrapper that adds TLS to connections.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -12,31 +12,31 @@ use crate::error::TlsError;
 use crate::material::{ClientTls, Ready, ServerTls};
 use crate::stream::Secured;
 
-/// What connections begin with. Clones are the same one.
+/// The current TLS configuration, which can be replaced at runtime. Clones share it.
 #[derive(Clone)]
 pub struct Tls(Arc<RwLock<Arc<Ready>>>);
 
 impl Tls {
-    /// For servers, and for connections to others where `client` is given.
+    /// Creates the configuration for listeners, and for outgoing connections if `client` is given.
     ///
     /// # Errors
-    /// [`TlsError`] names what is wrong with a key or a certificate.
+    /// Returns a [`TlsError`] that describes the invalid key or certificate.
     pub fn new(server: &ServerTls, client: Option<&ClientTls>) -> Result<Self, TlsError> {
         Ok(Self(Arc::new(RwLock::new(Arc::new(Ready::new(server, client)?)))))
     }
 
-    /// What begins from now on has these. Connections that stand stay.
+    /// Replaces the configuration for new connections. Existing connections are unaffected.
     ///
     /// # Errors
-    /// As for [`Tls::new`]; everything stays as it was then.
+    /// See [`Tls::new`]. The previous configuration stays in effect.
     pub fn renew(&self, server: &ServerTls, client: Option<&ClientTls>) -> Result<(), TlsError> {
         let ready = Arc::new(Ready::new(server, client)?);
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = ready;
         Ok(())
     }
 
-    /// The same network with TLS. Listeners at one of the `open` addresses take plain connections, too,
-    /// whatever the mode.
+    /// Wraps `net` with TLS. Listeners on the `open` addresses accept plaintext connections in any
+    /// mode.
     pub fn over(&self, net: Net, open: Vec<String>) -> Net {
         Net::new(TlsNet { inner: net, tls: self.clone(), open })
     }
@@ -49,7 +49,7 @@ impl Tls {
 struct TlsNet {
     inner: Net,
     tls: Tls,
-    /// Addresses where plain connections are taken in any mode.
+    /// The listen addresses that accept plaintext connections in any mode.
     open: Vec<String>,
 }
 
@@ -79,11 +79,11 @@ impl NetBackend for TlsNet {
     }
 }
 
-/// The host of `HOST:PORT`, as the server is told whom one looks for.
+/// Returns the host of `HOST:PORT` as the server name for SNI.
 fn server_name(address: &str) -> ServerName<'static> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_matches(['[', ']']).to_owned();
-    // One that is no name by the rules is not told.
+    // For an invalid host name, use an IP address, for which no SNI is sent.
     let nobody = IpAddr::V4(Ipv4Addr::LOCALHOST);
     ServerName::try_from(host).unwrap_or_else(|_| ServerName::IpAddress(nobody.into()))
 }

@@ -1,4 +1,4 @@
-//! A connection that may speak TLS.
+//! A stream that is either TLS or plaintext.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,20 +13,21 @@ use tokio_rustls::{TlsConnector, TlsStream};
 
 use crate::material::{Mode, Ready};
 
-/// What a TLS connection begins with. No request of RocketMQ does, nor of anybody else who listens here.
+/// The first byte of a TLS handshake. No RocketMQ request starts with it, nor does any other
+/// protocol served here.
 const HANDSHAKE: u8 = 0x16;
 
-/// The handshake goes on whenever somebody reads or writes, as the rest does: nobody waits for it before.
+/// A stream that may use TLS. The handshake runs lazily, as part of the first reads and writes.
 pub(crate) struct Secured {
     state: State,
     local: SocketAddr,
     peer: SocketAddr,
-    /// Who else waits for the end of the handshake: reader and writer may be two tasks.
+    /// The tasks waiting for the handshake. The reader and the writer can be different tasks.
     waiting: Vec<Waker>,
 }
 
 enum State {
-    /// Somebody else began it, and nothing has come yet: the first byte says what it is.
+    /// An accepted connection with no data yet. Its first byte decides between TLS and plaintext.
     New {
         stream: Stream,
         ready: Arc<Ready>,
@@ -39,7 +40,7 @@ enum State {
 }
 
 impl Secured {
-    /// A connection that was accepted; with `is_open` a plain one will do in any mode.
+    /// Wraps an accepted connection. If `is_open` is true, plaintext is allowed in any mode.
     pub(crate) fn accepted(stream: Stream, ready: Arc<Ready>, is_open: bool) -> Self {
         let (local, peer) = (stream.local_addr(), stream.peer_addr());
         let state = match ready.mode {
@@ -49,7 +50,7 @@ impl Secured {
         Self { state, local, peer, waiting: Vec::new() }
     }
 
-    /// A connection to a server of that name.
+    /// Wraps an outgoing connection and starts a handshake with the server `name`.
     pub(crate) fn begun(
         stream: Stream,
         connector: &TlsConnector,
@@ -70,7 +71,8 @@ impl Secured {
         Self { state: State::Greeting(Box::pin(greeting)), local, peer, waiting: Vec::new() }
     }
 
-    /// Decides what a new one is; what a plain one began with is in the buffer then.
+    /// Reads the first bytes of a new connection to detect TLS. For a plaintext connection, those
+    /// bytes are left in `into`.
     fn poll_first(
         &mut self,
         context: &mut Context<'_>,
@@ -101,7 +103,7 @@ impl Secured {
         Poll::Ready(Ok(()))
     }
 
-    /// Goes on with the handshake, if there is one.
+    /// Drives the handshake, if one is in progress.
     fn poll_greeting(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let State::Greeting(greeting) = &mut self.state else { return Poll::Ready(Ok(())) };
         match greeting.as_mut().poll(context) {
@@ -120,7 +122,7 @@ impl Secured {
         }
     }
 
-    /// The stream to write to, once it is known what it is.
+    /// Returns the stream to write to, after any pending handshake has completed.
     fn poll_writer(
         &mut self,
         context: &mut Context<'_>,
@@ -159,7 +161,7 @@ impl AsyncRead for Secured {
         if let State::New { .. } = self.state {
             ready!(self.poll_first(context, into))?;
             if !matches!(self.state, State::Greeting(_)) {
-                // What came first is in the buffer, or nothing will come.
+                // The first plaintext bytes are in the buffer, or the stream has ended.
                 return Poll::Ready(Ok(()));
             }
         }
@@ -168,7 +170,8 @@ impl AsyncRead for Secured {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
         match ready!(Pin::new(stream.as_mut()).poll_read(context, into)) {
-            // Some end a connection without a word. Whoever reads knows by its frames whether that was all.
+            // Some peers close without `close_notify`. The reader can detect truncation from its
+            // own framing.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             read => Poll::Ready(read),
         }
@@ -205,7 +208,7 @@ impl AsyncWrite for Secured {
     }
 }
 
-/// A stream of which some was read already.
+/// A stream that first replays bytes that were already read from it.
 struct Replayed {
     read: Vec<u8>,
     at: usize,

@@ -1,4 +1,4 @@
-//! Whose certificates are believed.
+//! Certificate verifiers for servers and clients.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,23 +14,26 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, Sig
 use crate::error::TlsError;
 use crate::version1::Version1;
 
-/// Certificates that are believed, and those that they have signed.
+/// The trusted certificates. A peer is trusted if it presents one of them or a certificate that
+/// they signed.
 pub(crate) struct Authorities {
     pub(crate) roots: RootCertStore,
-    /// A server's own certificate may stand among them.
+    /// All configured certificates, which may include a peer's own certificate.
     pub(crate) themselves: Vec<CertificateDer<'static>>,
 }
 
-/// Believes every server.
+/// A verifier that trusts every server.
 pub(crate) struct AnyServer(pub(crate) Arc<CryptoProvider>);
 
-/// Believes servers with a certificate of these authorities, whatever name it is for.
+/// A verifier that trusts servers certified by the given authorities, without checking the host
+/// name.
 pub(crate) struct Servers {
     trusted: Authorities,
     provider: Arc<CryptoProvider>,
 }
 
-/// Believes clients with a certificate of some authorities, or with any.
+/// A verifier that trusts clients certified by the given authorities, or any client certificate if
+/// none are given.
 pub(crate) struct Clients {
     inner: Option<Arc<dyn ClientCertVerifier>>,
     themselves: Vec<CertificateDer<'static>>,
@@ -65,7 +68,7 @@ impl Clients {
     }
 }
 
-/// Both kinds of verifiers check signatures alike.
+/// Implements the signature checks that the server and client verifiers share.
 macro_rules! signatures {
     ($provider:tt) => {
         fn verify_tls12_signature(

@@ -1,5 +1,5 @@
-//! Certificates of version 1, which rustls does not read. `openssl x509 -req`, as RocketMQ's guide has it, made
-//! no others before OpenSSL 3.2.
+//! Verification of X.509 version 1 certificates, which rustls cannot parse. Before OpenSSL 3.2, the
+//! `openssl x509 -req` command in RocketMQ's guide produced only version 1.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::WebPkiSupportedAlgorithms;
@@ -9,18 +9,19 @@ use x509_cert::certificate::Version;
 use x509_cert::der::{Decode, Encode};
 use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 
-/// One of them.
+/// A parsed version 1 certificate.
 pub(crate) struct Version1(x509_cert::Certificate);
 
 impl Version1 {
-    /// `None` for every other certificate, also for what is none.
+    /// Parses a version 1 certificate. Returns `None` for other versions and for invalid input.
     pub(crate) fn read(certificate: &CertificateDer<'_>) -> Option<Self> {
         let read = x509_cert::Certificate::from_der(certificate).ok()?;
         (read.tbs_certificate().version() == Version::V1).then_some(Self(read))
     }
 
-    /// Whether one of these authorities signed it, and it is valid now. None may stand between the two: a
-    /// certificate of this version does not say whether it may sign others.
+    /// Checks that the certificate is valid at `now` and directly signed by one of `authorities`.
+    /// Intermediates are not allowed, because a version 1 certificate cannot state whether it may
+    /// sign others.
     pub(crate) fn signed_by(
         &self,
         authorities: &[CertificateDer<'_>],
@@ -55,7 +56,7 @@ impl Version1 {
         Err(CertificateError::UnknownIssuer.into())
     }
 
-    /// Whether a message of the handshake was signed with its key.
+    /// Checks that a handshake message was signed with this certificate's key.
     pub(crate) fn signed(
         &self,
         message: &[u8],
@@ -85,7 +86,7 @@ fn verify(
     algorithm.verify_signature(key, message, signature).is_ok()
 }
 
-/// The bytes by which rustls knows an algorithm: without tag and length.
+/// Returns an algorithm identifier as rustls encodes it: DER without the tag and length.
 fn bytes_of(algorithm: &AlgorithmIdentifierOwned) -> Option<Vec<u8>> {
     Some(algorithm.to_der().ok()?.split_off(2))
 }

@@ -1,4 +1,5 @@
-//! Connections with and without TLS over a simulated network that splits, delays and loses.
+//! Tests of TLS and plaintext connections over a simulated network that fragments, delays and loses
+//! packets.
 
 use std::io;
 use std::time::Duration;
@@ -14,14 +15,14 @@ fn server(mode: Mode) -> ServerTls {
     ServerTls { mode, identity: None, client_auth: ClientAuth::None, trusted: None }
 }
 
-/// A key, and the certificate that it signed itself.
+/// Generates a key and a self-signed certificate.
 fn identity(name: &str) -> Identity {
     let made = rcgen::generate_simple_self_signed([name.to_owned()]).expect("it is made");
     let (certificates, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     Identity { certificates, key, password: String::new() }
 }
 
-/// Runs `scenario` on a node whose network is in pieces.
+/// Runs `scenario` on a node whose network fragments every write.
 fn run<F>(seed: u64, scenario: impl FnOnce(Runtime) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -37,14 +38,14 @@ where
     world.block_on(async { world.on(&node, running).await.expect("nobody killed the node") });
 }
 
-/// Sends `sent` from a client of `ours` to a server of `theirs`, which sends it back.
+/// Sends `sent` from a client on `ours` to an echo server on `theirs`, and returns the response.
 async fn echo(runtime: &Runtime, ours: &Net, theirs: &Net, sent: &[u8]) -> io::Result<Vec<u8>> {
     let listener = theirs.listen("127.0.0.1:0").await?;
     let address = listener.local_addr().to_string();
     let answering = runtime.tasks.spawn("echo", async move {
         let mut stream: Stream = listener.accept().await.expect("somebody connects");
         let mut heard = Vec::new();
-        // The client hears of a refusal by its own read.
+        // The client detects a rejection through its own read.
         if stream.read_to_end(&mut heard).await.is_ok() {
             let _ = stream.write_all(&heard).await;
             let _ = stream.shutdown().await;
@@ -64,13 +65,13 @@ async fn echo(runtime: &Runtime, ours: &Net, theirs: &Net, sent: &[u8]) -> io::R
     Ok(answer)
 }
 
-/// What comes back of a few bytes.
+/// Returns true if a short message is echoed correctly.
 async fn is_served(runtime: &Runtime, ours: &Net, theirs: &Net) -> io::Result<bool> {
     Ok(echo(runtime, ours, theirs, b"question").await? == b"question")
 }
 
 #[test]
-fn plain_connections_keep_every_promise_of_the_network() {
+fn plaintext_connections_pass_the_conformance_suite() {
     for seed in 0..3 {
         run(seed, |runtime| async move {
             let tls = Tls::new(&server(Mode::Permissive), None).expect("nothing is given");
@@ -81,7 +82,7 @@ fn plain_connections_keep_every_promise_of_the_network() {
 }
 
 #[test]
-fn a_mebibyte_comes_back_as_it_went() {
+fn a_mebibyte_is_echoed_unchanged() {
     for seed in 0..2 {
         run(seed, |runtime| async move {
             let client = ClientTls { identity: None, trusted: None };
@@ -96,7 +97,7 @@ fn a_mebibyte_comes_back_as_it_went() {
 }
 
 #[test]
-fn the_mode_says_who_is_served() {
+fn the_mode_determines_which_connections_are_accepted() {
     run(1, |runtime| async move {
         let client = ClientTls { identity: None, trusted: None };
         let net = |mode, client| {
@@ -119,7 +120,7 @@ fn the_mode_says_who_is_served() {
 }
 
 #[test]
-fn an_open_address_takes_plain_connections_in_any_mode() {
+fn an_open_address_accepts_plaintext_in_any_mode() {
     run(2, |runtime| async move {
         let tls = Tls::new(&server(Mode::Enforcing), None).expect("nothing is given");
         let theirs = tls.over(runtime.net.clone(), vec!["127.0.0.1:0".to_owned()]);
@@ -128,23 +129,23 @@ fn an_open_address_takes_plain_connections_in_any_mode() {
 }
 
 #[test]
-fn a_server_is_believed_by_its_certificate_and_not_by_its_name() {
+fn a_server_is_trusted_by_its_certificate_and_not_by_its_name() {
     run(3, |runtime| async move {
         let (own, other) = (identity("broker"), identity("broker"));
         let theirs = ServerTls { identity: Some(own.clone()), ..server(Mode::Enforcing) };
         let theirs = Tls::new(&theirs, None).expect("they fit").over(runtime.net.clone(), vec![]);
-        for (trusted, is_believed) in [(own, true), (other, false)] {
+        for (trusted, is_trusted) in [(own, true), (other, false)] {
             let client = ClientTls { identity: None, trusted: Some(trusted.certificates) };
             let ours = Tls::new(&server(Mode::Disabled), Some(&client)).expect("it is one");
             let served =
                 is_served(&runtime, &ours.over(runtime.net.clone(), vec![]), &theirs).await;
-            assert_eq!(served.is_ok_and(|it| it), is_believed);
+            assert_eq!(served.is_ok_and(|it| it), is_trusted);
         }
     });
 }
 
 #[test]
-fn a_client_shows_who_it_is_where_that_is_wanted() {
+fn client_certificates_are_checked_as_configured() {
     run(4, |runtime| async move {
         let (known, unknown) = (identity("app"), identity("app"));
         let trusted = Some(known.certificates.clone());
@@ -170,7 +171,7 @@ fn a_client_shows_who_it_is_where_that_is_wanted() {
 }
 
 #[test]
-fn a_renewed_certificate_counts_from_the_next_connection_on() {
+fn a_renewed_certificate_applies_to_new_connections() {
     run(5, |runtime| async move {
         let (old, new) = (identity("broker"), identity("broker"));
         let with = |identity: &Identity| ServerTls {
@@ -192,21 +193,22 @@ fn a_renewed_certificate_counts_from_the_next_connection_on() {
 }
 
 #[test]
-fn certificates_of_version_1_count_as_others_do() {
+fn version_1_certificates_are_verified() {
     run(6, |runtime| async move {
-        // As RocketMQ's guide has it: openssl req -x509 for the authority, openssl x509 -req for the server.
+        // Generated as in RocketMQ's guide: `openssl req -x509` for the CA, and `openssl x509 -req`
+        // for the server.
         let old = Identity {
             certificates: include_str!("version1/own.pem").to_owned(),
             key: include_str!("version1/own.key").to_owned(),
             password: String::new(),
         };
         let authority = include_str!("version1/ca.pem").to_owned();
-        for (trusted, is_believed) in [
+        for (trusted, is_trusted) in [
             (None, true),
             (Some(authority), true),
             (Some(identity("authority").certificates), false),
         ] {
-            // Both ends show theirs, and check the other's.
+            // Both sides present a certificate and verify the other's.
             let theirs = ServerTls {
                 identity: Some(old.clone()),
                 client_auth: ClientAuth::Require,
@@ -219,7 +221,7 @@ fn certificates_of_version_1_count_as_others_do() {
             let ours = Tls::new(&server(Mode::Disabled), Some(&client)).expect("they fit");
             let ours = ours.over(runtime.net.clone(), vec![]);
             let served = is_served(&runtime, &ours, &theirs).await;
-            assert_eq!(served.is_ok_and(|it| it), is_believed);
+            assert_eq!(served.is_ok_and(|it| it), is_trusted);
         }
     });
 }

@@ -1,4 +1,4 @@
-//! A stream of `runtime` as hyper wants it.
+//! Adapts a `runtime` stream to hyper's I/O traits.
 
 use std::io;
 use std::pin::Pin;
@@ -8,10 +8,10 @@ use hyper::rt::ReadBufCursor;
 use runtime::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes that are read at once.
+/// The maximum number of bytes per read.
 const READ_LEN: usize = 4096;
 
-/// A connection as hyper wants it.
+/// A stream that implements hyper's I/O traits.
 pub(crate) struct Io(pub(crate) Stream);
 
 impl hyper::rt::Read for Io {

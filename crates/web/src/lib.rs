@@ -1,6 +1,6 @@
-//! HTTP/1.1 over the streams of `runtime`, so that it runs in the simulator, too.
+//! An HTTP/1.1 server on top of `runtime` streams, so that it also runs in the simulator.
 //!
-//! *Invariant:* whoever connects is bounded: in number, and each in time.
+//! *Invariant:* both the number of connections and the lifetime of each connection are limited.
 
 mod io;
 
@@ -19,19 +19,20 @@ use tokio::sync::Semaphore;
 
 use crate::io::Io;
 
-/// The pause after an accept that failed.
+/// The backoff after a failed accept.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How much is taken on.
+/// The connection limits of an HTTP server.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections at a time; whoever comes beyond that is turned away.
+    /// The maximum number of open connections. Further connections are closed immediately.
     pub connections_max: usize,
-    /// A connection that takes longer for all it asks is closed.
+    /// The maximum lifetime of a connection, across all of its requests.
     pub connection_time_max: Duration,
 }
 
-/// Answers every request until told to stop. `name` is that of the connections' tasks.
+/// Serves requests with `handler` until `stop` is signaled. `name` is the name of the connection
+/// tasks.
 pub async fn serve<A, F, B>(
     runtime: Runtime,
     listener: Listener,

@@ -1,9 +1,9 @@
-//! What the members decide together, and which of them may lead: pure functions.
+//! The replicated election state and the rules for choosing a leader, as pure functions.
 //!
-//! A *round* begins whenever a leader is looked for. From then on members confirm nothing of an earlier
-//! round, and each says how much of the log it holds. Whoever holds at least as much as a majority may
-//! lead: a message that was acknowledged is in the log of at least one of those, so it is in the
-//! leader's, too.
+//! Every election starts a new *term*. A member that has learned of a term stops acknowledging
+//! messages of earlier terms and reports its log position. A member may lead if its log is at least
+//! as up to date as the logs of a quorum (Raft's election restriction). Every acknowledged message
+//! is in at least one log of that quorum, so it is also in the leader's log.
 
 use std::collections::BTreeMap;
 
@@ -11,53 +11,55 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{Members, Peer};
 
-/// What the members have decided last.
+/// The election state that the replica group has committed through Raft.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Decision {
-    /// Rises whenever a leader is looked for; 0 before the first time.
+    /// The current term: the index of the Raft entry that started it, or 0 before the first
+    /// election.
     pub(crate) round: u64,
-    /// Who leads in it, once that is decided.
+    /// The leader of this term, once elected.
     pub(crate) leader: Option<u64>,
     /// The [`Report::process`] of the report that elected the leader; 0 if unknown.
     pub(crate) process: u64,
-    /// Who should lead, if its log allows it: an operator asked for it.
+    /// The target of a leadership transfer. It is elected if its log is sufficiently up to date.
     pub(crate) wish: Option<u64>,
-    /// Who elects.
+    /// The membership of the replica group.
     pub(crate) members: Members,
 }
 
-/// One entry of the log of decisions.
+/// A command in the Raft log that changes the [`Decision`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Step {
-    /// A leader is looked for.
+    /// Starts a new term that has no leader yet.
     Seek {
-        /// See [`Decision::wish`].
+        /// See [`Decision::transfer_to`].
         wish: Option<u64>,
     },
-    /// One was found.
+    /// Elects the leader of a term.
     Lead {
-        /// The round that it is about: another one may have begun since.
+        /// The term that the leader was chosen for. The command is ignored if a later term has
+        /// started.
         round: u64,
-        /// Who.
+        /// The id of the elected member.
         member: u64,
         /// See [`Decision::process`].
         #[serde(default)]
         process: u64,
     },
-    /// Others are members from now on, and one of them is looked for that leads: what was confirmed to an
-    /// earlier leader was counted among the earlier members.
+    /// Changes the membership and starts a new term, because the previous leader counted
+    /// acknowledgements against the old membership.
     Change {
-        /// All of them.
+        /// The complete new membership.
         members: BTreeMap<u64, Peer>,
-        /// See [`Decision::wish`].
+        /// See [`Decision::transfer_to`].
         wish: Option<u64>,
     },
 }
 
 impl Decision {
-    /// What is decided behind the entry `index` of the log.
+    /// Applies the committed Raft entry at `index`.
     pub(crate) fn apply(&mut self, index: u64, step: Step) {
         match step {
             Step::Seek { wish } => {
@@ -77,65 +79,71 @@ impl Decision {
     }
 }
 
-/// How much of the CommitLog a member holds. The greater one holds every acknowledged message of the
-/// smaller one.
+/// How up to date a member's CommitLog is. A log with a greater position contains every
+/// acknowledged message of a log with a smaller one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LogPosition {
-    /// The newest epoch that its log reaches.
+    /// The number of the newest epoch that the log reaches.
     pub(crate) epoch: u64,
-    /// Where it ends.
+    /// The log end offset.
     pub(crate) end: u64,
 }
 
-/// What a member says of itself.
+/// The status that a member periodically sends to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
-    /// It confirms nothing of an earlier round any more.
+    /// The member's current term. The member promises not to acknowledge messages of earlier terms.
     pub(crate) round: u64,
-    /// What it holds; `None` while its broker starts.
+    /// The member's log position, or `None` while its broker is starting.
     pub(crate) position: Option<LogPosition>,
-    /// The round in which it takes messages.
+    /// The term in which the member accepts messages as the leader, if any.
     pub(crate) leads: Option<u64>,
-    /// Whether a majority holds all that was written before this round, as its leader knows.
+    /// True if the member is the leader and a quorum has replicated everything written before its
+    /// term.
     #[serde(default)]
     pub(crate) is_settled: bool,
-    /// Whether its disk has stood still for a while, with messages that wait for it.
+    /// True if the member's disk has stalled for a while with writes pending.
     #[serde(default)]
     pub(crate) is_stuck: bool,
-    /// Whether it was chosen for this round and will not lead it: it has started again since, and may have
-    /// lost some of what it had said that it holds. Or it hears nobody any more.
+    /// True if the member was elected for this term but will not lead it. Either it has restarted
+    /// and may have lost part of the log that it reported, or it has lost its quorum.
     pub(crate) declines: bool,
-    /// Whether it still has all that it ever confirmed. Not after its disk was replaced, nor after a loss
-    /// of power under ASYNC_FLUSH, until it has caught up with a leader.
+    /// True if the member still has every message that it acknowledged. After a disk replacement,
+    /// or a power loss under ASYNC_FLUSH, this is false until the member has caught up with a
+    /// leader.
     pub(crate) is_complete: bool,
-    /// Whether it has never heard of a decision: its disk is new.
+    /// True if the member started on an empty disk and has not yet received a committed
+    /// [`Decision`].
     pub(crate) is_new: bool,
-    /// A random number that identifies the reporting process. Only that process may lead on the strength
-    /// of this report, because a later one may have a shorter log. Older versions send none, which is 0.
+    /// A random number that identifies the reporting process. Only that process may be elected on
+    /// this report, because a later process may have a shorter log. Older versions omit it, which
+    /// reads as 0.
     #[serde(default)]
     pub(crate) process: u64,
-    /// The last index of its Raft log. It falls when the store is restored from a backup.
+    /// The last index of the member's Raft log. It decreases when the store is restored from a
+    /// backup.
     #[serde(default)]
     pub(crate) last_index: Option<u64>,
     /// True until the process has led or caught up with a leader. Until then `is_complete` comes from its
     /// disk, which may be an old backup.
     #[serde(default)]
     pub(crate) is_unverified: bool,
-    /// True if it recently lost its quorum as the leader, so another member should lead.
+    /// True if the member recently lost its quorum as the leader, so another member should lead.
     #[serde(default)]
     pub(crate) is_isolated: bool,
-    /// True while its broker is starting and the recovery of its store makes progress.
+    /// True while the member's broker is starting and store recovery is making progress.
     #[serde(default)]
     pub(crate) is_recovering: bool,
 }
 
-/// Who may lead in the round of `decision`, of `members` in all. The first of `preferred` that may, else
-/// the one with the longest log.
+/// Chooses the leader for the term of `decision` in a group of `members` voters. Returns the first
+/// eligible member of `preferred`, or else the eligible member with the most up-to-date log.
 ///
-/// A member that is not complete may lack what it confirmed once, so it makes no majority; where all
-/// members have answered, nobody can have more than they.
+/// An incomplete member may have lost messages that it acknowledged, so it does not count towards a
+/// quorum. If every voter has reported, the most up-to-date log is eligible regardless, because no
+/// better log exists.
 pub(crate) fn choose(
     decision: &Decision,
     members: usize,
@@ -156,11 +164,12 @@ pub(crate) fn choose(
     wished.copied().or_else(|| able.find(|(.., it)| *it == longest).map(|(id, ..)| *id))
 }
 
-/// Chooses a leader as [`choose`] does, without relying on a member whose store may be an old backup.
+/// Chooses a leader as [`choose`] does, without relying on a member whose store may be an old
+/// backup.
 ///
-/// Unverified members count towards a quorum only if the others `timed_out`. The longest log leads then,
-/// whichever member is preferred. So a restored member cannot help a lagging member to win while a member
-/// with a longer log is reachable.
+/// Unverified members count towards a quorum only after the wait for the others has `timed_out`.
+/// The most up-to-date log then wins, whichever member is preferred. A restored member therefore
+/// cannot help a lagging member to win while a member with a longer log is reachable.
 pub(crate) fn choose_verified(
     decision: &Decision,
     members: usize,
@@ -191,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_must_answer_and_the_longest_log_of_the_newest_epoch_leads() {
+    fn a_quorum_must_report_and_the_most_up_to_date_log_wins() {
         let (long, newer) = ((1, report(3, 900, true)), (2, report(4, 100, true)));
         assert_eq!(chosen(3, &[long], &[]), None);
         assert_eq!(chosen(3, &[long, newer], &[]), Some(2));
@@ -201,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_wished_for_leads_if_a_majority_holds_no_more() {
+    fn a_preferred_member_wins_if_it_is_as_up_to_date_as_a_quorum() {
         let reports =
             [(1, report(3, 900, true)), (2, report(3, 800, true)), (3, report(3, 7, true))];
         assert_eq!(chosen(3, &reports, &[2]), Some(2), "the third holds no more");
@@ -210,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_may_have_lost_something_counts_only_where_all_answer() {
+    fn incomplete_members_can_elect_only_when_all_members_report() {
         let reports =
             [(1, report(3, 500, true)), (2, report(0, 0, false)), (3, report(3, 900, false))];
         assert_eq!(chosen(3, &reports[..2], &[]), None, "the third may hold more");
@@ -230,14 +239,14 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_another_round_and_one_without_a_log_count_for_nothing() {
+    fn reports_from_another_term_or_without_a_position_are_ignored() {
         let old = Report { round: ROUND - 1, ..report(3, 900, true) };
         let starting = Report { position: None, ..report(3, 900, true) };
         assert_eq!(chosen(3, &[(1, report(3, 5, true)), (2, old), (3, starting)], &[]), None);
     }
 
     #[test]
-    fn one_leader_a_round_and_none_of_a_round_that_is_over() {
+    fn a_term_has_one_leader_and_stale_results_are_ignored() {
         let mut decision = Decision::default();
         decision.apply(4, Step::Seek { wish: None });
         decision.apply(5, Step::Lead { round: 4, member: 2, process: 0 });
@@ -251,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn other_members_begin_another_round() {
+    fn a_membership_change_starts_a_new_term() {
         let mut decision = Decision::default();
         decision.apply(4, Step::Seek { wish: None });
         decision.apply(5, Step::Lead { round: 4, member: 2, process: 0 });

@@ -1,4 +1,5 @@
-//! The one task that votes and decides: it owns the raft crate's state and the file.
+//! The election task. It owns the Raft node and its storage, and on the Raft leader it chooses the
+//! leader of the replica group.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +20,8 @@ use super::letter::{Letter, Vote};
 use super::members::{Change, Members};
 use super::waiting::waiting_for;
 
-/// After so many ticks without a word a member counts as gone.
+/// A member is considered unreachable after this many ticks without a report. This is also the Raft
+/// election timeout.
 const SILENCE_TICKS: u32 = 10;
 /// How long an elected member may take to start as the leader without making progress, in ticks.
 const BEGIN_TICKS: u32 = 150;
@@ -27,68 +29,79 @@ const BEGIN_TICKS: u32 = 150;
 const UNVERIFIED_TICKS: u32 = 20;
 /// How long other members are preferred after a leader has lost its quorum, in ticks.
 const ISOLATED_TICKS: u32 = 300;
-/// Members that do not decide hear of the others once in so many ticks.
+/// The interval at which a member reports to all peers, in ticks. The Raft leader receives a report
+/// on every tick.
 const SELDOM_TICKS: u32 = 5;
-/// How often the same step is proposed again, in ticks.
+/// The minimum interval between two proposals of the same step, in ticks.
 const REPEAT_TICKS: u32 = 5;
-/// Leadership goes away from a disk that stands still once in so many ticks: perhaps nobody else can lead.
+/// The minimum interval between two elections caused by a stalled disk, in ticks. The limit exists
+/// because no other member may be eligible.
 const STUCK_TICKS: u32 = 300;
-/// How long another member leads at least before it hands over to the preferred one, in ticks.
+/// The minimum time that another member leads before leadership returns to the preferred member, in
+/// ticks.
 const RETURN_TICKS: u32 = 50;
-/// The same after a try that failed: each one costs producers a pause.
+/// The backoff after a failed transfer to the preferred member, in ticks. Each attempt briefly
+/// interrupts producers.
 const RETURN_AGAIN_TICKS: u32 = 300;
-/// The same after a leader's disk stood still: it may be the preferred one's, and seems well without load.
+/// How long transfers to the preferred member are suspended after a leader's disk stalled, in
+/// ticks. The stalled disk may be the preferred member's, and it can look healthy without load.
 const RETURN_AFTER_STUCK_TICKS: u32 = 6_000;
-/// So long a change of the members waits for a leader that all follow, in ticks: whoever wanted it has given up
-/// then, or asks again.
+/// How long a membership change waits for a stable leader before it is dropped, in ticks. By then
+/// the operator's command has timed out or retried.
 const CHANGE_TICKS: u32 = 50;
-/// The pause before a file that could not be written is tried again.
+/// The backoff before a failed write of the election file is retried.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// What was heard of another member last.
+/// The latest report from a peer, and whether the peer is still connected.
 #[derive(Clone, Copy, Debug)]
 struct Heard {
     report: Report,
     at: Monotonic,
     is_gone: bool,
-    /// Whether it ever said that it knows of no decision.
+    /// True if the peer has ever reported term 0, which means that it knew of no election.
     was_new: bool,
 }
 
 pub(super) struct Driver {
     election: Election,
     raft: RawNode<Ledger>,
-    /// The last round that was on before this process, as far as it knows: it leads none of those.
+    /// The latest term that an earlier process of this member may have led. This process declines
+    /// all terms up to and including it.
     before: u64,
-    /// Whether its disk was new at the start, and it has heard of no decision since.
+    /// True if the disk was empty at startup and no committed [`Decision`] has arrived since.
     is_new: bool,
-    /// Whether it votes all the same, because the others are new, too.
+    /// True once this member may vote. A new member may vote only if all other members are new as
+    /// well.
     may_vote: bool,
     heard: BTreeMap<u64, Heard>,
-    /// To each other member, with its address.
+    /// The address and the outbound queue of each peer.
     links: BTreeMap<u64, (String, UnboundedSender<Letter>)>,
-    /// Members that were added or moved by a change that this one has missed: its round, and their address.
-    /// One of them may decide by now, and tells this one nothing unless it is answered.
+    /// Members that were added or moved by a membership change that this member missed, with the
+    /// term of the change and their address. Such a member may be the Raft leader by now, and it
+    /// can only update this member if it receives responses.
     newcomers: BTreeMap<u64, (u64, String)>,
     rng: Rng,
     ticked: u32,
-    /// How long a tick lasts. Drawn anew for each vote, so that two members seldom stand at once.
+    /// The current tick length. It is randomized for each Raft election, so that two members rarely
+    /// campaign at the same time.
     tick: Duration,
     term: u64,
-    /// When this member stands for election although its time has not come: the one that decided is gone.
+    /// When to campaign ahead of the election timeout, because the connection to the Raft leader
+    /// was lost.
     hurry_at: Option<Monotonic>,
     proposed: Option<(Step, Monotonic)>,
-    /// When a leader was replaced last because its disk stood still.
+    /// When a leader was last replaced because its disk stalled.
     replaced_at: Option<Monotonic>,
-    /// What operators want of the members, as the one that decides, and since when: one after the other.
+    /// The pending membership changes and their arrival times. The Raft leader applies them one at
+    /// a time.
     changes: Vec<(Change, Monotonic)>,
-    /// Since when the last decision holds.
+    /// When the current [`Decision`] took effect.
     decided_at: Monotonic,
     /// When this member was last not the Raft leader.
     following_at: Monotonic,
     /// See [`Report::process`].
     process: u64,
-    /// The last round that this process saw without a leader, and so reported for.
+    /// The last term that this process saw without a leader, and therefore reported for.
     reported: u64,
     /// See [`Report::is_unverified`].
     is_unverified: bool,
@@ -148,7 +161,7 @@ impl Driver {
         Ok(driver)
     }
 
-    /// Writes to all other members from now on, and to nobody else.
+    /// Opens a link to every current peer and closes the links to former peers.
     fn link(&mut self) {
         let own = self.election.0.config.id;
         let members = self.raft.store().page.decision.members.clone();
@@ -180,7 +193,7 @@ impl Driver {
                     let page = &mut self.raft.mut_store().page;
                     // After a failed write or fsync, the page cache cannot be trusted either.
                     (page.is_closed, page.boot_id) = (clean, None);
-                    // Without it this member counts as one that was not closed in order.
+                    // If the write fails, the next startup treats this shutdown as unclean.
                     let _ = self.raft.mut_store().save().await;
                     let _ = done.send(());
                     return;
@@ -212,8 +225,9 @@ impl Driver {
         self.election.0.config.tick * count
     }
 
-    /// Whether this member may vote. One whose disk is new may have voted before it was: it waits for a
-    /// word of who decides, unless all members are new.
+    /// Returns true if this member may vote. A member with a new disk may have voted before the
+    /// disk was replaced, so it waits for a [`Decision`] from the Raft leader, unless all members
+    /// are new.
     fn may_vote(&mut self) -> bool {
         let new = self.heard.values().filter(|heard| heard.was_new).count();
         self.may_vote |= !self.is_new || new == self.links.len();
@@ -235,7 +249,8 @@ impl Driver {
         if self.raft.raft.state == StateRole::Leader {
             self.tick = self.election.0.config.tick;
             if !self.raft.raft.promotable() {
-                // It was removed: the others have heard of that by now, and decide without it.
+                // This member was removed. The others know that by now and elect a Raft leader
+                // without it.
                 self.raft.raft.become_follower(term, INVALID_ID);
             }
         }
@@ -275,7 +290,7 @@ impl Driver {
         self.election.state().waiting_for = waiting;
     }
 
-    /// Stands for election at once.
+    /// Campaigns immediately if there is no reachable Raft leader.
     fn hurry(&mut self) {
         let leader = self.raft.raft.leader_id;
         let is_gone = leader == INVALID_ID || self.heard.get(&leader).is_some_and(|it| it.is_gone);
@@ -285,7 +300,7 @@ impl Driver {
         self.stand();
     }
 
-    /// Lets the time until the next vote pass.
+    /// Ticks the Raft node until its election timeout expires.
     fn stand(&mut self) {
         let (term, state) = (self.raft.raft.term, self.raft.raft.state);
         for _ in 0..=SILENCE_TICKS {
@@ -325,7 +340,7 @@ impl Driver {
                     self.save().await;
                     self.election.state().led = round;
                 }
-                // Whoever asked may be gone.
+                // The caller may have stopped waiting.
                 let _ = done.send(is_chosen.then_some(round));
             }
             Event::Complete => {
@@ -338,19 +353,19 @@ impl Driver {
                 let refused = self.election.state().refusals.insert(by, cause.clone());
                 if refused.as_ref() != Some(&cause) {
                     tracing::warn!(by, cause, "another member does not know this one");
-                    // A leader that was removed leads no more.
+                    // Wake the waiters, so that a leader that was removed steps down.
                     self.election.0.decisions.raise_to(self.election.decisions() + 1);
                 }
             }
             Event::StartOver { done } => {
-                // Whoever asked may be gone.
+                // The caller may have stopped waiting.
                 let _ = done.send(self.start_over().await);
             }
             Event::Close { .. } => {}
         }
     }
 
-    /// Asks the one that decides.
+    /// Sends a request to the Raft leader, which may be this member.
     fn ask(&mut self, letter: Letter) {
         let own = self.election.0.config.id;
         match self.raft.raft.leader_id {
@@ -359,13 +374,14 @@ impl Driver {
         }
     }
 
-    /// Goes on alone, with what this member holds: an operator has given up the others.
+    /// Makes this member the only voter, with the log that it has. An operator has accepted the
+    /// loss of the other members.
     async fn start_over(&mut self) -> Result<(), String> {
         if self.is_new {
             return Err("this member's disk is new; choose one that holds messages".into());
         }
         let leader = self.raft.raft.leader_id;
-        // A majority can be running and still elect no leader, because too few members are complete.
+        // A quorum can be running and still elect no leader, because too few members are complete.
         let is_blocked = self.raft.store().page.decision.leader.is_none()
             && self.election.waiting_for().is_some();
         if leader != INVALID_ID && !is_blocked {
@@ -384,7 +400,7 @@ impl Driver {
         (self.may_vote, self.is_unverified) = (true, false);
         self.reported = self.raft.store().page.decision.round;
         self.has_decided();
-        // Nobody else has a vote.
+        // This member is the only voter, so it wins immediately.
         self.stand();
         Ok(())
     }
@@ -397,18 +413,21 @@ impl Driver {
                 let was_new = was_new || report.round == 0;
                 let heard = Heard { report, at: self.now(), is_gone: false, was_new };
                 self.heard.insert(from, heard);
-                // Letters get lost, and the raft crate would wait for the answer to a snapshot for ever.
+                // Messages can be lost, and the `raft` crate would wait forever for the response to
+                // a snapshot.
                 let progress = self.raft.raft.prs().get(from);
                 if progress.is_some_and(|it| it.state == ProgressState::Snapshot) {
                     self.raft.report_snapshot(from, SnapshotStatus::Finish);
                 }
                 if self.is_new && !self.may_vote {
-                    // It may have led this round before its disk was replaced, and leads none twice.
+                    // This member may have led this term before its disk was replaced, and must not
+                    // lead a term twice.
                     self.before = self.before.max(report.round);
                     let page = &mut self.raft.mut_store().page;
                     page.led = page.led.max(report.round);
                 }
-                // A member whose disk was replaced or restored needs entries that it had confirmed.
+                // A member whose disk was replaced or restored needs entries that it had already
+                // acknowledged.
                 let kept = if report.is_new { 0 } else { report.last_index.unwrap_or(u64::MAX) };
                 let progress = self.raft.raft.mut_prs().get_mut(from);
                 if let Some(progress) = progress.filter(|it| it.matched > kept) {
@@ -420,7 +439,7 @@ impl Driver {
                 self.propose(Step::Seek { wish: Some(member) });
             }
             Letter::Change(change) if self.raft.raft.state == StateRole::Leader => {
-                // The last word counts.
+                // The latest request for a member replaces earlier ones.
                 self.changes.retain(|(earlier, _)| earlier.id() != change.id());
                 self.changes.push((change, self.now()));
             }
@@ -437,13 +456,13 @@ impl Driver {
                 if message.msg_type == MessageType::MsgHeartbeat
                     && message.commit > log.last_index()
                 {
-                    // This member confirmed entries that it no longer has, so its disk is new or restored.
-                    // The entries that it does have may differ from the leader's.
+                    // This member acknowledged entries that it no longer has, so its disk is new or
+                    // restored. The entries that it does have may differ from the Raft leader's.
                     message.commit = log.committed;
                     self.raft.mut_store().page.is_complete &= !self.is_unverified;
                 }
                 if self.is_new && !self.may_vote && !self.heard.contains_key(&from) {
-                    // First it must hear which round it is.
+                    // A new member must first learn the current term from the sender's report.
                     return;
                 }
                 let asks_for_vote = [MessageType::MsgRequestVote, MessageType::MsgRequestPreVote]
@@ -451,7 +470,7 @@ impl Driver {
                 if asks_for_vote && !self.may_vote() {
                     return;
                 }
-                // What does not fit the state is an old one's.
+                // Raft rejects stale messages, which are safe to drop.
                 let _ = self.raft.step(message);
             }
         }
@@ -459,7 +478,7 @@ impl Driver {
 
     fn write(&self, to: u64, letter: Letter) {
         if let Some((_, link)) = self.links.get(&to) {
-            // A link ends with the election.
+            // The link task only exits when the election shuts down.
             let _ = link.send(letter);
         }
     }
@@ -470,7 +489,7 @@ impl Driver {
         }
     }
 
-    /// What this member says of itself now.
+    /// Builds this member's current report.
     fn report(&self) -> Report {
         let page = &self.raft.store().page;
         let candidate = self.election.state().candidate.clone();
@@ -502,14 +521,16 @@ impl Driver {
         }
     }
 
-    /// Tells the member that decides, or all of them.
+    /// Sends this member's report to the Raft leader, or to every peer if `all` is true or there is
+    /// no Raft leader.
     fn tell(&self, all: bool) {
         let (report, leader) = (self.report(), self.raft.raft.leader_id);
         let hears = |to: &&u64| all || leader == INVALID_ID || **to == leader;
         self.links.keys().filter(hears).for_each(|to| self.write(*to, Letter::Report(report)));
     }
 
-    /// Writes the file, however long that takes: nothing may be said before.
+    /// Persists the Raft state, retrying until the write succeeds. No message that depends on the
+    /// state may be sent before then.
     async fn save(&mut self) {
         while let Err(error) = self.raft.mut_store().save().await {
             let path = &self.election.0.config.path;
@@ -518,7 +539,7 @@ impl Driver {
         }
     }
 
-    /// Does what the raft crate asks for, in its order.
+    /// Processes the Raft node's `Ready` states in the order that the `raft` crate requires.
     async fn settle(&mut self) {
         let before = self.raft.store().page.decision.clone();
         while self.raft.has_ready() {
@@ -547,13 +568,14 @@ impl Driver {
         }
         let own = self.election.0.config.id;
         let page = &mut self.raft.mut_store().page;
-        // Whatever it holds from an earlier time: it counts once it has what the leader has.
+        // A member that starts to join is incomplete until it has caught up with the leader,
+        // whatever data it has from earlier.
         page.is_complete &= before.members.joins(own) || !page.decision.members.joins(own);
         let after = &self.raft.store().page.decision;
         if *after != before {
             tracing::info!(round = after.round, leader = after.leader, "the members have decided");
             self.decline_unless_reported();
-            // Obeyed first, then durable, then told.
+            // The order matters: apply the decision locally, persist it, and only then report it.
             self.obey();
             self.save().await;
             self.has_decided();
@@ -562,8 +584,8 @@ impl Driver {
         }
     }
 
-    /// Declines a round for which this member was elected on the report of another process. That process
-    /// may have had a longer log, and may already have written the round's epoch.
+    /// Declines a term for which this member was elected on the report of another process. That
+    /// process may have had a longer log, and may already have written the term's epoch.
     fn decline_unless_reported(&mut self) {
         let page = &mut self.raft.mut_store().page;
         let Decision { round, leader, process, .. } = page.decision;
@@ -580,14 +602,14 @@ impl Driver {
         }
     }
 
-    /// Lets the rest of the broker see the last decision.
+    /// Makes the latest decision visible to the rest of the broker.
     fn obey(&self) {
         let page = &self.raft.store().page;
         let mut state = self.election.state();
         (state.decision, state.led) = (page.decision.clone(), page.led);
     }
 
-    /// There is another decision.
+    /// Publishes a new decision, updates the links, and wakes the tasks that wait for a decision.
     fn has_decided(&mut self) {
         self.obey();
         self.link();
@@ -599,7 +621,8 @@ impl Driver {
         for entry in entries {
             self.raft.mut_store().apply(entry);
             let members = self.raft.store().page.decision.members.clone();
-            // Before the next entry: each change is decided by those that were members until then.
+            // Reconfigure Raft before the next entry, because each change is committed by the
+            // membership that preceded it.
             while let Some(change) =
                 members.next_change(&self.raft.raft.prs().conf().to_conf_state())
             {
@@ -611,8 +634,9 @@ impl Driver {
         }
     }
 
-    /// As the one that decides: looks for a leader when there is none, and names it once enough members
-    /// have said what they hold. Whether something was proposed.
+    /// Runs on the Raft leader. Starts a new term if the group has no working leader, and elects a
+    /// leader once enough members have reported their log positions. Returns true if it proposed a
+    /// step.
     fn decide(&mut self) -> bool {
         if self.raft.raft.state != StateRole::Leader {
             self.changes.clear();
@@ -625,7 +649,8 @@ impl Driver {
         let silence = self.ticks(SILENCE_TICKS);
         let is_there = |heard: &Heard| !heard.is_gone && now.since(heard.at) <= silence;
         let others = self.heard.iter().filter(|(_, heard)| is_there(heard));
-        // Itself first: where it leads, too, one failure less can happen.
+        // This member comes first, so it wins ties. With both leader roles on one member, there is
+        // one less member whose failure matters.
         let mut reports = vec![(own, self.report())];
         reports.extend(others.map(|(id, heard)| (*id, heard.report)));
         let step = match decision.leader {
@@ -638,7 +663,8 @@ impl Driver {
                     it.leads == Some(decision.round)
                         || (begins || it.is_recovering) && !declines(it)
                 };
-                // Nobody is served by a leader whose disk stands still, as long as others' disks do not.
+                // A leader with a stalled disk cannot serve clients, so it is replaced if another
+                // voter's disk is healthy.
                 let is_able = |it: &Report| it.is_complete && !it.is_stuck && it.position.is_some();
                 let has_other =
                     reports.iter().any(|(id, it)| decision.members.votes(*id) && is_able(it));
@@ -680,8 +706,8 @@ impl Driver {
                     > self.ticks(UNVERIFIED_TICKS);
                 let chosen =
                     choose_verified(&decision, members.voters(), &reports, (&preferred, timed_out));
-                // Who is wished for may be able to lead once all have said what they hold, and so may one with a
-                // better disk.
+                // Wait briefly for outstanding reports. They may make the transfer target, or a
+                // member with a healthy disk, eligible.
                 let waits = now.since(self.decided_at) <= silence
                     && reports
                         .iter()
@@ -698,7 +724,8 @@ impl Driver {
         step.is_some_and(|step| self.propose(step))
     }
 
-    /// Hands over to the preferred member once it has caught up. A leader that an operator wished for stays.
+    /// Returns a step that transfers leadership to the preferred member once it has caught up. A
+    /// leader that an operator chose is not replaced.
     fn back_to_preferred(&self, decision: &Decision, reports: &[(u64, Report)]) -> Option<Step> {
         let preferred = self.election.0.config.preferred?;
         let wish = Some(preferred);
@@ -717,16 +744,17 @@ impl Driver {
         (is_due && would_lead).then_some(Step::Seek { wish })
     }
 
-    /// The next change of the members that is due, if any. `decision` has a leader whose log a majority
-    /// holds.
+    /// Returns the next membership change to propose, if any. The caller guarantees that a quorum
+    /// has replicated everything written before the leader's term.
     fn next_members(&mut self, decision: &Decision, reports: &[(u64, Report)]) -> Option<Step> {
         if self.raft.store().page.applied < self.raft.raft.raft_log.last_index() {
-            // Another one may be on its way.
+            // An entry that is not yet applied may be another membership change.
             return None;
         }
         let members = &decision.members;
         let (now, wait_max) = (self.now(), self.ticks(CHANGE_TICKS));
-        // One that cannot be any more was refused by whoever was asked, or another one came before it.
+        // Drop changes that have expired or are no longer valid. An invalid change was either
+        // rejected by the member that received it or superseded by another change.
         self.changes.retain(|(change, at)| {
             now.since(*at) <= wait_max && matches!(members.with(change), Ok(Some(_)))
         });
@@ -743,7 +771,8 @@ impl Driver {
         Some(Step::Change { members, wish })
     }
 
-    /// Proposes a step, unless it was just proposed.
+    /// Proposes `step` unless the same step was proposed recently. Returns true if Raft accepted
+    /// the proposal.
     fn propose(&mut self, step: Step) -> bool {
         let (now, repeat) = (self.now(), self.ticks(REPEAT_TICKS));
         let is_under_way =
@@ -757,13 +786,14 @@ impl Driver {
     }
 }
 
-/// The raft crate's part, on the log of decisions.
+/// Creates the Raft node on top of `storage`.
 fn votes(config: &ElectionConfig, ledger: Ledger) -> io::Result<RawNode<Ledger>> {
     let ticks = SILENCE_TICKS as usize;
     let raft = Config {
         id: config.id,
         election_tick: ticks,
-        // The crate's own draw is no seed's: ticks differ instead.
+        // The `raft` crate's own randomization is not seeded, so the tick length is randomized
+        // instead.
         min_election_tick: ticks,
         max_election_tick: ticks + 1,
         heartbeat_tick: 1,

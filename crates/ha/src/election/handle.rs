@@ -1,4 +1,4 @@
-//! What the rest of the broker has of an election: a handle to ask and to tell it.
+//! The handle through which the broker queries and controls the election.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,86 +16,89 @@ use super::members::{Change, Peer, Standing};
 use crate::frame::Frame;
 use crate::handles::Handles;
 
-/// What an election is told.
+/// The configuration of one member's election.
 #[derive(Clone, Debug)]
 pub struct ElectionConfig {
-    /// The cluster; members of another one are not heard.
+    /// The cluster name. Peers from another cluster are rejected.
     pub cluster: String,
-    /// The broker name; members of another one are not heard.
+    /// The broker name. Peers with another broker name are rejected.
     pub name: String,
-    /// This member.
+    /// The id of this member.
     pub id: u64,
-    /// All of them, with the address where each listens for the others, until they decide otherwise.
+    /// The initial members and their peer addresses. They apply until the first membership change.
     pub members: BTreeMap<u64, String>,
-    /// Where this one listens.
+    /// The address on which this member accepts connections from its peers.
     pub listen: String,
-    /// The member that leads whenever its log allows it.
+    /// The member that should lead whenever its log is sufficiently up to date.
     pub preferred: Option<u64>,
-    /// A leader says ten times in the time in which its silence is noticed that it lives.
+    /// The heartbeat interval. The election timeout is ten ticks.
     pub tick: Duration,
-    /// Whether an acknowledged message is on the disk of each member that counts: without it a loss of
-    /// power may take some.
+    /// True if each replica fsyncs a message before acknowledging it. Otherwise a power loss can
+    /// lose acknowledged messages.
     pub is_synced: bool,
-    /// The file of votes and decisions.
+    /// The path of the file that stores the Raft state and the election results.
     pub path: String,
 }
 
-/// The running election. Clones are the same one.
+/// A handle to the running election. Clones share the same election.
 #[derive(Clone)]
 pub struct Election(pub(super) Arc<Shared>);
 
-/// What another member is known to be.
+/// This member's view of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Its number in `dLegerPeers`, counted from 1.
+    /// The peer's number in `dLegerPeers`, counted from 1.
     pub id: u64,
-    /// Where it listens for the others.
+    /// The address on which the peer accepts connections from other members.
     pub address: String,
-    /// For how long nothing was heard of it, in ms; `None`: not since this one was started.
+    /// The time since the peer's last report, in milliseconds, or `None` if it has not reported
+    /// since this member started.
     pub silent_ms: Option<u64>,
-    /// What it is to the others; `None` from a broker that does not say.
+    /// The peer's role in the replica group, or `None` if the responding broker does not report it.
     #[serde(default)]
     pub standing: Option<Standing>,
 }
 
-/// The broker of this member, while it runs.
+/// The interface through which the election observes this member's running broker.
 pub(crate) trait Candidate: Send + Sync {
-    /// What it holds.
+    /// Returns the position of the broker's log.
     fn position(&self) -> LogPosition;
-    /// The round in which it takes messages.
+    /// Returns the term in which the broker accepts messages as the leader, if any.
     fn leads(&self) -> Option<u64>;
-    /// Whether a majority holds all that was written before that round.
+    /// Returns true if the broker leads and a quorum has replicated everything written before its
+    /// term.
     fn is_settled(&self) -> bool;
-    /// Whether its disk has stood still for a while, with messages that wait for it.
+    /// Returns true if the broker's disk has stalled for a while with writes pending.
     fn is_stuck(&self) -> bool;
-    /// Whether it leads, and has not heard a majority for a while.
+    /// Returns true if the broker leads and has had no contact with a quorum for a while.
     fn is_alone(&self) -> bool;
-    /// Serves a connection of another member that is not about the election.
+    /// Serves a peer connection that carries replication traffic instead of election messages.
     fn meet(&self, first: Frame, stream: Stream) -> Boxed<'static, ()>;
 }
 
-/// What the task that decides is told.
+/// An input to the election task.
 pub(super) enum Event {
-    /// Another member has written.
+    /// A message arrived from a peer.
     Letter { from: u64, letter: Letter },
-    /// There is no connection to it.
+    /// The connection to a peer failed or closed.
     Gone { member: u64 },
-    /// It says that this one is no member, and why.
+    /// A peer rejected this member, for the given reason.
     Refused { by: u64, cause: String },
-    /// The broker is another one, or there is none.
+    /// The local broker started, stopped or changed its state.
     Changed,
-    /// The broker begins to lead.
+    /// The local broker wants to start leading the term for which it was elected.
     Begin { done: oneshot::Sender<Option<u64>> },
-    /// The broker holds all that was acknowledged.
+    /// The local broker has caught up and has every acknowledged message.
     Complete,
-    /// An operator wants this member to lead.
+    /// An operator requested a leadership transfer to this member.
     Wish(u64),
-    /// An operator wants other members.
+    /// An operator requested a membership change.
     Change(Change),
-    /// An operator gives a majority up: this member goes on with what it holds.
+    /// An operator accepted the loss of the quorum, so this member continues with the log that it
+    /// has.
     StartOver { done: oneshot::Sender<Result<(), String>> },
-    /// The end.
+    /// The election is shutting down.
     Close { clean: bool, done: oneshot::Sender<()> },
 }
 
@@ -103,7 +106,7 @@ pub(super) struct Shared {
     pub(super) handles: Handles,
     pub(super) config: ElectionConfig,
     pub(super) state: Mutex<State>,
-    /// Rises with every decision.
+    /// Counts the decisions, and wakes waiters on each one.
     pub(super) decisions: Watermark,
     pub(super) events: mpsc::UnboundedSender<Event>,
     pub(super) ended: Stop,
@@ -113,14 +116,14 @@ pub(super) struct Shared {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) decision: Decision,
-    /// The last round in which this member began to lead.
+    /// The last term that this member started to lead.
     pub(super) led: u64,
     pub(super) candidate: Option<Arc<dyn Candidate>>,
-    /// For how long the others were not heard, in ms.
+    /// The time since each peer's last report, in milliseconds.
     pub(super) silent_ms: BTreeMap<u64, u64>,
-    /// Why others take this one for no member.
+    /// The reason that each peer gave for rejecting this member.
     pub(super) refusals: BTreeMap<u64, String>,
-    /// Why a broker was refused last.
+    /// The reason for which this member last rejected a peer.
     pub(super) refused: String,
     /// The members that prevent an election, as a sentence for the status.
     pub(super) waiting_for: Option<String>,
@@ -129,10 +132,11 @@ pub(super) struct State {
 }
 
 impl Election {
-    /// Ends it. `clean`: the store was closed in order, and holds all that this member confirmed.
+    /// Stops the election. Pass `clean` if the store shut down gracefully and contains every
+    /// message that this member acknowledged.
     pub async fn shutdown(&self, clean: bool) {
         let (done, saved) = oneshot::channel();
-        // A driver that has ended has nothing to save.
+        // If the election task has already exited, there is nothing to save.
         if self.0.events.send(Event::Close { clean, done }).is_ok() {
             let _ = saved.await;
         }
@@ -143,34 +147,34 @@ impl Election {
         }
     }
 
-    /// Whether this member is to lead a round in which it has not led yet. Its broker must start again
-    /// then, in that role.
+    /// Returns true if this member is elected for a term that it has not started to lead. Its
+    /// broker must then restart as the leader.
     pub fn is_chosen(&self) -> bool {
         let state = self.state();
         state.decision.leader == Some(self.0.config.id) && state.decision.round > state.led
     }
 
-    /// This member's number.
+    /// Returns the id of this member.
     pub fn id(&self) -> u64 {
         self.0.config.id
     }
 
-    /// How many members are a majority.
+    /// Returns the quorum size.
     pub fn majority(&self) -> usize {
         self.state().decision.members.voters() / 2 + 1
     }
 
-    /// Whether the copy of `id` counts.
+    /// Returns true if member `id` is a voter.
     pub fn votes(&self, id: u64) -> bool {
         self.state().decision.members.votes(id)
     }
 
-    /// Whether `id` belongs to this broker name.
+    /// Returns true if `id` is a member of the replica group, in any role.
     pub fn knows(&self, id: u64) -> bool {
         self.state().decision.members.all.contains_key(&id)
     }
 
-    /// The other members, and whether they are heard.
+    /// Returns the other members and the time since each one last reported.
     pub fn members(&self) -> Vec<Member> {
         let state = self.state();
         let others = state.decision.members.all.iter().filter(|(id, _)| **id != self.id());
@@ -183,14 +187,14 @@ impl Election {
         others.map(member).collect()
     }
 
-    /// Why this one takes no part although it runs, if so: the others do not know it.
+    /// Returns the reason why the peers reject this member, if too few accept it to form a quorum.
     pub fn refusal(&self) -> Option<String> {
         let state = self.state();
         let is_refused = state.decision.members.is_outvoted(state.refusals.len());
         state.refusals.values().next().filter(|_| is_refused).cloned()
     }
 
-    /// Names the members that prevent an election, if too few can vote.
+    /// Returns a sentence that names the members an election is waiting for, if too few can vote.
     pub(crate) fn waiting_for(&self) -> Option<String> {
         self.state().waiting_for.clone()
     }
@@ -200,23 +204,24 @@ impl Election {
         self.state().recovery = recovery;
     }
 
-    /// Takes a member in or out, if the others agree on who leads within some seconds.
+    /// Requests a membership change. The change takes effect only if the group has a stable leader
+    /// within a few seconds.
     ///
     /// # Errors
-    /// It cannot be, in words for an operator.
+    /// Returns a message for the operator if the change is invalid.
     pub fn change(&self, change: Change) -> Result<(), String> {
         self.state().decision.members.with(&change)?;
-        // Also when it is so already: an earlier wish for the contrary may be on its way. An election that
-        // has ended changes nothing.
+        // Send the request even if it changes nothing, because it may have to cancel a pending
+        // request for the opposite. After shutdown the request is dropped.
         let _ = self.0.events.send(Event::Change(change));
         Ok(())
     }
 
-    /// Gives up a majority that is lost for good: this member goes on with what it holds, and the others
-    /// copy that if they come back.
+    /// Accepts the permanent loss of the quorum. This member continues with the log that it has,
+    /// and the other members replicate that log if they return.
     ///
     /// # Errors
-    /// A majority is there, or this member holds nothing, in words for an operator.
+    /// Returns a message for the operator if a quorum is available or this member's disk is new.
     pub async fn start_over(&self) -> Result<(), String> {
         let (done, noted) = oneshot::channel();
         let ends = |_| "the broker ends".to_owned();
@@ -224,33 +229,36 @@ impl Election {
         noted.await.map_err(|_| ends(()))?
     }
 
-    /// Asks that `member` leads, which happens if its log allows it.
+    /// Requests a leadership transfer to `member`. The transfer succeeds only if the member's log
+    /// is sufficiently up to date.
     pub fn wish(&self, member: u64) {
-        // An election that has ended fulfils none.
+        // After shutdown the request is dropped.
         let _ = self.0.events.send(Event::Wish(member));
     }
 
-    /// Notes that this member leads the round for which it was chosen, and gives the round; `None` when
-    /// another one has begun meanwhile. It leads no round twice: what it appended and lost in between
-    /// would have one name with what it appends next.
+    /// Records that this member starts to lead the term for which it was elected, and returns the
+    /// term. Returns `None` if a later term has started.
+    ///
+    /// A member never leads a term twice. Otherwise records that it appended and then lost would
+    /// share an epoch with the records that it appends next.
     pub(crate) async fn begin_to_lead(&self) -> Option<u64> {
         let (done, noted) = oneshot::channel();
         self.0.events.send(Event::Begin { done }).ok()?;
         noted.await.ok().flatten()
     }
 
-    /// Notes that this member holds all that was acknowledged until now.
+    /// Records that this member has every message acknowledged so far.
     pub(crate) fn is_complete(&self) {
         let _ = self.0.events.send(Event::Complete);
     }
 
-    /// The broker takes part from now on, or no more.
+    /// Registers the running broker with the election, or unregisters it if `candidate` is `None`.
     pub(crate) fn set_candidate(&self, candidate: Option<Arc<dyn Candidate>>) {
         self.state().candidate = candidate;
         let _ = self.0.events.send(Event::Changed);
     }
 
-    /// The round that this member obeys, and who leads in it: its number and address.
+    /// Returns the current term, and the id and address of its leader if one is elected.
     pub(crate) fn leader(&self) -> (u64, Option<(u64, String)>) {
         let state = self.state();
         let Decision { round, leader, members, .. } = &state.decision;
@@ -258,18 +266,18 @@ impl Election {
         (*round, leader.and_then(address))
     }
 
-    /// The count of decisions until now; see [`Election::decided`].
+    /// Returns the number of decisions so far; see [`Election::wait_for_decision`].
     pub(crate) fn decisions(&self) -> u64 {
         self.0.decisions.reached()
     }
 
-    /// Returns when there is a decision behind the first `count`.
+    /// Waits until there have been more than `count` decisions.
     pub(crate) async fn decided(&self, count: u64) {
         let _ = self.0.decisions.wait(count + 1).await;
     }
 
-    /// Returns when another member leads than does now. Where none does at the moment, the next one may well
-    /// be the same again.
+    /// Waits until a different member becomes the leader. If there is no leader now, the next
+    /// elected leader is the baseline, because the previous leader may be re-elected.
     pub async fn is_replaced(&self) {
         let mut first = None;
         loop {
@@ -283,7 +291,7 @@ impl Election {
         }
     }
 
-    /// Returns when this member obeys a later round.
+    /// Waits until this member has moved to a term after `term`.
     pub(crate) async fn is_over(&self, round: u64) {
         loop {
             let count = self.decisions();

@@ -1,6 +1,7 @@
-//! The log of decisions, and what a member must remember of its votes: one small file, replaced whole.
+//! Raft storage: the log, the current Raft term and the vote, in one small file that is replaced
+//! atomically.
 //!
-//! *Invariant:* no vote and no confirmation leaves before the file holds it.
+//! *Invariant:* a vote or an acknowledgement is sent only after the file contains it.
 
 use std::io;
 
@@ -13,54 +14,56 @@ use serde::{Deserialize, Serialize};
 use super::decision::{Decision, Step};
 use super::members::{Members, Standing};
 
-/// So many entries are kept for members that lag behind; those who lack more get the decision alone.
+/// The number of applied entries retained for lagging members. A member that lags further receives
+/// a snapshot.
 const ENTRIES_KEPT: usize = 64;
 
-/// By how much the log of decisions jumps ahead when a member starts it again without the others: what they
-/// decide meanwhile, if they live after all, gives way to it.
+/// The amount by which the Raft term and index jump when a member forces a new group without the
+/// others. If the others are in fact alive, anything they commit in the meantime is superseded.
 const AHEAD: u64 = 1 << 20;
 
-/// An entry, whose index is its place in the file.
+/// A Raft entry as it is stored and sent. Its index follows from its position in the list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Note {
-    /// The term of the vote in which it was written.
+    /// The Raft term in which the entry was proposed.
     pub(crate) term: u64,
-    /// `None`: somebody won a vote.
+    /// The command, or `None` for the empty entry that a new Raft leader appends.
     pub(crate) step: Option<Step>,
 }
 
-/// The content of the file.
+/// The contents of the election file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Page {
-    /// The latest vote that was heard of, and for whom this member voted then.
+    /// The current Raft term. `vote` is the member that this member voted for in it.
     pub(crate) term: u64,
     pub(crate) vote: u64,
-    /// The last entry that is decided.
+    /// The Raft commit index.
     pub(crate) commit: u64,
-    /// The entries behind `from`, and that one's term.
+    /// The entries after index `from`. `from_term` is the Raft term of the entry at `from`.
     pub(crate) entries: Vec<Note>,
     pub(crate) from: u64,
     pub(crate) from_term: u64,
-    /// What is decided by the entries up to `applied`.
+    /// The result of applying all entries up to index `applied`.
     pub(crate) decision: Decision,
     pub(crate) applied: u64,
-    /// The last round in which this member began to lead.
+    /// The last term that this member started to lead.
     pub(crate) led: u64,
     /// See [`Report::is_complete`](super::decision::Report::is_complete).
     pub(crate) is_complete: bool,
-    /// Whether the store was closed in order.
+    /// True if the store shut down gracefully.
     pub(crate) is_closed: bool,
-    /// The boot of the machine whose page cache contains all that this member confirmed, if there is one.
+    /// The id of the machine boot whose page cache contains every message that this member
+    /// acknowledged, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) boot_id: Option<String>,
-    /// Whether it began on an empty disk and may not vote before it has heard of a decision. A file alone
-    /// says nothing: a start that fails writes one, too.
+    /// True if the member started on an empty disk and must not vote until it receives a decision.
+    /// The existence of the file does not show this, because a failed startup also writes the file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_new: bool,
 }
 
-/// The log of decisions, as the raft crate asks for it.
+/// The `raft` crate's [`Storage`], backed by the election file.
 #[derive(Clone)]
 pub(crate) struct Ledger {
     disk: Disk,
@@ -70,8 +73,8 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// What the file says, and whether this member is new. The members are those that were `configured` until
-    /// they decide otherwise.
+    /// Loads the file, and returns the storage and whether this member is new. The `configured`
+    /// membership applies until the first membership change.
     pub(crate) async fn open(
         disk: Disk,
         path: String,
@@ -92,7 +95,7 @@ impl Ledger {
         Ok((Self { disk, path, page, saved }, is_new))
     }
 
-    /// Replaces the file, if it says something else; durable when it returns.
+    /// Replaces the file if the state has changed. The state is durable on return.
     pub(crate) async fn save(&mut self) -> io::Result<()> {
         if self.page != self.saved {
             let text = serde_json::to_vec(&self.page)?;
@@ -111,14 +114,14 @@ impl Ledger {
         self.page.from + self.page.entries.len() as u64
     }
 
-    /// Takes entries over, in place of those with the same index and all behind them.
+    /// Appends `entries`, first truncating any existing entries from the same index onward.
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         self.page.entries.truncate((first.index - self.page.from - 1) as usize);
         self.page.entries.extend(entries.iter().map(note));
     }
 
-    /// Notes that an entry is decided.
+    /// Applies a committed entry, and compacts the log if it has grown too long.
     pub(crate) fn apply(&mut self, entry: &Entry) {
         if entry.index <= self.page.applied {
             return;
@@ -137,7 +140,7 @@ impl Ledger {
         }
     }
 
-    /// Takes over what another member has decided.
+    /// Replaces the log and the decision with a snapshot from the Raft leader.
     pub(crate) fn take_over(&mut self, snapshot: &Snapshot) {
         let about = snapshot.get_metadata();
         let Ok(mut decision) = serde_json::from_slice::<Decision>(&snapshot.data) else { return };
@@ -155,8 +158,8 @@ impl Ledger {
         self.page.commit = self.page.commit.max(vote.commit);
     }
 
-    /// Goes on with `own` alone, because a majority is lost for good: what this member holds is what there is.
-    /// The others may come back and copy it.
+    /// Makes `own` the only voter after the permanent loss of the quorum. This member's log becomes
+    /// authoritative, and the other members can rejoin and replicate it.
     pub(crate) fn start_over(&mut self, own: u64) {
         let at = self.last() + AHEAD;
         let page = &mut self.page;
@@ -176,12 +179,12 @@ impl Ledger {
     }
 }
 
-/// What an entry of the raft crate says.
+/// Converts an entry of the `raft` crate to its stored form.
 pub(crate) fn note(entry: &Entry) -> Note {
     Note { term: entry.term, step: serde_json::from_slice(&entry.data).ok() }
 }
 
-/// The entry at `index`, as the raft crate has it.
+/// Converts a stored entry to the `raft` crate's entry at `index`.
 pub(crate) fn entry(index: u64, note: &Note) -> Entry {
     let data =
         note.step.as_ref().and_then(|step| serde_json::to_vec(step).ok()).unwrap_or_default();
@@ -202,7 +205,7 @@ impl Storage for Ledger {
         _size_max: impl Into<Option<u64>>,
         _context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        // All that there can be is a few kilobytes.
+        // The size limit is ignored because the whole log is only a few kilobytes.
         if low <= self.page.from {
             return Err(Error::Store(StorageError::Compacted));
         }
@@ -256,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_stays_small_and_holds_what_lagging_members_need() {
+    fn compaction_bounds_the_log_and_lagging_members_get_a_snapshot() {
         let world = sim::World::new(1);
         let disk = world.runtime(&world.node("broker")).disk;
         world.block_on(async {
@@ -284,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_another_vote_replaces_are_gone_with_all_behind_them() {
+    fn a_conflicting_entry_truncates_the_rest_of_the_log() {
         let world = sim::World::new(1);
         let disk = world.runtime(&world.node("broker")).disk;
         world.block_on(async {
@@ -300,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_starts_over_is_ahead_of_all_others_and_counts_alone() {
+    fn accepting_loss_jumps_ahead_and_leaves_a_single_voter() {
         let world = sim::World::new(1);
         let disk = world.runtime(&world.node("broker")).disk;
         world.block_on(async {

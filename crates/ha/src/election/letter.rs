@@ -1,6 +1,7 @@
-//! What members write to each other about who leads.
+//! The election messages that members exchange.
 //!
-//! Messages of the raft crate go as JSON of our own: some hundred bytes, ten times a second.
+//! Raft messages use a JSON encoding defined here. The traffic is a few hundred bytes, ten times a
+//! second.
 
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use serde::{Deserialize, Serialize};
@@ -9,41 +10,43 @@ use super::decision::{Decision, Report};
 use super::ledger::{Note, entry, note};
 use super::members::{Change, Members};
 
-/// One of them.
+/// An election message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Letter {
-    /// The first one of a connection: who writes.
+    /// The first message on a connection, which identifies the sender.
     From {
         cluster: String,
         name: String,
         id: u64,
-        /// Who there is, as the writer knows.
+        /// The member ids known to the sender.
         members: Vec<u64>,
-        /// The round that began when that changed last; 0: it was configured so.
+        /// The term that started with the last membership change, or 0 if the membership is still
+        /// the configured one.
         #[serde(default)]
         since: u64,
-        /// Where the writer listens; empty from one that does not say.
+        /// The sender's peer address. It is empty if the sender does not report it.
         #[serde(default)]
         address: String,
-        /// Whether an operator gave the members that address.
+        /// True if an operator set that address through a membership change.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_given: bool,
-        /// True if the writer expects keepalives. Older versions close the link when they receive one.
+        /// True if the sender expects keepalives. Older versions close the link when they receive
+        /// one.
         #[serde(default)]
         wants_keepalive: bool,
     },
-    /// What the writer holds and obeys.
+    /// The sender's term, log position and health.
     Report(Report),
-    /// To the one that decides: an operator wants this member to lead.
+    /// Asks the Raft leader to transfer leadership to this member.
     Wish(u64),
-    /// To the one that decides: an operator wants other members.
+    /// Asks the Raft leader to change the membership.
     Change(Change),
-    /// The raft crate's.
+    /// A message of the Raft protocol.
     Vote(Vote),
 }
 
-/// A message of the raft crate, without what is not used here.
+/// The serialized form of a `raft` crate message, without the unused fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Vote {
@@ -58,11 +61,11 @@ pub(crate) struct Vote {
     reject_hint: u64,
     request_snapshot: u64,
     priority: i64,
-    /// Index, term and content.
+    /// A snapshot: its index, its Raft term and its contents.
     decided: Option<(u64, u64, Decision)>,
 }
 
-/// All kinds that members send each other.
+/// The Raft message types that members exchange.
 const KINDS: [MessageType; 11] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -99,7 +102,8 @@ impl Vote {
         }
     }
 
-    /// The message, as `to` takes it, who knows these `members`; `None` for a kind that no member sends.
+    /// Converts this message to the `raft` crate's form. `members` is the membership known to the
+    /// receiver `to`. Returns `None` for an unexpected message type.
     pub(crate) fn message(&self, from: u64, to: u64, members: &Members) -> Option<Message> {
         let kind = KINDS.into_iter().find(|kind| *kind as i32 == self.kind)?;
         let first = self.index + 1;
@@ -140,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_arrives_as_it_was_sent() {
+    fn a_raft_message_survives_a_round_trip() {
         let lead = Note { term: 3, step: Some(Step::Lead { round: 8, member: 2, process: 0 }) };
         let won = Note { term: 3, step: None };
         let mut sent = Message {

@@ -1,7 +1,8 @@
-//! The connections between members: each one writes to every other one, and reads what they write.
+//! The election connections. Each member opens one outbound link to every peer, and reads from the
+//! links that its peers open.
 //!
-//! Writes to a half-open connection succeed until TCP gives up, which takes about 15 minutes. So the reader
-//! returns keepalives, and the writer reconnects when they stop.
+//! Writes to a half-open connection succeed until TCP gives up, which takes about 15 minutes. The
+//! reader therefore sends keepalives, and the writer reconnects when they stop.
 
 use std::io;
 use std::time::Duration;
@@ -15,11 +16,11 @@ use super::handle::{Election, Event};
 use super::letter::Letter;
 use crate::frame::{self, Frame, Refused};
 
-/// For a connection to another member, and for each letter.
+/// The timeout for connecting to a peer, and for transferring one message.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The pause before a member that cannot be reached is tried again.
+/// The backoff before reconnecting to an unreachable peer.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The same for one that does not know this one.
+/// The backoff before reconnecting to a peer that rejected this member.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
 /// The minimum interval between two keepalives on a link, in ticks.
 const KEEPALIVE_TICKS: u32 = 3;
@@ -40,8 +41,9 @@ enum LinkEnd {
 }
 
 impl Election {
-    /// Writes letters to one member for as long as it is one there. Those that cannot be delivered at once
-    /// are worth nothing later.
+    /// Sends queued messages to a peer, reconnecting as needed, until the peer leaves the group.
+    /// Messages that cannot be delivered immediately are dropped, because they would be stale
+    /// later.
     pub(super) async fn keep_writing(
         self,
         (to, address): (u64, String),
@@ -79,7 +81,7 @@ impl Election {
         let patience = self.0.config.tick * RECONNECT_TICKS;
         let mut deadline = handles.clock.monotonic() + patience;
         loop {
-            // First, and again whenever the members have changed.
+            // Send the handshake first, and again after every membership change.
             let since = self.state().decision.members.since;
             let introduction =
                 (introduced.replace(since) != Some(since)).then(|| self.introduction());
@@ -111,7 +113,7 @@ impl Election {
         }
     }
 
-    /// Who this member is.
+    /// Builds the handshake that identifies this member.
     fn introduction(&self) -> Letter {
         let (config, members) = (&self.0.config, self.state().decision.members.clone());
         Letter::From {
@@ -126,7 +128,8 @@ impl Election {
         }
     }
 
-    /// Takes connections of other members: letters for the election, and the rest for the broker.
+    /// Accepts peer connections. Election messages go to the election task, and all other traffic
+    /// goes to the broker.
     pub(super) async fn keep_listening(self, listener: Listener) {
         loop {
             match listener.accept().await {
@@ -158,7 +161,7 @@ impl Election {
         if let (Ok(id), Ok(letter @ Letter::From { is_given: true, .. })) =
             (self.sender(&text), serde_json::from_slice(&text))
         {
-            // An election that has ended needs no address.
+            // After shutdown the address is no longer needed.
             let _ = self.0.events.send(Event::Letter { from: id, letter });
         }
         let wants_keepalive =
@@ -166,7 +169,8 @@ impl Election {
         let (clock, tick) = (&self.0.handles.clock, self.0.config.tick);
         let mut keepalive_at = clock.monotonic();
         let refused = loop {
-            // Again before each letter: it may have been removed meanwhile.
+            // Validate the handshake before each message, because the peer may have been removed
+            // since.
             let id = match self.sender(&text) {
                 Ok(id) => id,
                 Err(cause) => break cause,
@@ -187,16 +191,18 @@ impl Election {
                 return;
             }
         };
-        // Once, and not each time it comes again.
+        // Log each reason once, not on every reconnect.
         if std::mem::replace(&mut self.state().refused, refused.clone()) != refused {
             tracing::warn!(%from, cause = refused, "a broker that is no member here was refused");
         }
         let refused = Frame::Refused(Refused { cause: refused, cut: None, begin_at: None });
-        // It may be gone by now, and asks again if not.
+        // The write is best effort. A peer that misses the rejection reconnects and receives it
+        // again.
         let _ = self.0.handles.clock.timeout(WAIT_MAX, frame::write(&mut stream, &refused)).await;
     }
 
-    /// The member that the first letter of a connection names.
+    /// Validates a connection's handshake. Returns the sender's id, or the reason for rejecting the
+    /// sender.
     fn sender(&self, text: &[u8]) -> Result<u64, String> {
         let config = &self.0.config;
         let Ok(Letter::From { cluster, name, id, members, since, address, .. }) =
@@ -218,7 +224,8 @@ impl Election {
                  the same, or take a new one in with `hotfire group add`"
             ));
         }
-        // Who knows of later changes than this one may be somebody of whom it has not heard yet.
+        // A sender with a newer membership may have been added by a change that this member has
+        // missed.
         let Some(peer) = ours.all.get(&id) else {
             return if since > ours.since {
                 Ok(id)

@@ -1,72 +1,74 @@
-//! Who belongs to a broker name whose members elect their leader, and what an operator changes in that.
+//! The membership of a replica group, and the changes that an operator can make to it.
 //!
-//! *Invariant:* members change one at a time, and only once the leader of the round knows that a majority
-//! holds all that was written before it: any majority of the next members has one of those then.
+//! *Invariant:* the membership changes by one member at a time, and only after a quorum has
+//! replicated everything written before the leader's term. Any quorum of the new membership then
+//! overlaps that quorum.
 
 use std::collections::BTreeMap;
 
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 use serde::{Deserialize, Serialize};
 
-/// So many members that count must be left: with fewer nothing would be left when one of them dies.
+/// The minimum number of voters after a removal. A smaller group cannot tolerate a failure.
 const MEMBERS_MIN: usize = 3;
 
-/// What a broker is among those of its name.
+/// A member's role in its replica group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Standing {
-    /// Its copy counts; it elects, and may be elected.
+    /// A voter. It counts towards the quorum, votes, and can be elected.
     Member,
-    /// It copies the log, and is a member once it holds all that was acknowledged.
+    /// A member that replicates the log and becomes a voter once it has every acknowledged message.
     Joining,
-    /// It copies the log and never counts.
+    /// A member that replicates the log and never votes.
     Learner,
 }
 
-/// What the members know of one of them.
+/// One member's entry in the membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Peer {
-    /// Where it listens for the others.
+    /// The address on which the member accepts connections from its peers.
     pub(crate) address: String,
     pub(crate) standing: Standing,
-    /// Whether an operator gave the address: a process that names another one is the old machine of a
-    /// member that was replaced.
+    /// True if an operator set the address. A process that claims this id with another address is
+    /// then the old machine of a replaced member.
     #[serde(default)]
     pub(crate) is_given: bool,
 }
 
-/// All of them.
+/// The membership of a replica group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Members {
-    /// The round that began with the last change; 0: they are as they were configured.
+    /// The term that started with the last membership change, or 0 if the membership is still the
+    /// configured one.
     pub(crate) since: u64,
     pub(crate) all: BTreeMap<u64, Peer>,
 }
 
-/// What an operator wants.
+/// A membership change that an operator requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Change {
-    /// Takes one in, or says where one is from now on.
+    /// Adds a member, or changes the address of an existing member.
     Add {
-        /// Its number, counted from 1.
+        /// The member's id, counted from 1.
         id: u64,
-        /// Where it listens for the others.
+        /// The address on which the member accepts connections from its peers.
         address: String,
-        /// Whether it shall never count.
+        /// True to add a learner, which never becomes a voter.
         learner: bool,
     },
-    /// Takes one out.
+    /// Removes a member.
     Remove {
-        /// Its number.
+        /// The member's id.
         id: u64,
     },
 }
 
 impl Change {
-    /// Whom it is about.
+    /// Returns the id of the member that the change affects.
     pub(crate) fn id(&self) -> u64 {
         match self {
             Change::Add { id, .. } | Change::Remove { id } => *id,
@@ -75,7 +77,7 @@ impl Change {
 }
 
 impl Members {
-    /// Those of `dLegerPeers`.
+    /// Creates the initial membership from `dLegerPeers`.
     pub(crate) fn configured(addresses: &BTreeMap<u64, String>) -> Self {
         let peer = |address: &String| Peer {
             address: address.clone(),
@@ -85,34 +87,35 @@ impl Members {
         Self { since: 0, all: addresses.iter().map(|(id, at)| (*id, peer(at))).collect() }
     }
 
-    /// Whether the copy of `id` counts.
+    /// Returns true if member `id` is a voter.
     pub(crate) fn votes(&self, id: u64) -> bool {
         self.all.get(&id).is_some_and(|peer| peer.standing == Standing::Member)
     }
 
-    /// How many copies count.
+    /// Returns the number of voters.
     pub(crate) fn voters(&self) -> usize {
         self.all.keys().filter(|id| self.votes(**id)).count()
     }
 
-    /// Whether those that do not refuse this one are too few to elect it.
+    /// Returns true if no quorum is left for this member after `refusals` peers have rejected it.
     pub(crate) fn is_outvoted(&self, refusals: usize) -> bool {
         self.voters().saturating_sub(refusals) < self.voters() / 2 + 1
     }
 
-    /// Whether the copy of `id` does not count yet.
+    /// Returns true if member `id` is still catching up to become a voter.
     pub(crate) fn joins(&self, id: u64) -> bool {
         self.all.get(&id).is_some_and(|peer| peer.standing == Standing::Joining)
     }
 
-    /// The same as the raft crate has it.
+    /// Converts the membership to the `raft` crate's configuration.
     pub(crate) fn conf(&self) -> ConfState {
         let (voters, learners): (Vec<u64>, Vec<u64>) =
             self.all.keys().partition(|id| self.votes(**id));
         (voters, learners).into()
     }
 
-    /// What it takes to come from `now` to these: one step of possibly several, if any is left.
+    /// Returns the next single change that moves the Raft configuration `now` towards this
+    /// membership, or `None` if they already match.
     pub(crate) fn next_change(&self, now: &ConfState) -> Option<ConfChange> {
         let wanted = self.conf();
         let lacks = |ids: &[u64], known: &[u64]| ids.iter().find(|id| !known.contains(id)).copied();
@@ -132,10 +135,10 @@ impl Members {
         Some(change)
     }
 
-    /// The members after a change; `None` when it changes nothing.
+    /// Returns the membership after `change`, or `None` if the change has no effect.
     ///
     /// # Errors
-    /// It cannot be, in words for an operator.
+    /// Returns a message for the operator if the change is invalid.
     pub(crate) fn with(&self, change: &Change) -> Result<Option<BTreeMap<u64, Peer>>, String> {
         let mut all = self.all.clone();
         match change {
@@ -173,7 +176,7 @@ impl Members {
         Ok((all != self.all).then_some(all))
     }
 
-    /// The members once `id` counts.
+    /// Returns the membership with `id` promoted to a voter.
     pub(crate) fn with_member(&self, id: u64) -> BTreeMap<u64, Peer> {
         let mut all = self.all.clone();
         if let Some(peer) = all.get_mut(&id) {
@@ -197,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_counts_later_and_a_learner_never() {
+    fn a_joining_member_becomes_a_voter_and_a_learner_does_not() {
         let joined = three().with(&add(4, "10.0.0.4:1", false)).unwrap().unwrap();
         let mut members = Members { since: 7, all: joined };
         assert_eq!((members.voters(), members.votes(4)), (3, false));
@@ -210,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn one_member_with_another_configuration_deposes_nobody() {
+    fn one_misconfigured_peer_cannot_depose_a_leader() {
         assert!(!three().is_outvoted(0) && !three().is_outvoted(1));
         assert!(three().is_outvoted(2));
     }
 
     #[test]
-    fn a_replaced_member_keeps_its_standing_at_its_new_address() {
+    fn a_replaced_member_keeps_its_role_at_its_new_address() {
         let moved = three().with(&add(2, "10.0.0.9:1", false)).unwrap().unwrap();
         let expected =
             Peer { address: "10.0.0.9:1".into(), standing: Standing::Member, is_given: true };
@@ -225,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_removed_whom_the_others_need() {
+    fn a_removal_must_leave_three_voters() {
         assert!(three().with(&Change::Remove { id: 1 }).unwrap_err().contains("2 members"));
         let mut four = three();
         four.all.extend(three().with(&add(4, "10.0.0.4:1", false)).unwrap().unwrap());
@@ -237,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_raft_crate_comes_there_in_single_steps() {
+    fn the_raft_configuration_changes_one_member_at_a_time() {
         let mut members = three();
         members.all.remove(&1);
         members.all.extend(three().with(&add(4, "x:1", true)).unwrap().unwrap().split_off(&4));

@@ -1,18 +1,25 @@
-//! Who leads a broker name with three or more members, without an operator: they elect the leader, and
-//! another one when it is gone.
+//! Automatic leader election and failover for a replica group of three or more members.
+//!
+//! Raft acts as the configuration master: it commits only who leads and who is a member. Messages
+//! are replicated by the same protocol as between a master and its slaves.
 //!
 //! ```text
-//! raft crate      one member writes the log of decisions, a majority confirms it
-//!    │ Seek       a round begins: nobody confirms anything of an earlier one
-//!    ▼ Lead       a member whose log is long enough leads this round
-//! epochs          it begins one; the others copy its CommitLog, as slaves do
-//!    │ Change     others are members, and a round begins among them
+//! Raft log            the Raft leader proposes steps, and a quorum commits them
+//!    │ StartTerm      a term starts; members stop acknowledging earlier terms
+//!    ▼ ElectLeader    a member with a sufficiently up-to-date log leads the term
+//! CommitLog           the leader starts an epoch, and the followers replicate its log
+//!    │ ChangeMembers  the membership changes, which starts a new term
 //! ```
 //!
-//! *Invariant:* a member obeys the latest round that it has heard of, durably, before it says what it
-//! holds.
+//! The *leader* accepts messages from producers, and need not be the *Raft leader*. Likewise, a
+//! *term* is the period of one leader (`round` in files and on the wire), and is distinct from the
+//! *Raft term*.
 //!
-//! An [`Election`] outlives its broker: members vote while their brokers start in another role.
+//! *Invariant:* a member durably moves to the latest term that it knows before it reports its log
+//! position.
+//!
+//! An [`Election`] outlives its broker, so a member keeps voting while its broker restarts in
+//! another role.
 
 mod decision;
 mod driver;
@@ -40,31 +47,32 @@ pub use members::{Change, Standing};
 
 use crate::handles::Handles;
 
-/// Why a member takes no part.
+/// The reason why an election failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum ElectionError {
-    /// The address is taken, or none of this machine's.
+    /// The listen address is in use or does not belong to this machine.
     #[error("{0}")]
     Listen(io::Error),
-    /// The file of votes and decisions cannot be used.
+    /// The election file cannot be read or written.
     #[error("{0}")]
     File(io::Error),
 }
 
 impl Election {
-    /// Takes part from now on.
+    /// Starts this member's participation in the election.
     ///
     /// # Errors
-    /// [`ElectionError`].
+    /// Returns an error if the listen address cannot be bound or the election file cannot be used.
     pub async fn start(handles: Handles, config: ElectionConfig) -> Result<Self, ElectionError> {
         Self::start_in_boot(handles, config, None).await
     }
 
-    /// Starts the election for a member whose confirmed messages are always in the page cache of the boot
-    /// `boot_id`. After a process crash within one boot, that member has lost nothing and votes at once.
+    /// Starts the election for a member whose acknowledged messages are always in the page cache of
+    /// the boot `boot_id`. After a process crash within the same boot, such a member has lost
+    /// nothing and votes immediately.
     ///
     /// # Errors
-    /// [`ElectionError`].
+    /// Returns an error if the listen address cannot be bound or the election file cannot be used.
     pub async fn start_in_boot(
         handles: Handles,
         config: ElectionConfig,

@@ -1,4 +1,4 @@
-//! Three members without brokers: what they say of their logs is made up.
+//! Election tests with fake brokers that report fixed log positions.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::handles::Handles;
 
 const NAMES: [&str; 4] = ["one", "two", "three", "four"];
 
-/// A broker that says that its log ends there, and that it leads.
+/// A fake broker that reports a fixed log end and the term that the test sets.
 struct Pretender {
     end: u64,
     leads: AtomicU64,
@@ -77,7 +77,7 @@ impl Member {
             cluster: "c".into(),
             name: "b".into(),
             id: id as u64,
-            // Whoever comes later names itself, too.
+            // A member that is added later also lists itself.
             members: (1..).zip(NAMES[..id.max(3)].iter().map(address)).collect(),
             listen: format!("{}:10912", node.name()),
             preferred,
@@ -92,7 +92,8 @@ impl Member {
         Self { election, pretender }
     }
 
-    /// Leads whenever it is chosen, and holds whatever the leader does.
+    /// Spawns a task that leads whenever this member is elected, and always reports it as caught
+    /// up.
     fn keep_up(&self, world: &World, node: &Node) {
         let (election, pretender) = (self.election.clone(), self.pretender.clone());
         world.control().spawn_on(node, async move {
@@ -107,20 +108,20 @@ impl Member {
         });
     }
 
-    /// What it is to the others, as `other` knows.
+    /// Returns this member's role as seen by `other`.
     fn standing(&self, other: &Member) -> Option<Standing> {
         let members = other.election.members();
         members.iter().find(|it| it.id == self.election.id()).and_then(|it| it.standing)
     }
 
-    /// Leads, if it was chosen.
+    /// Starts leading if this member was elected, and returns the term.
     async fn lead(&self) -> Option<u64> {
         let round = self.election.begin_to_lead().await?;
         self.pretender.leads.store(round, Ordering::Relaxed);
         Some(round)
     }
 
-    /// The first leader of a round behind `round`, with its own.
+    /// Waits for the first leader of a term after `term`, and returns its term and id.
     async fn leader_after(&self, world: &World, round: u64) -> (u64, u64) {
         for _ in 0..1_000 {
             if let (now, Some((leader, _))) = self.election.leader()
@@ -134,14 +135,14 @@ impl Member {
     }
 }
 
-/// Three members whose logs end at 10, 30 and 20; the second leads.
+/// Starts three members whose logs end at 10, 30 and 20, and makes the second the leader.
 async fn led_by_the_second(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
     let mut members = Vec::new();
     for (node, end) in nodes.iter().take(3).zip([10, 30, 20]) {
         members.push(Member::start(world, node, end).await);
     }
     let (round, leader) = members[0].leader_after(world, 0).await;
-    // The first two that answer are a majority, whoever they are.
+    // Any two members that report first form a quorum.
     assert!(leader > 1, "the first one's log is the shortest");
     if leader != 2 {
         members[0].election.wish(2);
@@ -152,7 +153,7 @@ async fn led_by_the_second(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) 
     (members, round)
 }
 
-/// The same, and each member leads whenever it is chosen.
+/// Starts a group as `start_led_by_second` does, in which each member leads whenever it is elected.
 async fn that_keep_up(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
     let (members, round) = led_by_the_second(world, nodes).await;
     members.iter().zip(nodes).for_each(|(member, node)| member.keep_up(world, node));
@@ -169,13 +170,13 @@ fn run<F: Future<Output = ()>>(scenario: impl Fn(Rc<World>, Vec<Node>) -> F) {
 }
 
 #[test]
-fn when_the_leader_dies_the_longer_of_the_other_logs_leads() {
+fn the_longest_remaining_log_wins_when_the_leader_dies() {
     run(|world, nodes| async move {
         let (members, round) = led_by_the_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
         assert_eq!(members[1].lead().await, Some(round));
         assert_eq!(members[1].lead().await, None, "no round twice");
-        // They have copied its log; before that all three must be there to elect.
+        // Mark the followers as caught up. Until then, an election needs all three members.
         members.iter().for_each(|member| member.election.is_complete());
         world.sleep(Duration::from_secs(20)).await;
         assert_eq!(members[0].election.leader().0, round, "nobody looks for another one");
@@ -186,12 +187,12 @@ fn when_the_leader_dies_the_longer_of_the_other_logs_leads() {
 }
 
 #[test]
-fn a_member_that_starts_again_after_it_was_chosen_does_not_lead_that_round() {
+fn a_member_that_restarts_after_its_election_declines_the_term() {
     run(|world, nodes| async move {
         let (members, round) = led_by_the_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
         assert!(members[1].election.is_chosen());
-        // The power took the end of its log.
+        // A power loss truncated the member's log.
         world.restart(&nodes[1]);
         let again = Member::start(&world, &nodes[1], 5).await;
         assert_eq!(again.lead().await, None);
@@ -201,7 +202,7 @@ fn a_member_that_starts_again_after_it_was_chosen_does_not_lead_that_round() {
 }
 
 #[test]
-fn a_leader_whose_disk_was_replaced_does_not_lead_on() {
+fn a_leader_whose_disk_was_replaced_loses_leadership() {
     run(|world, nodes| async move {
         let (members, round) = led_by_the_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
@@ -232,10 +233,10 @@ fn an_elected_member_is_replaced_only_when_its_recovery_stops_making_progress() 
 }
 
 #[test]
-fn whoever_is_wished_for_leads() {
+fn a_transfer_elects_its_target() {
     run(|world, nodes| async move {
         let (members, mut round) = that_keep_up(&world, &nodes).await;
-        // The first one's log is shorter than both others'.
+        // The first member is not eligible, because its log is the shortest.
         for wish in [3, 2, 3, 2] {
             members[0].election.wish(wish);
             let next = members[0].leader_after(&world, round).await;
@@ -247,7 +248,7 @@ fn whoever_is_wished_for_leads() {
 }
 
 #[test]
-fn a_leader_whose_disk_stands_still_hands_over() {
+fn a_leader_with_a_stalled_disk_is_replaced() {
     run(|world, nodes| async move {
         let (members, _) = that_keep_up(&world, &nodes).await;
         let leader = || members[0].election.leader().1.map(|(id, _)| id);
@@ -255,7 +256,7 @@ fn a_leader_whose_disk_stands_still_hands_over() {
         let pretender = &members[first as usize - 1].pretender;
         pretender.is_stuck.store(true, Ordering::Relaxed);
         until(&world, "another one leads", || leader().is_some_and(|id| id != first)).await;
-        // All disks stand still: any leader is as good as another, and nobody looks for one.
+        // When all disks stall, no member is a better leader, so no election starts.
         members.iter().for_each(|it| it.pretender.is_stuck.store(true, Ordering::Relaxed));
         world.sleep(Duration::from_secs(1)).await;
         let round = members[0].election.leader().0;
@@ -264,7 +265,7 @@ fn a_leader_whose_disk_stands_still_hands_over() {
     });
 }
 
-/// Waits until something is so.
+/// Waits up to 30 s for `condition` to become true.
 async fn until(world: &World, what: &str, is_so: impl Fn() -> bool) {
     for _ in 0..1_500 {
         if is_so() {
@@ -276,7 +277,7 @@ async fn until(world: &World, what: &str, is_so: impl Fn() -> bool) {
 }
 
 #[test]
-fn a_newcomer_is_taken_in_and_another_one_removed_while_they_run() {
+fn members_are_added_and_removed_online() {
     run(|world, nodes| async move {
         let (mut members, _) = that_keep_up(&world, &nodes).await;
         members.push(Member::start(&world, &nodes[3], 30).await);
@@ -291,7 +292,7 @@ fn a_newcomer_is_taken_in_and_another_one_removed_while_they_run() {
         assert_eq!((members[3].election.refusal(), members[0].election.majority()), (None, 3));
         assert_eq!(members[0].election.change(add), Ok(()), "again is harmless");
 
-        // The leader goes, and one of the others leads.
+        // Remove the leader. One of the other members takes over.
         let leads = || members[0].election.leader().1.map(|(id, _)| id);
         until(&world, "somebody leads", || leads().is_some()).await;
         let gone = leads().unwrap();
@@ -310,11 +311,11 @@ fn a_newcomer_is_taken_in_and_another_one_removed_while_they_run() {
 }
 
 #[test]
-fn one_member_goes_on_alone_only_when_a_majority_is_given_up() {
+fn one_member_leads_alone_only_after_accept_loss() {
     run(|world, nodes| async move {
         let (members, round) = that_keep_up(&world, &nodes).await;
         assert!(members[0].election.start_over().await.unwrap_err().contains("follows it"));
-        // Two machines are gone.
+        // Two machines are lost.
         for node in &nodes[1..3] {
             world.control().kill(node);
         }
@@ -324,7 +325,7 @@ fn one_member_goes_on_alone_only_when_a_majority_is_given_up() {
         let leads = || members[0].election.leader().1.is_some_and(|(id, _)| id == 1);
         until(&world, "it leads", leads).await;
         assert_eq!(members[0].election.majority(), 1);
-        // They come back, one with its disk, and count again.
+        // Both members return, one with its old disk, and become voters again.
         let mut again = Vec::new();
         for node in &nodes[1..3] {
             world.restart(node);
@@ -342,7 +343,7 @@ fn one_member_goes_on_alone_only_when_a_majority_is_given_up() {
 }
 
 #[test]
-fn a_member_on_a_new_disk_is_still_new_after_a_start_that_failed() {
+fn a_member_on_a_new_disk_is_still_new_after_a_failed_startup() {
     run(|world, nodes| async move {
         let (members, round) = that_keep_up(&world, &nodes).await;
         let control = world.control();
@@ -359,7 +360,7 @@ fn a_member_on_a_new_disk_is_still_new_after_a_start_that_failed() {
 }
 
 #[test]
-fn a_member_that_was_away_follows_one_that_was_added_meanwhile() {
+fn a_returning_member_follows_a_member_added_in_its_absence() {
     run(|world, nodes| async move {
         let (members, _) = that_keep_up(&world, &nodes).await;
         let control = world.control();
@@ -371,7 +372,7 @@ fn a_member_that_was_away_follows_one_that_was_added_meanwhile() {
         members[1].election.change(add).unwrap();
         world.sleep(Duration::from_secs(10)).await;
         assert_eq!(fourth.standing(&members[1]), Some(Standing::Member));
-        // In some seeds the fourth wins the vote that follows.
+        // With some seeds, the fourth member wins the next Raft election.
         nodes[1..3].iter().for_each(|node| control.kill(node));
         control.restart(&nodes[1]);
         control.restart(&nodes[2]);
@@ -387,7 +388,7 @@ fn a_member_that_was_away_follows_one_that_was_added_meanwhile() {
 }
 
 #[test]
-fn a_follower_that_was_cut_off_causes_no_election() {
+fn a_partitioned_follower_causes_no_election() {
     run(|world, nodes| async move {
         let (members, _) = that_keep_up(&world, &nodes).await;
         sim::fault::partition::split(&world.control(), &nodes[..1]);
@@ -400,7 +401,7 @@ fn a_follower_that_was_cut_off_causes_no_election() {
 }
 
 #[test]
-fn the_preferred_member_leads_again_once_it_has_caught_up_unless_its_disk_stood_still() {
+fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
     run(|world, nodes| async move {
         let start = async |node: &Node, end| {
             let member = Member::start_preferring(&world, node, end, Some(1)).await;
@@ -434,7 +435,7 @@ fn the_preferred_member_leads_again_once_it_has_caught_up_unless_its_disk_stood_
     });
 }
 
-// The next three follow scenarios of the raft crate's tests: `test_leader_cycle`,
+// The next three tests follow scenarios from the `raft` crate's tests: `test_leader_cycle`,
 // `test_leader_transfer_timeout` and `test_disruptive_follower_pre_vote`.
 
 #[test]
@@ -457,7 +458,7 @@ fn each_member_can_lead_in_turn() {
 }
 
 #[test]
-fn a_transfer_to_a_member_that_is_cut_off_leaves_a_leader() {
+fn a_transfer_to_a_partitioned_member_leaves_a_leader() {
     run(|world, nodes| async move {
         let (members, _) = that_keep_up(&world, &nodes).await;
         sim::fault::partition::split(&world.control(), &nodes[2..3]);
@@ -469,7 +470,7 @@ fn a_transfer_to_a_member_that_is_cut_off_leaves_a_leader() {
 }
 
 #[test]
-fn two_members_that_reach_each_other_only_through_the_third_come_to_rest() {
+fn leadership_stabilizes_under_a_partial_partition() {
     for (one, other) in [(0, 1), (1, 2), (0, 2)] {
         run(|world, nodes| async move {
             let (members, _) = that_keep_up(&world, &nodes).await;

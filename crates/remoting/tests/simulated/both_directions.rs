@@ -1,4 +1,5 @@
-//! Requests and answers, in both directions of one connection, however the bytes are cut.
+//! Tests of requests and responses in both directions of a connection, with arbitrary
+//! fragmentation.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use remoting::{RemotingError, ServerConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[test]
-fn every_answer_meets_its_request_however_the_bytes_are_cut() {
+fn responses_match_their_requests_under_any_fragmentation() {
     for seed in 0..40 {
         let ground = ground(seed);
         let draws = ground.world.stream("test");
@@ -58,13 +59,13 @@ fn slices_of_a_body_arrive_as_one_body() {
 }
 
 #[test]
-fn the_server_asks_the_client_over_the_connection_it_was_asked_on() {
+fn the_server_sends_requests_over_the_clients_connection() {
     for seed in 0..10 {
         let ground = ground(seed);
         ground.world.block_on(async {
             let _server = ground.server(ServerConfig::default()).await;
             let client = ground.client();
-            // Both sides count opaques from the same number, so they overlap.
+            // Both sides start their opaques at the same number, so the values overlap.
             let bodies: Vec<_> = (0..20).map(|number| format!("question {number}")).collect();
             let requests = bodies.iter().map(|body| request(BACK, body.clone())).collect();
             for (outcome, body) in ground.all_at_once(&client, requests).await.iter().zip(bodies) {
@@ -76,7 +77,7 @@ fn the_server_asks_the_client_over_the_connection_it_was_asked_on() {
 }
 
 #[test]
-fn a_client_without_service_says_that_it_serves_nothing() {
+fn a_client_without_a_service_rejects_requests() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -89,7 +90,7 @@ fn a_client_without_service_says_that_it_serves_nothing() {
 }
 
 #[test]
-fn an_answer_passed_on_goes_out_in_the_form_it_was_asked_for() {
+fn a_forwarded_response_uses_the_serialization_of_the_request() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -97,7 +98,7 @@ fn an_answer_passed_on_goes_out_in_the_form_it_was_asked_for() {
         let mut asked = request(BACK, "?");
         asked.serialize_type = SerializeType::RocketMq;
         let answer = client.request(ADDRESS, asked, FOR_EVER).await.unwrap();
-        // The client answered the server in JSON.
+        // The server forwarded a response that it had received in JSON.
         assert_eq!(answer.serialize_type, SerializeType::RocketMq);
     });
 }
@@ -135,7 +136,7 @@ fn oneway_requests_arrive_and_are_not_answered() {
 }
 
 #[test]
-fn a_deadline_passes_alone_and_the_late_answer_is_dropped() {
+fn a_timeout_keeps_the_connection_and_drops_the_late_response() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -157,7 +158,7 @@ fn a_deadline_passes_alone_and_the_late_answer_is_dropped() {
 }
 
 #[test]
-fn who_gives_up_waiting_leaves_nothing_behind() {
+fn a_cancelled_request_frees_its_pending_slot() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -170,7 +171,7 @@ fn who_gives_up_waiting_leaves_nothing_behind() {
             async move {
                 for _ in 0..times {
                     let asked = connection.request(request(NEVER, ""), FOR_EVER);
-                    // Dropped while it waits.
+                    // The request is cancelled while it waits.
                     assert!(clock.timeout(Duration::from_millis(1), asked).await.is_err());
                 }
             }

@@ -1,4 +1,4 @@
-//! Everything has a bound: requests, bytes, connections, silence.
+//! Tests of the limits on requests, bytes, connections and idle time.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use remoting::{RemotingError, ServerConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[test]
-fn above_the_bound_of_a_connection_requests_are_answered_busy() {
+fn requests_above_the_connection_limit_get_system_busy() {
     for seed in 0..10 {
         let ground = ground(seed);
         ground.world.block_on(async {
@@ -44,7 +44,7 @@ fn above_the_bound_of_a_connection_requests_are_answered_busy() {
 }
 
 #[test]
-fn above_the_bound_of_the_server_other_connections_are_answered_busy_too() {
+fn the_server_limit_applies_across_connections() {
     let ground = ground(1);
     ground.world.block_on(async {
         let config = ServerConfig { requests_in_flight_total_max: 2, ..ServerConfig::default() };
@@ -73,7 +73,7 @@ fn a_peer_that_does_not_read_is_not_read_from() {
         let config = ServerConfig {
             outbound_bytes_max: BOUND,
             requests_in_flight_max: IN_FLIGHT,
-            // Small reads, so that one of them does not bring too many requests.
+            // Use small reads, so that a single read cannot deliver too many requests.
             read_bytes_max: 4 << 10,
             ..ServerConfig::default()
         };
@@ -85,17 +85,17 @@ fn a_peer_that_does_not_read_is_not_read_from() {
         for _ in 0..REQUESTS {
             request(SLICES, "2").encode(&mut bytes);
         }
-        // Both windows fill: this never ends as long as nobody reads.
+        // Both TCP windows fill, so this write cannot complete until the client reads.
         let writing = stream.write_all(&bytes);
         let clock = ground.client_runtime().clock;
         assert!(clock.timeout(Duration::from_secs(60), writing).await.is_err());
         let server_side = ground.service.connections.lock().unwrap()[0].clone();
         let queued = server_side.queued_bytes();
-        // One round may start as many as are allowed in flight, above the bound.
+        // One round can exceed the limit by the responses of all in-flight requests.
         assert!(queued <= BOUND + 2 * IN_FLIGHT * 2 * SLICE + (64 << 10), "{queued} bytes wait");
         let served = ground.service.served.load(Ordering::Relaxed);
         assert!(served < REQUESTS / 2, "{served} requests were served");
-        // Once it reads, all that was owed comes.
+        // Once the client reads, all pending responses arrive.
         let mut back = BytesMut::new();
         let mut whole = 0;
         while whole < served {
@@ -110,7 +110,7 @@ fn a_peer_that_does_not_read_is_not_read_from() {
 }
 
 #[test]
-fn a_caller_is_told_when_too_much_waits_to_leave() {
+fn a_request_fails_when_the_outbound_queue_is_full() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -153,7 +153,7 @@ fn one_connection_too_many_is_closed_and_the_others_stay() {
 }
 
 #[test]
-fn silence_closes_a_connection_and_traffic_keeps_it() {
+fn only_idle_connections_are_closed() {
     let ground = ground(1);
     ground.world.block_on(async {
         let server = ground.server(ServerConfig::default()).await;
@@ -174,7 +174,7 @@ fn silence_closes_a_connection_and_traffic_keeps_it() {
 }
 
 #[test]
-fn a_connection_that_waits_for_an_answer_ends_when_idle() {
+fn the_idle_timeout_applies_while_a_response_is_pending() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -185,7 +185,7 @@ fn a_connection_that_waits_for_an_answer_ends_when_idle() {
 }
 
 #[test]
-fn requests_that_only_wait_take_no_place_from_others_and_are_answered_at_the_end() {
+fn suspended_requests_free_their_permits_and_complete_on_shutdown() {
     let ground = ground(1);
     ground.world.block_on(async {
         let config = ServerConfig {
@@ -206,7 +206,7 @@ fn requests_that_only_wait_take_no_place_from_others_and_are_answered_at_the_end
             held.push(receiver);
             ground.world.sleep(Duration::from_secs(1)).await;
         }
-        // Four wait beside the two at work; the next is one too many.
+        // Four requests are suspended and two are in flight, so the next request exceeds the limit.
         let busy = client.request(ADDRESS, request(ECHO, "x"), FOR_EVER).await.unwrap();
         assert_eq!(busy.response_code(), ResponseCode::SYSTEM_BUSY);
         let control = ground.world.control();
@@ -215,7 +215,7 @@ fn requests_that_only_wait_take_no_place_from_others_and_are_answered_at_the_end
             control.sleep(Duration::from_secs(1)).await;
             gate.stop();
         });
-        // Who only waits is owed an answer all the same.
+        // A graceful shutdown also waits for the responses to suspended requests.
         server.shutdown().await;
         for answer in held {
             let answer = answer.await.unwrap().expect("it is answered");
@@ -225,7 +225,7 @@ fn requests_that_only_wait_take_no_place_from_others_and_are_answered_at_the_end
 }
 
 #[test]
-fn a_request_whose_turn_comes_too_late_is_told_so_and_not_served() {
+fn a_request_that_was_queued_too_long_is_rejected() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -239,7 +239,7 @@ fn a_request_whose_turn_comes_too_late_is_told_so_and_not_served() {
 }
 
 #[test]
-fn unfinished_frames_share_a_bound_and_those_that_stand_still_give_way() {
+fn partial_frames_share_a_budget_and_stalled_frames_are_evicted() {
     const FRAME: usize = 1 << 20;
     let ground = ground(1);
     ground.world.block_on(async {
@@ -256,7 +256,8 @@ fn unfinished_frames_share_a_bound_and_those_that_stand_still_give_way() {
             halves.push(stream);
         }
         ground.world.sleep(Duration::from_secs(1)).await;
-        // A small request needs no room, a large one waits until the silent ones have had their time.
+        // A small request needs no reservation. A large request waits until a stalled frame is
+        // evicted.
         let client = ground.client();
         let begun = ground.world.elapsed();
         client.request(ADDRESS, request(ECHO, "small"), FOR_EVER).await.unwrap();
@@ -267,7 +268,7 @@ fn unfinished_frames_share_a_bound_and_those_that_stand_still_give_way() {
         let took = ground.world.elapsed() - begun;
         assert!(took >= Duration::from_secs(3) && took < Duration::from_secs(10), "{took:?}");
         assert_eq!(server.connections(), 2, "one half gave way, which was enough");
-        // With nobody in the way there is room at once.
+        // With budget available, a large request proceeds immediately.
         let begun = ground.world.elapsed();
         client.request(ADDRESS, large, FOR_EVER).await.unwrap();
         assert!(ground.world.elapsed() - begun < Duration::from_secs(2));
@@ -275,7 +276,7 @@ fn unfinished_frames_share_a_bound_and_those_that_stand_still_give_way() {
 }
 
 #[test]
-fn a_server_answers_at_a_second_address_until_it_ends() {
+fn a_server_serves_a_second_address_until_shutdown() {
     let ground = ground(1);
     ground.world.block_on(async {
         let server = ground.server(ServerConfig::default()).await;

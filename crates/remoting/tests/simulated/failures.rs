@@ -1,4 +1,4 @@
-//! What breaks a connection, and that nobody waits for it in vain.
+//! Tests that broken connections fail their pending requests instead of hanging.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use remoting::{RemotingError, ServerConfig};
 use sim::fault;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Fifty requests that nobody answers, and what strikes while they wait; how long it took until
-/// all of them had failed.
-async fn struck(ground: &Ground, strike: impl Future<Output = ()> + Send + 'static) -> Duration {
+/// Sends fifty requests that get no response, and injects `fault` while they wait. Returns the time
+/// at which all of them had failed.
+async fn fail_pending_with(ground: &Ground, fault: impl Future<Output = ()> + Send + 'static) -> Duration {
     let client = ground.client();
     let control = ground.world.control();
     ground.world.spawn_on(&ground.world.node("bystander"), async move {
         control.sleep(Duration::from_secs(5)).await;
-        strike.await;
+        fault.await;
     });
     let requests = (0..50).map(|_| request(NEVER, "?")).collect();
     let outcomes = ground.all_at_once(&client, requests).await;
@@ -35,7 +35,7 @@ fn a_reset_fails_every_pending_request_and_the_next_gets_a_new_connection() {
             let _server = ground.server(ServerConfig::default()).await;
             let control = ground.world.control();
             let (one, other) = (ground.client_node.clone(), ground.server_node.clone());
-            let took = struck(&ground, async move {
+            let took = fail_pending_with(&ground, async move {
                 fault::reset::between(&control, &one, &other);
             });
             assert!(took.await < Duration::from_secs(60));
@@ -52,7 +52,7 @@ fn the_death_of_the_server_process_fails_every_pending_request() {
         ground.world.block_on(async {
             let _server = ground.server(ServerConfig::default()).await;
             let (control, server) = (ground.world.control(), ground.server_node.clone());
-            let took = struck(&ground, async move { control.kill(&server) });
+            let took = fail_pending_with(&ground, async move { control.kill(&server) });
             assert!(took.await < Duration::from_secs(60));
         });
     }
@@ -64,7 +64,7 @@ fn a_peer_that_lost_power_is_noticed_by_the_idle_limit_at_the_latest() {
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
         let (control, server) = (ground.world.control(), ground.server_node.clone());
-        let took = struck(&ground, async move { control.power_fail(&server) });
+        let took = fail_pending_with(&ground, async move { control.power_fail(&server) });
         assert!(took.await < Duration::from_secs(130));
     });
 }
@@ -81,14 +81,14 @@ fn a_silent_peer_costs_one_timeout_and_not_one_per_request() {
         let error = client.request(ADDRESS, request(ECHO, "?"), timeout).await.unwrap_err();
         assert!(error.is_unknown(), "{error}");
         let error = client.request(ADDRESS, request(ECHO, "?"), timeout).await.unwrap_err();
-        // The half-open connection was given up, so this one certainly did not arrive.
+        // The half-open connection was closed, so this request definitely did not arrive.
         assert!(matches!(error, RemotingError::Connect { .. }), "{error}");
         assert!(!error.is_unknown());
     });
 }
 
 #[test]
-fn nobody_listening_is_an_error_that_says_where() {
+fn a_connect_error_names_the_address() {
     let ground = ground(1);
     ground.world.block_on(async {
         let client = ground.client();
@@ -98,19 +98,19 @@ fn nobody_listening_is_an_error_that_says_where() {
     });
 }
 
-/// Sends raw bytes; what comes back until the server closes the connection.
-async fn spoken(ground: &Ground, bytes: &[u8]) -> Vec<u8> {
+/// Sends raw bytes, and returns everything received until the server closes the connection.
+async fn send_raw(ground: &Ground, bytes: &[u8]) -> Vec<u8> {
     let net = ground.client_runtime().net;
     let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut back = Vec::new();
-    // A reset is as good as an end.
+    // A reset counts as a close.
     let _ = stream.read_to_end(&mut back).await;
     back
 }
 
 #[test]
-fn garbage_closes_the_connection_and_only_that() {
+fn invalid_data_closes_only_its_own_connection() {
     let mut unknown_type = BytesMut::new();
     request(ECHO, "x").encode(&mut unknown_type);
     unknown_type[4] = 9;
@@ -121,7 +121,7 @@ fn garbage_closes_the_connection_and_only_that() {
         b"GET / HTTP/1.1\r\n\r\n",
         &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc],
         &[0; 16],
-        // A frame of 16 MiB and one byte is announced.
+        // Declares a frame of 16 MiB plus one byte.
         &[1, 0, 0, 0xfd, 0, 0, 0, 10, 0],
         &unknown_type,
         &broken_header,
@@ -133,7 +133,7 @@ fn garbage_closes_the_connection_and_only_that() {
         let connection = client.connection(ADDRESS).await.unwrap();
         for bytes in cases {
             let begun = ground.world.elapsed();
-            assert_eq!(spoken(&ground, bytes).await, b"", "{bytes:?}");
+            assert_eq!(send_raw(&ground, bytes).await, b"", "{bytes:?}");
             let took = ground.world.elapsed() - begun;
             assert!(took < Duration::from_secs(60), "closed at once, not when idle: {took:?}");
         }
@@ -143,21 +143,21 @@ fn garbage_closes_the_connection_and_only_that() {
 }
 
 #[test]
-fn what_came_whole_before_the_garbage_is_served() {
+fn complete_frames_before_invalid_data_are_served() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
         let mut bytes = BytesMut::new();
         request(ECHO, "x").into_oneway().encode(&mut bytes);
         bytes.extend_from_slice(&[0xff; 8]);
-        spoken(&ground, &bytes).await;
+        send_raw(&ground, &bytes).await;
         ground.world.sleep(Duration::from_secs(1)).await;
         assert_eq!(ground.service.served.load(std::sync::atomic::Ordering::Relaxed), 1);
     });
 }
 
 #[test]
-fn an_answer_that_nobody_asked_for_is_ignored() {
+fn an_unsolicited_response_is_ignored() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -181,7 +181,7 @@ fn an_answer_that_nobody_asked_for_is_ignored() {
 }
 
 #[test]
-fn a_command_that_fits_no_frame_is_refused_before_it_leaves() {
+fn an_oversized_command_is_rejected_before_it_is_sent() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -189,7 +189,7 @@ fn a_command_that_fits_no_frame_is_refused_before_it_leaves() {
         let large = request(ECHO, vec![0; 16 << 20]);
         let error = client.request(ADDRESS, large, FOR_EVER).await.unwrap_err();
         assert!(matches!(error, RemotingError::Protocol { .. }) && !error.is_unknown(), "{error}");
-        // An answer of that size becomes an error that says so.
+        // An oversized response is replaced by an error response.
         let answer = client.request(ADDRESS, request(SLICES, "1024"), FOR_EVER).await;
         let answer = answer.unwrap();
         assert_eq!(answer.code, 1);

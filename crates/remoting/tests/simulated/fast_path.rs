@@ -1,4 +1,4 @@
-//! The fast path: batches in, replies owed later, in the connection's own task.
+//! Tests of the fast path: batched requests and deferred responses in the connection task.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,10 +16,11 @@ use runtime::Boxed;
 use runtime::sync::{Wait, Watermark};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Served on the fast path; owed once its position is flushed.
+/// A request that is served on the fast path. Its response is sent once its log position is
+/// flushed.
 const FAST: RequestCode = RequestCode(9100);
 
-/// What all fast paths of the server share.
+/// The log shared by all fast paths of the server.
 #[derive(Default)]
 struct Log {
     appended: AtomicUsize,
@@ -106,7 +107,7 @@ fn frames(code: RequestCode, opaques: std::ops::Range<i32>) -> BytesMut {
 }
 
 #[test]
-fn replies_leave_when_owed_and_in_the_order_of_the_log() {
+fn responses_are_sent_after_the_flush_in_log_order() {
     for seed in 0..20 {
         let ground = ground(seed);
         ground.world.block_on(async {
@@ -119,7 +120,7 @@ fn replies_leave_when_owed_and_in_the_order_of_the_log() {
             let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
             stream.write_all(&frames(FAST, 0..500)).await.unwrap();
             stream.write_all(&frames(ECHO, 500..501)).await.unwrap();
-            // The ordinary request overtakes: nothing is flushed yet.
+            // The ordinary request completes first, because nothing is flushed yet.
             let first = replies(&mut stream, 1).await;
             assert_eq!(first[0].opaque, 500);
             assert_eq!(*log.ordinary.lock().unwrap(), [ECHO]);
@@ -141,7 +142,7 @@ fn replies_leave_when_owed_and_in_the_order_of_the_log() {
 }
 
 #[test]
-fn too_many_unanswered_stop_the_reading_until_they_are_answered() {
+fn too_many_pending_responses_pause_reading() {
     let ground = ground(1);
     ground.world.block_on(async {
         let log = Arc::new(Log::default());
@@ -167,7 +168,7 @@ fn too_many_unanswered_stop_the_reading_until_they_are_answered() {
 }
 
 #[test]
-fn shutdown_waits_for_what_the_fast_path_owes() {
+fn shutdown_waits_for_pending_fast_path_responses() {
     let ground = ground(1);
     ground.world.block_on(async {
         let log = Arc::new(Log::default());
@@ -192,8 +193,7 @@ fn shutdown_waits_for_what_the_fast_path_owes() {
     });
 }
 
-/// A client that writes many requests at once and reads their answers, all in the connection's
-/// task.
+/// A pipelining client that writes requests and reads their responses in the connection task.
 #[derive(Default)]
 struct Pipelined {
     to_ask: i32,
@@ -219,7 +219,7 @@ impl FastPath for Pipelined {
         if self.to_ask == 0 {
             return Poll::Pending;
         }
-        // Below those that the connection gives out.
+        // Negative opaques cannot collide with the opaques that the connection assigns.
         out.buffer().extend_from_slice(&frames(ECHO, -self.to_ask..-self.to_ask + 10));
         self.to_ask -= 10;
         Poll::Ready(())

@@ -1,4 +1,4 @@
-//! What the tests stand on: a server node, a client node, and a service with a few tricks.
+//! The test fixture: a server node, a client node, and a service with scripted behaviors.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,23 +13,23 @@ use runtime::sync::Stop;
 use runtime::{Boxed, Runtime};
 use sim::{Node, World};
 
-/// Answers with the request's body and fields.
+/// Responds with the request's body and fields.
 pub(crate) const ECHO: RequestCode = RequestCode(9001);
-/// Is never answered while the test runs.
+/// Never responds.
 pub(crate) const NEVER: RequestCode = RequestCode(9002);
-/// Is answered once [`Tricks::gate`] is open.
+/// Responds once [`TestService::gate`] is open.
 pub(crate) const GATED: RequestCode = RequestCode(9003);
-/// Asks the asker the same thing and passes its answer on.
+/// Sends an echo request back to the caller and forwards the response.
 pub(crate) const BACK: RequestCode = RequestCode(9004);
-/// Answers with as many slices of 16 KiB as the body says in decimal.
+/// Responds with 16 KiB slices. The request body is their number, in decimal.
 pub(crate) const SLICES: RequestCode = RequestCode(9005);
 
-/// Waits for [`Tricks::gate`], too, and says that it only waits.
+/// Suspends the request, and responds once [`TestService::gate`] is open.
 pub(crate) const HELD: RequestCode = RequestCode(9006);
-/// Waits for its turn for no time at all.
+/// Has a queue timeout of zero.
 pub(crate) const IMPATIENT: RequestCode = RequestCode(9007);
 
-/// So long that whoever waits this long hangs.
+/// A timeout so long that reaching it means that the test hangs.
 pub(crate) const FOR_EVER: Duration = Duration::from_secs(100_000);
 
 pub(crate) const SLICE: usize = 16 << 10;
@@ -38,7 +38,7 @@ pub(crate) fn request(code: RequestCode, body: impl Into<Bytes>) -> RemotingComm
     RemotingCommand::request_without_header(code).with_body(body)
 }
 
-/// The service of the tests.
+/// The service under test, whose behavior depends on the request code.
 #[derive(Default)]
 pub(crate) struct Tricks {
     pub(crate) gate: Stop,
@@ -95,7 +95,7 @@ impl Service for Tricks {
     }
 }
 
-/// Two nodes with a server on one of them.
+/// A simulated world with a server node and a client node.
 pub(crate) struct Ground {
     pub(crate) world: World,
     pub(crate) server_node: Node,
@@ -129,7 +129,7 @@ impl Ground {
         Client::new(handles, Some(answers), ClientConfig::default())
     }
 
-    /// Starts so many requests at once; their outcomes come back in their order.
+    /// Sends all requests concurrently and returns their outcomes in request order.
     pub(crate) async fn all_at_once(
         &self,
         client: &Client,

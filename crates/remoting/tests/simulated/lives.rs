@@ -1,4 +1,4 @@
-//! How servers and pools begin, go on and end.
+//! Tests of the lifecycle of servers and connection pools.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use runtime::{Boxed, Listener, ListenerBackend, Net, NetBackend, Stream};
 use sim::fault;
 
 #[test]
-fn shutdown_answers_what_is_in_flight_and_refuses_what_comes() {
+fn shutdown_completes_in_flight_requests_and_refuses_new_connections() {
     for seed in 0..10 {
         let ground = ground(seed);
         ground.world.block_on(async {
@@ -41,7 +41,7 @@ fn shutdown_answers_what_is_in_flight_and_refuses_what_comes() {
 }
 
 #[test]
-fn shutdown_ends_though_a_request_never_does() {
+fn shutdown_times_out_on_a_request_that_hangs() {
     let ground = ground(1);
     ground.world.block_on(async {
         let server = ground.server(ServerConfig::default()).await;
@@ -57,7 +57,7 @@ fn shutdown_ends_though_a_request_never_does() {
 }
 
 #[test]
-fn shutdown_goes_on_as_soon_as_the_last_request_ends_though_nobody_awaits_it() {
+fn shutdown_continues_as_soon_as_the_last_oneway_request_ends() {
     let ground = ground(1);
     ground.world.block_on(async {
         let server = Arc::new(ground.server(ServerConfig::default()).await);
@@ -77,7 +77,7 @@ fn shutdown_goes_on_as_soon_as_the_last_request_ends_though_nobody_awaits_it() {
 }
 
 #[test]
-fn all_who_want_an_address_share_one_attempt_and_its_outcome() {
+fn concurrent_callers_share_one_connection_attempt() {
     let ground = ground(1);
     ground.world.block_on(async {
         let client = ground.client();
@@ -101,7 +101,7 @@ fn all_who_want_an_address_share_one_attempt_and_its_outcome() {
 }
 
 #[test]
-fn who_gives_up_connecting_does_not_fail_the_others() {
+fn a_cancelled_caller_does_not_abort_the_connection_attempt() {
     let ground = ground(1);
     ground.world.block_on(async {
         let _server = ground.server(ServerConfig::default()).await;
@@ -151,7 +151,7 @@ fn a_client_that_is_dropped_or_shut_down_leaves_no_connection() {
     });
 }
 
-/// A net whose listeners fail two accepts of three, as with too many open files.
+/// A network whose listeners fail two of every three accepts, as if too many files were open.
 struct Exhausted(Net);
 struct ExhaustedListener(Listener, AtomicUsize);
 
@@ -184,7 +184,7 @@ impl ListenerBackend for ExhaustedListener {
 }
 
 #[test]
-fn failing_accepts_do_not_end_the_accepting() {
+fn the_accept_loop_survives_errors() {
     let ground = ground(1);
     ground.world.block_on(async {
         let runtime = ground.server_runtime();

@@ -1,10 +1,10 @@
-//! Letting others run, amid work that has no waits of its own.
+//! Cooperative yielding for long computations.
 
 use std::future::poll_fn;
 use std::task::Poll;
 
-/// Returns after everybody who is ready now has had a turn. A task that works on and on without a
-/// wait keeps its thread from all others; between two pieces it gives way.
+/// Yields once, so that other ready tasks can run. A task that never waits monopolizes its thread,
+/// so it should call this between units of work.
 pub async fn give_way() {
     let mut has_waited = false;
     poll_fn(|context| {
@@ -25,10 +25,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_pending_once() {
-        let mut way = pin!(give_way());
+    fn the_future_is_pending_exactly_once() {
+        let mut future = pin!(give_way());
         let mut context = Context::from_waker(Waker::noop());
-        assert!(way.as_mut().poll(&mut context).is_pending());
-        assert!(way.as_mut().poll(&mut context).is_ready());
+        assert!(future.as_mut().poll(&mut context).is_pending());
+        assert!(future.as_mut().poll(&mut context).is_ready());
     }
 }

@@ -1,7 +1,7 @@
-//! Waits that wake in a fixed order.
+//! Synchronization primitives with a deterministic wake order.
 //!
-//! `tokio::sync` serves for channels and semaphores: it needs no runtime. What stands here is what
-//! it lacks.
+//! Channels and semaphores come from `tokio::sync`, which needs no runtime. This module adds the
+//! primitives that it lacks.
 
 mod give_way;
 mod race;

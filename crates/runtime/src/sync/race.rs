@@ -1,18 +1,18 @@
-//! The first of two futures; biased, so that a seed decides and not a counter.
+//! Races two futures. The left future is always polled first, so the outcome is deterministic.
 
 use std::task::Poll;
 
-/// Which of two futures was first.
+/// The output of whichever of two futures finished first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Either<A, B> {
-    /// The left one, also when both were ready.
+    /// The left future finished first, or both were ready.
     Left(A),
-    /// The right one.
+    /// The right future finished first.
     Right(B),
 }
 
-/// The output of the first future to finish, the left one when both are ready. The other is
-/// dropped.
+/// Returns the output of the first future to finish, preferring `left` if both are ready. The other
+/// future is dropped.
 pub async fn race<A, B>(left: A, right: B) -> Either<A::Output, B::Output>
 where
     A: Future,

@@ -1,30 +1,30 @@
-//! A flag that is raised once and that any number of tasks can wait for.
+//! A one-shot flag that any number of tasks can wait for.
 
 use super::watermark::Watermark;
 
-/// A request to stop: raised once, never lowered.
+/// A stop signal. Once set, it stays set.
 #[derive(Clone, Default)]
 pub struct Stop(Watermark);
 
 impl Stop {
-    /// A flag that is not raised.
+    /// Creates a flag that is not set.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Raises the flag. Again is harmless.
+    /// Sets the flag. Idempotent.
     pub fn stop(&self) {
         self.0.raise_to(1);
     }
 
-    /// Whether the flag is raised.
+    /// Returns true if the flag is set.
     pub fn is_stopped(&self) -> bool {
         self.0.reached() == 1
     }
 
-    /// Returns once the flag is raised. Cancel safe.
+    /// Waits until the flag is set. Cancel safe.
     pub async fn stopped(&self) {
-        // Only `raise_to` touches this watermark and nothing closes it.
+        // The wait cannot fail, because this watermark is never closed.
         let _ = self.0.wait(1).await;
     }
 }

@@ -1,4 +1,4 @@
-//! An offset that only rises, and those who wait for it to arrive somewhere.
+//! A monotonically increasing offset that tasks can wait on.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// The watermark will not rise any more. Whoever still waits is not owed what it waited for.
+/// The error returned when a watermark is closed before it reaches the awaited offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Closed {
-    /// Why, for the answer to the client and for the log.
+    /// The reason, for the response to the client and for the log.
     pub reason: Arc<str>,
 }
 
@@ -21,16 +21,16 @@ impl std::fmt::Display for Closed {
 
 impl std::error::Error for Closed {}
 
-/// An offset that only rises. Clones are the same watermark.
+/// A monotonically increasing offset. Clones share the same watermark.
 ///
-/// Waits wake lowest target first, then in order of arrival. What was reached stays reached:
-/// closing fails only the waits above it.
+/// Waiters wake in order of their target, and then in order of arrival. Closing the watermark fails
+/// only the waits for offsets that it has not reached.
 #[derive(Clone, Default)]
 pub struct Watermark(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// The copy that readers look at without the lock.
+    /// A duplicate of `State::reached` for lock-free reads.
     reached: AtomicU64,
     state: Mutex<State>,
 }
@@ -39,26 +39,26 @@ struct Shared {
 struct State {
     reached: u64,
     closed: Option<Closed>,
-    /// Makes two waits for the same target different keys, in order of arrival.
+    /// A sequence number that orders waiters with the same target by arrival.
     arrivals: u64,
     waiters: BTreeMap<(u64, u64), Waker>,
 }
 
 impl Watermark {
-    /// A watermark that starts at `reached`.
+    /// Creates a watermark that starts at `reached`.
     pub fn new(reached: u64) -> Self {
         let watermark = Self::default();
         watermark.raise_to(reached);
         watermark
     }
 
-    /// The highest offset reached so far.
+    /// Returns the highest offset reached so far.
     pub fn reached(&self) -> u64 {
         self.0.reached.load(Ordering::Acquire)
     }
 
-    /// Raises the watermark to `to` and wakes every wait that this satisfies. A lower or equal
-    /// value changes nothing: several raisers may race, the highest wins.
+    /// Raises the watermark to `to` and wakes the satisfied waiters. A lower or equal value is
+    /// ignored, so concurrent callers are safe and the highest value wins.
     pub fn raise_to(&self, to: u64) {
         let mut state = self.state();
         if to <= state.reached {
@@ -66,7 +66,7 @@ impl Watermark {
         }
         state.reached = to;
         self.0.reached.store(to, Ordering::Release);
-        // Most raises satisfy nobody: an append's, when those who wait stand elsewhere.
+        // Return early in the common case that no waiter is satisfied.
         if state.waiters.first_key_value().is_none_or(|((target, _), _)| *target > to) {
             return;
         }
@@ -79,8 +79,8 @@ impl Watermark {
         satisfied.into_values().for_each(Waker::wake);
     }
 
-    /// Ends every wait above what was reached, now and later, with `reason`. The first reason
-    /// stays.
+    /// Fails all current and future waits for unreached offsets with `reason`. Only the first
+    /// reason is kept.
     pub fn close(&self, reason: &str) {
         let mut state = self.state();
         state.closed.get_or_insert_with(|| Closed { reason: reason.into() });
@@ -89,15 +89,15 @@ impl Watermark {
         waiters.into_values().for_each(Waker::wake);
     }
 
-    /// Why it is closed, if it is.
+    /// Returns the reason for closing, or `None` if the watermark is open.
     pub fn closed(&self) -> Option<Closed> {
         self.state().closed.clone()
     }
 
-    /// Returns once the watermark has reached `target`.
+    /// Waits until the watermark has reached `target`.
     ///
     /// # Errors
-    /// The returned future gives [`Closed`] when the watermark was closed below `target`.
+    /// The future returns [`Closed`] if the watermark is closed below `target`.
     pub fn wait(&self, target: u64) -> Wait {
         Wait { watermark: self.clone(), target, ticket: None }
     }
@@ -107,11 +107,11 @@ impl Watermark {
     }
 }
 
-/// A wait for a [`Watermark`]. Cancel safe: dropping it leaves nothing behind.
+/// The future returned by [`Watermark::wait`]. Cancel safe: dropping it unregisters the waiter.
 pub struct Wait {
     watermark: Watermark,
     target: u64,
-    /// Our place among the waits for the same target, once we stand in line.
+    /// This waiter's arrival number, assigned when it first registers.
     ticket: Option<u64>,
 }
 
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_wait_leaves_nobody_in_line() {
+    fn a_dropped_wait_is_unregistered() {
         let watermark = Watermark::default();
         let count = Arc::new(Count(AtomicUsize::new(0)));
         let waker = Waker::from(count.clone());

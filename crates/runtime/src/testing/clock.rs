@@ -1,4 +1,4 @@
-//! The promises of [`Clock`].
+//! Conformance tests for [`Clock`].
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use crate::sync::{Either, race};
 use crate::{Clock, Elapsed, Monotonic};
 
 pub(super) async fn suite(clock: &Clock) {
-    never_falls(clock).await;
+    monotonic_time_never_decreases(clock).await;
     never_wakes_early(clock).await;
-    a_past_deadline_is_now(clock).await;
-    the_wall_clock_wakes_too(clock).await;
-    the_time_limit_ends_only_what_is_not_done(clock).await;
+    a_past_deadline_completes_immediately(clock).await;
+    wall_clock_sleeps_reach_their_deadline(clock).await;
+    a_timeout_cancels_only_unfinished_futures(clock).await;
 }
 
-async fn never_falls(clock: &Clock) {
+async fn monotonic_time_never_decreases(clock: &Clock) {
     let mut before = clock.monotonic();
     for round in 0..300 {
         if round % 100 == 0 {
@@ -36,15 +36,15 @@ async fn never_wakes_early(clock: &Clock) {
     }
 }
 
-async fn a_past_deadline_is_now(clock: &Clock) {
+async fn a_past_deadline_completes_immediately(clock: &Clock) {
     clock.sleep_until(Monotonic(Duration::ZERO)).await;
-    // Further away than any clock goes: it waits, it does not overflow.
+    // A deadline beyond the clock's range must wait instead of overflowing.
     let never = clock.sleep_until(Monotonic(Duration::MAX));
     let first = race(never, clock.sleep(Duration::from_millis(1))).await;
     assert_eq!(first, Either::Right(()), "a deadline at the end of time passed");
 }
 
-async fn the_wall_clock_wakes_too(clock: &Clock) {
+async fn wall_clock_sleeps_reach_their_deadline(clock: &Clock) {
     for millis in [0, 1, 2, 30] {
         let at_ms = clock.now_ms() + millis;
         clock.sleep_until_ms(at_ms).await;
@@ -56,7 +56,7 @@ async fn the_wall_clock_wakes_too(clock: &Clock) {
     assert_eq!(first, Either::Right(()), "a deadline at the end of time passed");
 }
 
-async fn the_time_limit_ends_only_what_is_not_done(clock: &Clock) {
+async fn a_timeout_cancels_only_unfinished_futures(clock: &Clock) {
     let limit = Duration::from_millis(20);
     let begin = clock.monotonic();
     assert_eq!(clock.timeout(limit, std::future::pending::<()>()).await, Err(Elapsed));

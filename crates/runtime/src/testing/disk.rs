@@ -1,4 +1,4 @@
-//! The promises of [`Disk`] about names, small files and the lock.
+//! Conformance tests for [`Disk`]: directories, small files and locks.
 
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};
@@ -9,16 +9,16 @@ pub(super) async fn suite(disk: &Disk) {
     small_files(disk).await;
     names(disk).await;
     directories(disk).await;
-    what_is_missing_is_not_found(disk).await;
+    missing_paths_return_not_found(disk).await;
     only_paths_below_the_root(disk).await;
     one_lock_at_a_time(disk).await;
     space(disk);
     assert_eq!(disk.boot_id(), disk.boot_id(), "the boot id changed without a reboot");
     assert!(disk.boot_id().is_some_and(|id| !id.is_empty()), "the boot id is missing");
-    pinned_memory_is_as_it_was(disk);
+    pinning_does_not_change_memory(disk);
 }
 
-/// The kind of the error that must have come.
+/// Returns the kind of the expected error, and panics if `result` is a success.
 pub(super) fn refused<T: Debug>(result: io::Result<T>, what: &str) -> ErrorKind {
     match result {
         Ok(value) => panic!("{what}: went well with {value:?}"),
@@ -90,7 +90,7 @@ async fn directories(disk: &Disk) {
     assert_eq!(disk.list("deep").await.expect("list"), []);
 }
 
-async fn what_is_missing_is_not_found(disk: &Disk) {
+async fn missing_paths_return_not_found(disk: &Disk) {
     assert_eq!(refused(disk.read("no").await, "read"), ErrorKind::NotFound);
     assert_eq!(refused(disk.sync_file("no").await, "sync"), ErrorKind::NotFound);
     assert_eq!(refused(disk.rename("no", "nor").await, "rename"), ErrorKind::NotFound);
@@ -132,9 +132,9 @@ fn space(disk: &Disk) {
     assert_eq!(below.total, space.total, "one file system");
 }
 
-fn pinned_memory_is_as_it_was(disk: &Disk) {
+fn pinning_does_not_change_memory(disk: &Disk) {
     let bytes = vec![7; 8 << 10];
-    // This user may not be allowed to.
+    // Pinning may not be permitted for this user.
     let _ = disk.pin_memory(&bytes);
     assert!(bytes.iter().all(|byte| *byte == 7));
 }

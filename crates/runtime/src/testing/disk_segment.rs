@@ -1,4 +1,4 @@
-//! The promises of [`SegmentFile`].
+//! Conformance tests for [`SegmentFile`].
 
 use std::io::ErrorKind;
 
@@ -11,18 +11,18 @@ pub(super) async fn suite(disk: &Disk) {
     disk.create_dir("segments").await.expect("create a directory");
     creation(disk).await;
     let segment = disk.create_segment("segments/one", LEN).await.expect("create a segment");
-    parts_lie_one_behind_the_other(&segment);
-    nothing_passes_the_end(&segment).await;
+    parts_are_written_contiguously(&segment);
+    access_past_the_end_is_rejected(&segment).await;
     ranges_sync(&segment).await;
-    a_second_opening_sees_the_same(disk, &segment).await;
+    a_second_handle_sees_the_same_data(disk, &segment).await;
     slices_outlive_the_file(disk, segment).await;
     advice_changes_nothing(disk).await;
-    a_growing_one_is_written_where_it_has_blocks(disk).await;
+    a_growing_segment_is_writable_only_where_allocated(disk).await;
     holes_stay_holes(disk).await;
     everything_is_walked(disk).await;
     for ring_len in [0, 6 << 20] {
         appends_read_the_same_with_a_ring_and_without(disk, ring_len).await;
-        a_sync_after_each_short_append_leaves_all_of_them(disk, ring_len).await;
+        an_fsync_after_each_short_append_preserves_all_appends(disk, ring_len).await;
     }
 }
 
@@ -43,7 +43,7 @@ async fn creation(disk: &Disk) {
     disk.remove_file("segments/new").await.expect("remove");
 }
 
-fn parts_lie_one_behind_the_other(segment: &SegmentFile) {
+fn parts_are_written_contiguously(segment: &SegmentFile) {
     segment.write_at(100, &[b"one", b"", b" two", b" three"]).expect("write");
     assert_eq!(segment.slice(100, 13).expect("read"), "one two three");
     assert_eq!(segment.slice(99, 2).expect("read")[..], [0, b'o']);
@@ -54,7 +54,7 @@ fn parts_lie_one_behind_the_other(segment: &SegmentFile) {
     segment.write_at(200, &[]).expect("write nothing");
 }
 
-async fn nothing_passes_the_end(segment: &SegmentFile) {
+async fn access_past_the_end_is_rejected(segment: &SegmentFile) {
     segment.write_at(LEN - 4, &[b"last"]).expect("write up to the end");
     let over = segment.write_at(LEN - 4, &[b"LAS", b"T!"]);
     assert_eq!(refused(over, "write past the end"), ErrorKind::InvalidInput);
@@ -74,7 +74,7 @@ async fn ranges_sync(segment: &SegmentFile) {
     }
 }
 
-async fn a_second_opening_sees_the_same(disk: &Disk, segment: &SegmentFile) {
+async fn a_second_handle_sees_the_same_data(disk: &Disk, segment: &SegmentFile) {
     let second = disk.open_segment("segments/one").await.expect("open");
     assert_eq!(second.len(), LEN);
     assert_eq!(second.slice(100, 13).expect("read"), "one two three");
@@ -104,7 +104,7 @@ async fn advice_changes_nothing(disk: &Disk) {
     segment.load(4096..LEN).await;
     segment.release(0..LEN);
     let _ = segment.is_loaded(0..LEN);
-    // A user may not be allowed to pin; it must not matter.
+    // Pinning may not be permitted for this user, which must not affect the result.
     let _ = segment.pin(true).and_then(|()| segment.pin(false));
     assert_eq!(segment.slice(5000, 7).expect("read"), "advised");
     assert_eq!(slice, "advised", "a held slice changed");
@@ -113,7 +113,7 @@ async fn advice_changes_nothing(disk: &Disk) {
     disk.remove_file("segments/advised").await.expect("remove");
 }
 
-async fn a_growing_one_is_written_where_it_has_blocks(disk: &Disk) {
+async fn a_growing_segment_is_writable_only_where_allocated(disk: &Disk) {
     let before = disk.space().expect("ask for the space").available;
     let growing = disk.create_growing("segments/growing", 1 << 30, 1 << 20).await;
     let growing = growing.expect("create with few blocks");
@@ -141,10 +141,10 @@ async fn holes_stay_holes(disk: &Disk) {
     let before = disk.space().expect("ask for the space").available;
     let sparse = disk.create_sparse("segments/sparse", 1 << 30).await.expect("create with holes");
     let after = disk.space().expect("ask for the space").available;
-    // Others may write on a real disk meanwhile, but hardly half a gibibyte.
+    // Other processes may write to a real disk meanwhile, but hardly half a gibibyte.
     assert!(before.saturating_sub(after) < 1 << 29, "a hole takes room");
     assert_eq!(sparse.len(), 1 << 30);
-    parts_lie_one_behind_the_other(&sparse);
+    parts_are_written_contiguously(&sparse);
     sparse.write_at(100, &[b"again"]).expect("write the same place again");
     sparse.sync(0..4096).await.expect("sync");
     let second = disk.open_sparse("segments/sparse").await.expect("open");
@@ -169,7 +169,8 @@ async fn everything_is_walked(disk: &Disk) {
     assert_eq!(disk.walk("not-there").await.expect("walk what is not there"), []);
 }
 
-/// Several times round the ring, with gaps, syncs amid pages, and readers who never let go.
+/// Wraps around the ring several times, with gaps, fsyncs in the middle of pages, and slices that
+/// are never released.
 async fn appends_read_the_same_with_a_ring_and_without(disk: &Disk, ring_len: u64) {
     const LEN: u64 = 24 << 20;
     disk.create_dir("log").await.expect("create a directory");
@@ -206,9 +207,9 @@ async fn appends_read_the_same_with_a_ring_and_without(disk: &Disk, ring_len: u6
     disk.remove_file("log/0").await.expect("remove");
 }
 
-/// As a lone sender under SYNC_FLUSH, for whom zeros may be written ahead: past the end of a ring's block,
-/// and up to the end of a segment that is no multiple of anything but a page.
-async fn a_sync_after_each_short_append_leaves_all_of_them(disk: &Disk, ring_len: u64) {
+/// Appends like a single sender under SYNC_FLUSH, for which zeros may be written ahead. The appends
+/// cross a ring block boundary and reach the end of a segment whose length is only page-aligned.
+async fn an_fsync_after_each_short_append_preserves_all_appends(disk: &Disk, ring_len: u64) {
     const LEN: u64 = 601 * 4096;
     const APPEND_LEN: u64 = 15_001;
     let ring = disk.open_ring("ring", "log", ring_len).await.expect("open the ring");

@@ -1,8 +1,8 @@
-//! What every opening of the doors must do. Both twins run it.
+//! The conformance suite that both the production and the simulated runtime must pass.
 //!
-//! The suite uses the doors only, so it proves nothing about power loss, lost packets or skew:
-//! these are the simulated twin's own tests. It never asserts that something was *fast*, so it
-//! holds on a busy machine too. A broken promise is a panic that says which.
+//! The suite uses only the runtime traits, so it proves nothing about power loss, packet loss or
+//! clock skew; the simulator's own tests cover those. It never asserts that an operation is *fast*,
+//! so it also passes on a busy machine. A violated guarantee causes a panic that names it.
 
 mod clock;
 mod disk;
@@ -14,11 +14,11 @@ mod task;
 
 use crate::Runtime;
 
-/// Runs everything on an empty disk (other than by this suite it must not be used meanwhile) and a
-/// network on which this node reaches itself as `127.0.0.1`.
+/// Runs the whole suite. It needs exclusive use of an empty disk, and a network on which this node
+/// can reach itself at `127.0.0.1`.
 ///
 /// # Panics
-/// When a promise of a door is broken.
+/// Panics if the runtime violates a guarantee.
 pub async fn suite(runtime: &Runtime) {
     clock::suite(&runtime.clock).await;
     rng::suite(&runtime.rng);

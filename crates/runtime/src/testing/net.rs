@@ -1,4 +1,4 @@
-//! The promises of [`Net`] while both ends are there.
+//! Conformance tests for [`Net`] on open connections.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::time::Duration;
@@ -8,29 +8,29 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::disk::refused;
 use crate::{Clock, Listener, Net, Runtime, Stream};
 
-/// Long enough for anything here on a busy machine; nothing waits for it when all is well.
+/// A timeout that is long enough for a busy machine. A passing test never waits for it.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
-/// After this long a write that is not done counts as held back.
+/// A write that takes longer than this is considered blocked by back-pressure.
 const HELD_BACK: Duration = Duration::from_millis(200);
-/// More than any kernel buffers for a peer that does not read.
+/// More bytes than any kernel buffers for a peer that does not read.
 const BUFFERED_MAX: usize = 256 << 20;
 
 pub(super) async fn suite(runtime: &Runtime) {
     addresses_agree(&runtime.net).await;
     names_have_addresses(&runtime.net).await;
     a_port_is_taken_once(&runtime.net).await;
-    nobody_answers_at_a_dead_port(&runtime.net).await;
+    connecting_to_a_closed_port_is_refused(&runtime.net).await;
     accept_can_be_cancelled(&runtime.net, &runtime.clock).await;
-    a_mebibyte_comes_back_as_it_went(runtime).await;
+    a_mebibyte_is_echoed_unchanged(runtime).await;
     vectored_parts_arrive_in_order(&runtime.net).await;
-    a_peer_that_does_not_read_holds_the_writer_back(&runtime.net, &runtime.clock).await;
+    a_peer_that_does_not_read_blocks_the_writer(&runtime.net, &runtime.clock).await;
 }
 
 pub(super) async fn listen(net: &Net) -> Listener {
     net.listen("127.0.0.1:0").await.expect("listen on a free port")
 }
 
-/// Both ends of a new connection: who connected, who accepted.
+/// Returns both ends of a new connection: the connecting end and the accepted end.
 pub(super) async fn pair(net: &Net) -> (Stream, Stream) {
     let listener = listen(net).await;
     let address = listener.local_addr().to_string();
@@ -72,7 +72,7 @@ async fn a_port_is_taken_once(net: &Net) {
     refused(nonsense, "listen on nonsense");
 }
 
-async fn nobody_answers_at_a_dead_port(net: &Net) {
+async fn connecting_to_a_closed_port_is_refused(net: &Net) {
     let listener = listen(net).await;
     let address = listener.local_addr().to_string();
     drop(listener);
@@ -91,7 +91,7 @@ async fn accept_can_be_cancelled(net: &Net, clock: &Clock) {
     accepted.expect("accept after a cancelled accept");
 }
 
-async fn a_mebibyte_comes_back_as_it_went(runtime: &Runtime) {
+async fn a_mebibyte_is_echoed_unchanged(runtime: &Runtime) {
     let (near, far) = pair(&runtime.net).await;
     let echo = runtime.tasks.spawn("suite-echo", async move {
         let (mut from, mut to) = tokio::io::split(far);
@@ -133,7 +133,7 @@ async fn vectored_parts_arrive_in_order(net: &Net) {
     assert!(received == all, "the parts arrived otherwise than they left");
 }
 
-async fn a_peer_that_does_not_read_holds_the_writer_back(net: &Net, clock: &Clock) {
+async fn a_peer_that_does_not_read_blocks_the_writer(net: &Net, clock: &Clock) {
     let (mut near, mut far) = pair(net).await;
     let chunk = vec![7; 64 * 1024];
     let mut written = 0;
@@ -142,7 +142,7 @@ async fn a_peer_that_does_not_read_holds_the_writer_back(net: &Net, clock: &Cloc
         assert!(written < BUFFERED_MAX, "{written} bytes went to a peer that reads none");
     }
     assert!(written > 0, "nothing was taken at all");
-    // What was taken arrives, and the writer goes on when there is room again.
+    // All accepted bytes arrive, and the writer resumes once the peer reads.
     let finish = async {
         near.write_all(b"the end").await.expect("write when there is room");
         near.shutdown().await.expect("shut down");

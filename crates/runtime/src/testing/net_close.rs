@@ -1,4 +1,4 @@
-//! The promises of [`Net`] about how a connection ends.
+//! Conformance tests for how [`Net`] connections close.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use super::net::{PATIENCE, listen, pair};
 use crate::{Clock, Net, Runtime};
 
 pub(super) async fn suite(runtime: &Runtime) {
-    a_half_closed_stream_still_hears(&runtime.net).await;
+    a_half_closed_stream_can_still_read(&runtime.net).await;
     a_dropped_stream_ends_its_peer(&runtime.net).await;
     writing_to_a_peer_that_is_gone_fails(&runtime.net, &runtime.clock).await;
     a_closed_listener_leaves_its_connections(&runtime.net).await;
 }
 
-async fn a_half_closed_stream_still_hears(net: &Net) {
+async fn a_half_closed_stream_can_still_read(net: &Net) {
     let (mut near, mut far) = pair(net).await;
     near.write_all(b"question").await.expect("write");
     near.shutdown().await.expect("shut down");
@@ -44,7 +44,8 @@ async fn writing_to_a_peer_that_is_gone_fails(net: &Net, clock: &Clock) {
     let (mut near, far) = pair(net).await;
     drop(far);
     let mut tries = 0;
-    // The first write may still be taken: only its answer says that nobody is there.
+    // The first write may succeed, because the failure is detected only when the peer responds with
+    // a reset.
     let error = loop {
         match near.write_all(b"is anybody there?").await {
             Err(error) => break error,

@@ -1,4 +1,4 @@
-//! The promises of [`Rng`] as a twin seeds it.
+//! Conformance tests for [`Rng`], as seeded by a runtime implementation.
 
 use crate::Rng;
 

@@ -1,4 +1,5 @@
-//! The promises of [`Tasks`]. What a panic does differs between the twins; each tests its own.
+//! Conformance tests for [`Tasks`]. Panic handling differs between implementations, so each tests
+//! it separately.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,10 +10,10 @@ use crate::{Clock, Tasks};
 pub(super) async fn suite(tasks: &Tasks, clock: &Clock) {
     all_run_to_their_end(tasks, clock).await;
     a_cancelled_task_is_dropped(tasks, clock).await;
-    letting_go_of_a_task_does_not_stop_it(tasks).await;
+    dropping_a_task_handle_does_not_cancel_the_task(tasks).await;
 }
 
-/// Counts when it is dropped.
+/// Increments a counter on drop.
 struct Counted(Arc<AtomicUsize>);
 
 impl Drop for Counted {
@@ -37,7 +38,7 @@ async fn all_run_to_their_end(tasks: &Tasks, clock: &Clock) {
         assert!(task.is_done(), "joined, but not done");
     }
     assert_eq!(ran.load(Ordering::SeqCst), 100, "tasks that were joined had not run");
-    // Joining again, and cancelling what is over, is harmless.
+    // Cancelling or joining a finished task is harmless.
     started[0].cancel();
     started[0].join().await;
 }
@@ -57,7 +58,7 @@ async fn a_cancelled_task_is_dropped(tasks: &Tasks, clock: &Clock) {
     assert_eq!(dropped.load(Ordering::SeqCst), 1, "a cancelled task still holds what it held");
 }
 
-async fn letting_go_of_a_task_does_not_stop_it(tasks: &Tasks) {
+async fn dropping_a_task_handle_does_not_cancel_the_task(tasks: &Tasks) {
     let (say, heard) = tokio::sync::oneshot::channel();
     drop(tasks.spawn("suite-on-its-own", async move {
         let _ = say.send(());
