@@ -83,13 +83,13 @@ impl Epochs {
     }
 
     /// Starts the epoch of the leader that was elected in `term`.
-    pub(crate) fn begin_round(&mut self, round: u64, writer: u64, log: (u64, u64)) {
-        self.begin_numbered(Self::of_round(round), writer, log);
+    pub(crate) fn begin_term(&mut self, term: u64, writer: u64, log: (u64, u64)) {
+        self.begin_numbered(Self::of_term(term), writer, log);
     }
 
     /// Returns the epoch number that the leader of `term` uses.
-    pub(crate) fn of_round(round: u64) -> u64 {
-        ELECTION + round
+    pub(crate) fn of_term(term: u64) -> u64 {
+        ELECTION + term
     }
 
     /// Returns the newest epoch that a log ending at `end` reaches. A slave learns its master's

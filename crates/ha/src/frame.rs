@@ -42,7 +42,8 @@ pub(crate) struct Hello {
     pub(crate) epochs: Epochs,
     /// True if the sender is a restarting master that is recovering its lost log tail. A slave
     /// serves such a request.
-    pub(crate) takes_back: bool,
+    #[serde(rename = "takesBack")]
+    pub(crate) recovers_tail: bool,
 }
 
 /// The response that accepts a [`Hello`].
@@ -77,7 +78,7 @@ pub(crate) struct Refused {
 /// split brain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Who {
+pub(crate) struct NodeInfo {
     pub(crate) version: u32,
     pub(crate) cluster: String,
     pub(crate) name: String,
@@ -102,14 +103,14 @@ pub(crate) enum Frame {
     Hello(Hello),
     Welcome(Welcome),
     Refused(Refused),
-    Who(Who),
+    NodeInfo(NodeInfo),
     Fetch(Fetch),
     /// Complete records. `next` is the offset at which the log continues, and `agreed` is the
     /// commit point.
     Data {
         from: u64,
         next: u64,
-        agreed: u64,
+        commit_point: u64,
         bytes: Bytes,
     },
     /// A corrupt range that the master cannot read.
@@ -118,8 +119,8 @@ pub(crate) enum Frame {
         to: u64,
     },
     /// The commit point and the master's log end offset.
-    Beat {
-        agreed: u64,
+    Heartbeat {
+        commit_point: u64,
         end: u64,
     },
     /// A serialized metadata table.
@@ -136,7 +137,7 @@ pub(crate) enum Frame {
     /// Consumer offsets that were committed on a slave.
     Commits(Bytes),
     /// A serialized election message.
-    Letter(Bytes),
+    Election(Bytes),
 }
 
 impl Frame {
@@ -145,14 +146,14 @@ impl Frame {
             Self::Hello(_) => 1,
             Self::Welcome(_) => 2,
             Self::Refused(_) => 3,
-            Self::Who(_) => 4,
+            Self::NodeInfo(_) => 4,
             Self::Data { .. } => 5,
             Self::Damaged { .. } => 6,
-            Self::Beat { .. } => 7,
+            Self::Heartbeat { .. } => 7,
             Self::Table { .. } => 8,
             Self::Ack { .. } => 9,
             Self::Commits(_) => 10,
-            Self::Letter(_) => 11,
+            Self::Election(_) => 11,
             Self::Fetch(_) => 12,
         }
     }
@@ -166,17 +167,17 @@ impl Frame {
             Self::Welcome(it) => (serde_json::to_vec(it)?, none),
             Self::Refused(it) => (serde_json::to_vec(it)?, none),
             Self::Fetch(it) => (serde_json::to_vec(it)?, none),
-            Self::Who(it) => (serde_json::to_vec(it)?, none),
-            Self::Data { from, next, agreed, bytes } => {
-                let mut head: Vec<u8> = numbers(&[*from, *next, *agreed]);
+            Self::NodeInfo(it) => (serde_json::to_vec(it)?, none),
+            Self::Data { from, next, commit_point, bytes } => {
+                let mut head: Vec<u8> = numbers(&[*from, *next, *commit_point]);
                 head.extend(crc32fast::hash(bytes).to_be_bytes());
                 (head, bytes.clone())
             }
             Self::Damaged { from, to } => (numbers(&[*from, *to]), none),
-            Self::Beat { agreed, end } => (numbers(&[*agreed, *end]), none),
+            Self::Heartbeat { commit_point, end } => (numbers(&[*commit_point, *end]), none),
             Self::Table { table, text } => (vec![*table], text.clone()),
             Self::Ack { appended, held } => (numbers(&[*appended, *held]), none),
-            Self::Commits(text) | Self::Letter(text) => (Vec::new(), text.clone()),
+            Self::Commits(text) | Self::Election(text) => (Vec::new(), text.clone()),
         })
     }
 
@@ -185,27 +186,31 @@ impl Frame {
             1 => Self::Hello(serde_json::from_slice(&payload)?),
             2 => Self::Welcome(serde_json::from_slice(&payload)?),
             3 => Self::Refused(serde_json::from_slice(&payload)?),
-            4 => Self::Who(serde_json::from_slice(&payload)?),
+            4 => Self::NodeInfo(serde_json::from_slice(&payload)?),
             5 => {
                 let (from, next) = (number(&mut payload)?, number(&mut payload)?);
-                let agreed = number(&mut payload)?;
-                let crc = payload.try_get_u32().map_err(|_| garbage("a frame is too short"))?;
+                let commit_point = number(&mut payload)?;
+                let crc =
+                    payload.try_get_u32().map_err(|_| invalid_data("a frame is too short"))?;
                 if crc != crc32fast::hash(&payload) {
-                    return Err(garbage("records were damaged on their way"));
+                    return Err(invalid_data("records were damaged on their way"));
                 }
-                Self::Data { from, next, agreed, bytes: payload }
+                Self::Data { from, next, commit_point, bytes: payload }
             }
             6 => Self::Damaged { from: number(&mut payload)?, to: number(&mut payload)? },
-            7 => Self::Beat { agreed: number(&mut payload)?, end: number(&mut payload)? },
+            7 => {
+                Self::Heartbeat { commit_point: number(&mut payload)?, end: number(&mut payload)? }
+            }
             8 => {
-                let table = payload.try_get_u8().map_err(|_| garbage("a frame is too short"))?;
+                let table =
+                    payload.try_get_u8().map_err(|_| invalid_data("a frame is too short"))?;
                 Self::Table { table, text: payload }
             }
             9 => Self::Ack { appended: number(&mut payload)?, held: number(&mut payload)? },
             10 => Self::Commits(payload),
-            11 => Self::Letter(payload),
+            11 => Self::Election(payload),
             12 => Self::Fetch(serde_json::from_slice(&payload)?),
-            _ => return Err(garbage("no frame of this protocol")),
+            _ => return Err(invalid_data("no frame of this protocol")),
         })
     }
 }
@@ -214,7 +219,7 @@ impl Frame {
 pub(crate) async fn write(to: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> io::Result<()> {
     let (head, rest) = frame.payload()?;
     let len = u32::try_from(head.len() + rest.len()).ok().filter(|len| *len <= LEN_MAX);
-    let Some(len) = len else { return Err(garbage("a frame is too long")) };
+    let Some(len) = len else { return Err(invalid_data("a frame is too long")) };
     let mut first = Vec::with_capacity(5 + head.len());
     first.push(frame.kind());
     first.extend(len.to_be_bytes());
@@ -229,7 +234,7 @@ pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Fram
     let len = from.read_u32().await?;
     // Validate the header before using the length, to reject other protocols early.
     if !(1..=12).contains(&kind) || len > LEN_MAX {
-        return Err(garbage("no frame of this protocol"));
+        return Err(invalid_data("no frame of this protocol"));
     }
     // Beyond `RESERVED_MAX`, the buffer grows with the bytes received, not with the declared
     // length.
@@ -244,10 +249,10 @@ pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Fram
 }
 
 fn number(from: &mut Bytes) -> io::Result<u64> {
-    from.try_get_u64().map_err(|_| garbage("a frame is too short"))
+    from.try_get_u64().map_err(|_| invalid_data("a frame is too short"))
 }
 
-fn garbage(cause: &'static str) -> io::Error {
+fn invalid_data(cause: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, cause)
 }
 
@@ -271,14 +276,14 @@ mod tests {
             Refused { cause: "why".into(), cut: Some((Epochs::default(), 7)), begin_at: None };
         vec![
             Frame::Refused(refused),
-            Frame::Data { from: 1 << 40, next: 2, agreed: 3, bytes: bytes.clone() },
+            Frame::Data { from: 1 << 40, next: 2, commit_point: 3, bytes: bytes.clone() },
             Frame::Damaged { from: 5, to: 6 },
             Frame::Fetch(Fetch { from: 5, to: 6, epochs: Epochs::default() }),
-            Frame::Beat { agreed: 7, end: 8 },
+            Frame::Heartbeat { commit_point: 7, end: 8 },
             Frame::Table { table: 2, text: bytes.clone() },
             Frame::Ack { appended: 9, held: 10 },
             Frame::Commits(bytes.clone()),
-            Frame::Letter(bytes),
+            Frame::Election(bytes),
         ]
     }
 

@@ -16,21 +16,23 @@
 //! This crate knows nothing about client requests or topics. The broker supplies its metadata
 //! tables as opaque bytes.
 
+mod compat;
 mod election;
 mod epochs;
-mod follow;
-mod foreign;
+mod follower;
 mod frame;
 mod handles;
-mod memory;
+mod leader;
 mod node;
 mod repair;
+mod replica_state;
 mod replicas;
-mod serve;
+mod rocketmq_master;
 
+pub use compat::*;
 pub use election::{Change, Election, ElectionConfig, ElectionError, Member, Standing};
 pub use epochs::{Epoch, Epochs};
 pub use handles::Handles;
-pub use memory::{Memory, MemoryError, Seat};
-pub use node::{Foreign, Ha, HaConfig, Table, Tables, seat_at_start};
+pub use node::{Foreign, Ha, HaConfig, Table, Tables, role_at_startup};
+pub use replica_state::{AssignedRole, ReplicaState, ReplicaStateError};
 pub use replicas::{Replica, Status};

@@ -11,15 +11,15 @@ use store::Store;
 
 use crate::election::{Candidate, Election, LogPosition};
 use crate::epochs::Epoch;
-use crate::frame::{self, Frame, Hello, VERSION, Who};
+use crate::frame::{self, Frame, Hello, NodeInfo, VERSION};
 use crate::handles::Handles;
-use crate::memory::{Memory, MemoryError, Seat};
+use crate::replica_state::{AssignedRole, ReplicaState, ReplicaStateError};
 use crate::replicas::{Replicas, Status};
 
 /// The timeout for connecting to another replica and for the first frame.
-pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which a master probes its known peers for a newer master.
-const ASK_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A broker metadata table that is replicated to slaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,13 +131,13 @@ pub(crate) struct Shared {
     pub(crate) replicas: Replicas,
     /// The election, if this broker belongs to a replica group.
     pub(crate) election: Option<Election>,
-    memory: Mutex<Memory>,
+    state: Mutex<ReplicaState>,
     /// The durable offset when the disk last made progress, and the time of that observation.
-    pace: Mutex<Option<(u64, Monotonic)>>,
+    disk_progress: Mutex<Option<(u64, Monotonic)>>,
     /// Serializes updates of the replica state file.
     saving: tokio::sync::Mutex<()>,
     /// On a slave, the state of the connection to its master.
-    pub(crate) master: Mutex<Master>,
+    pub(crate) master: Mutex<MasterLink>,
     /// Signaled once the broker's tables are loaded and slaves may connect.
     pub(crate) begun: Stop,
     /// Signaled when the broker must restart, because its role or its log has changed.
@@ -148,7 +148,7 @@ pub(crate) struct Shared {
 
 /// A slave's view of its master.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Master {
+pub(crate) struct MasterLink {
     /// The master's replication address.
     pub(crate) address: Option<String>,
     /// The master's address for clients, known after the first successful handshake.
@@ -165,7 +165,7 @@ impl Ha {
         config: HaConfig,
         store: Store,
         tables: Arc<dyn Tables>,
-        (memory, election): (Memory, Option<Election>),
+        (state, election): (ReplicaState, Option<Election>),
     ) -> Ha {
         let replicas = Replicas::new(
             store.clone(),
@@ -174,7 +174,7 @@ impl Ha {
             (config.behind_max, config.silence_max),
             election.clone().filter(|_| config.leads),
         );
-        let master = Master { address: config.master.clone(), ..Master::default() };
+        let master = MasterLink { address: config.master.clone(), ..MasterLink::default() };
         Ha(Arc::new(Shared {
             handles,
             config,
@@ -182,8 +182,8 @@ impl Ha {
             tables,
             replicas,
             election,
-            memory: Mutex::new(memory),
-            pace: Mutex::default(),
+            state: Mutex::new(state),
+            disk_progress: Mutex::default(),
             saving: tokio::sync::Mutex::default(),
             master: Mutex::new(master),
             begun: Stop::new(),
@@ -202,13 +202,13 @@ impl Ha {
     ///
     /// # Errors
     /// Returns an error if the new epoch cannot be persisted.
-    pub async fn take_the_lead(&self) -> Result<bool, MemoryError> {
+    pub async fn take_the_lead(&self) -> Result<bool, ReplicaStateError> {
         if let Some(election) = &self.0.election {
-            return if self.0.config.leads { self.lead_round(election).await } else { Ok(true) };
+            return if self.0.config.leads { self.lead_term(election).await } else { Ok(true) };
         }
-        let is_copied = !self.memory().epochs.is_empty();
+        let is_copied = !self.state().epochs.is_empty();
         if self.0.config.leads && is_copied {
-            self.take_back().await;
+            self.recover_tail().await;
             if self.0.changed.is_stopped() {
                 return Ok(false);
             }
@@ -219,14 +219,14 @@ impl Ha {
 
     /// Starts the epoch of the term for which this member was elected. Returns false if that term
     /// has ended.
-    async fn lead_round(&self, election: &Election) -> Result<bool, MemoryError> {
-        let Some(round) = election.begin_to_lead().await else { return Ok(false) };
+    async fn lead_term(&self, election: &Election) -> Result<bool, ReplicaStateError> {
+        let Some(term) = election.begin_to_lead().await else { return Ok(false) };
         let log = (self.0.store.min_offset().0, self.0.store.copied_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
-        self.change(|memory| memory.epochs.begin_round(round, writer, log)).await?;
+        self.update_state(|state| state.epochs.begin_term(term, writer, log)).await?;
         runtime::sometimes!("ha: a leader began its epoch");
-        self.0.replicas.lead(round, log.1);
-        tracing::info!(round, start = log.1, "this member leads");
+        self.0.replicas.lead(term, log.1);
+        tracing::info!(term, start = log.1, "this member leads");
         Ok(true)
     }
 
@@ -235,16 +235,16 @@ impl Ha {
     pub fn begin(&self) {
         self.0.begun.stop();
         if let Some(election) = &self.0.election {
-            self.spawn("ha.obey", self.clone().keep_obeying(election.clone()));
+            self.spawn("ha.obey", self.clone().watch_election(election.clone()));
             election.set_candidate(Some(Arc::new(self.clone())));
         }
         if !self.0.config.leads {
-            self.spawn("ha.follow", self.clone().repair_during(self.clone().keep_following()));
+            self.spawn("ha.follow", self.clone().repair_during(self.clone().run_follower()));
             return;
         }
-        self.spawn("ha.agree", self.clone().repair_during(self.clone().keep_agreeing()));
+        self.spawn("ha.agree", self.clone().repair_during(self.clone().track_commit_point()));
         if self.0.election.is_none() {
-            self.spawn("ha.ask", self.clone().keep_asking());
+            self.spawn("ha.ask", self.clone().probe_peers());
         }
     }
 
@@ -255,14 +255,14 @@ impl Ha {
 
     /// Applies election results. Requests a broker restart when this member gains or loses
     /// leadership.
-    async fn keep_obeying(self, election: Election) {
+    async fn watch_election(self, election: Election) {
         loop {
             let count = election.decisions();
-            let (round, leader) = election.leader();
+            let (term, leader) = election.leader();
             let leads = self.0.replicas.leads();
             let is_other = leader.is_some_and(|(id, _)| id != election.id());
             let was_removed = election.refusal().is_some();
-            if leads.is_some_and(|own| own < round) && is_other
+            if leads.is_some_and(|own| own < term) && is_other
                 || leads.is_some() && was_removed
                 || leads.is_none() && election.is_chosen()
             {
@@ -270,7 +270,7 @@ impl Ha {
                 return;
             }
             if leads.is_some() && election.is_chosen() {
-                match self.lead_round(&election).await {
+                match self.lead_term(&election).await {
                     Ok(_) => election.set_candidate(Some(Arc::new(self.clone()))),
                     Err(error) => {
                         tracing::error!(%error, "this member cannot go on leading");
@@ -279,7 +279,7 @@ impl Ha {
                     }
                 }
             }
-            race(self.0.ended.stopped(), election.decided(count)).await;
+            race(self.0.ended.stopped(), election.wait_for_decision(count)).await;
             if self.0.ended.is_stopped() {
                 return;
             }
@@ -317,14 +317,14 @@ impl Ha {
             return Ok(());
         }
         let listener = self.0.handles.net.listen(address).await?;
-        self.spawn("ha.listen", self.clone().keep_serving(listener));
+        self.spawn("ha.listen", self.clone().accept_loop(listener));
         Ok(())
     }
 
     /// Returns true if enough replicas have the log up to `end`. Always returns true for
     /// asynchronous replication and in a replica group.
-    pub fn hold(&self, end: u64) -> bool {
-        self.0.replicas.hold(end)
+    pub fn is_replicated(&self, end: u64) -> bool {
+        self.0.replicas.is_replicated(end)
     }
 
     /// Waits until the broker must restart because its role or its log has changed.
@@ -334,7 +334,7 @@ impl Ha {
 
     /// Sets the master's replication address as reported by a name server, unless an address is
     /// already known.
-    pub fn hear_of_master(&self, address: &str) {
+    pub fn set_master_hint(&self, address: &str) {
         if !address.is_empty() {
             self.master().address.get_or_insert_with(|| address.to_owned());
         }
@@ -345,12 +345,15 @@ impl Ha {
     ///
     /// # Errors
     /// Returns an error if the new role cannot be persisted. The broker then remains a slave.
-    pub async fn promote(&self) -> Result<(), MemoryError> {
+    pub async fn promote(&self) -> Result<(), ReplicaStateError> {
         if let Some(election) = &self.0.election {
-            election.wish(election.id());
+            election.transfer_to(election.id());
             return Ok(());
         }
-        self.change(|memory| (memory.seat, memory.promoting) = (Some(Seat::Master), true)).await?;
+        self.update_state(|state| {
+            (state.seat, state.promoting) = (Some(AssignedRole::Master), true)
+        })
+        .await?;
         self.0.changed.stop();
         Ok(())
     }
@@ -362,7 +365,7 @@ impl Ha {
 
     /// Returns the number of the log's last epoch, or 0 if the log was never replicated.
     pub fn epoch(&self) -> u64 {
-        self.memory().epochs.last().map_or(0, |epoch| epoch.number)
+        self.state().epochs.last().map_or(0, |epoch| epoch.number)
     }
 
     /// Returns the address on which this broker accepts other replicas.
@@ -374,7 +377,7 @@ impl Ha {
     pub fn status(&self) -> Status {
         let config = &self.0.config;
         let master = self.master().clone();
-        let epoch = self.memory().epochs.reached(self.0.store.copied_to());
+        let epoch = self.state().epochs.reached(self.0.store.copied_to());
         let waiting = self.0.election.as_ref().and_then(Election::waiting_for);
         let trouble = match (master.trouble.or_else(|| self.lacks_majority()), waiting) {
             (Some(trouble), Some(waiting)) if !config.leads => {
@@ -411,36 +414,39 @@ impl Ha {
         }
     }
 
-    pub(crate) fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.0.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn state(&self) -> MutexGuard<'_, ReplicaState> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn master(&self) -> MutexGuard<'_, Master> {
+    pub(crate) fn master(&self) -> MutexGuard<'_, MasterLink> {
         self.0.master.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Updates the replica state. The update is durable and visible on return.
-    pub(crate) async fn change(&self, how: impl FnOnce(&mut Memory)) -> Result<(), MemoryError> {
+    pub(crate) async fn update_state(
+        &self,
+        how: impl FnOnce(&mut ReplicaState),
+    ) -> Result<(), ReplicaStateError> {
         let _in_order = self.0.saving.lock().await;
-        let mut next = self.memory().clone();
+        let mut next = self.state().clone();
         how(&mut next);
-        if next == *self.memory() {
+        if next == *self.state() {
             return Ok(());
         }
         next.save(&self.0.handles.disk, &self.0.config.path).await?;
-        *self.memory() = next;
+        *self.state() = next;
         Ok(())
     }
 
     /// Starts an epoch at the end of the log.
-    pub(crate) async fn begin_epoch(&self) -> Result<(), MemoryError> {
+    pub(crate) async fn begin_epoch(&self) -> Result<(), ReplicaStateError> {
         let log = (self.0.store.min_offset().0, self.0.store.copied_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
-        self.change(|memory| {
+        self.update_state(|state| {
             // Only the first epoch after a promotion jumps ahead. Later startups use ordinary epoch
             // numbers.
-            let promoted = std::mem::take(&mut memory.promoting);
-            let epoch = memory.epochs.begin(writer, log, promoted);
+            let promoted = std::mem::take(&mut state.promoting);
+            let epoch = state.epochs.begin(writer, log, promoted);
             tracing::info!(
                 number = epoch.number,
                 start = epoch.start,
@@ -452,11 +458,11 @@ impl Ha {
 
     /// Recomputes the commit point whenever the local log advances, and periodically to detect
     /// unresponsive slaves.
-    async fn keep_agreeing(self) {
+    async fn track_commit_point(self) {
         let Shared { store, handles, config, ended, .. } = &*self.0;
         loop {
             let held = store.held().reached();
-            self.0.replicas.agree();
+            self.0.replicas.advance_commit_point();
             let more = race(store.held().wait(held + 1), handles.clock.sleep(config.heartbeat));
             race(ended.stopped(), more).await;
             if ended.is_stopped() || store.held().closed().is_some() {
@@ -466,19 +472,19 @@ impl Ha {
     }
 
     /// Periodically probes the known peers, and steps down if one is a newer master.
-    async fn keep_asking(self) {
+    async fn probe_peers(self) {
         let Shared { handles, ended, .. } = &*self.0;
         loop {
-            let peers = self.memory().peers.clone();
+            let peers = self.state().peers.clone();
             for peer in peers {
-                if let Ok(who) = self.ask(&peer).await {
-                    self.judge(&who).await;
+                if let Ok(info) = self.probe(&peer).await {
+                    self.step_down_if_replaced(&info).await;
                 }
                 if ended.is_stopped() {
                     return;
                 }
             }
-            race(ended.stopped(), handles.clock.sleep(ASK_INTERVAL)).await;
+            race(ended.stopped(), handles.clock.sleep(PROBE_INTERVAL)).await;
             if ended.is_stopped() {
                 return;
             }
@@ -486,15 +492,15 @@ impl Ha {
     }
 
     /// Returns this replica's identity, role and epoch.
-    pub(crate) fn who(&self) -> Who {
+    pub(crate) fn node_info(&self) -> NodeInfo {
         let config = &self.0.config;
         let epoch = {
-            let Memory { epochs, promoting, .. } = &*self.memory();
+            let ReplicaState { epochs, promoting, .. } = &*self.state();
             // Advertise the upcoming epoch, so that the replaced master steps down before that
             // epoch starts.
             if *promoting { Some(epochs.upcoming(self.0.store.copied_to())) } else { epochs.last() }
         };
-        Who {
+        NodeInfo {
             version: VERSION,
             cluster: config.cluster.clone(),
             name: config.name.clone(),
@@ -505,7 +511,7 @@ impl Ha {
         }
     }
 
-    pub(crate) fn hello(&self, takes_back: bool) -> Hello {
+    pub(crate) fn hello(&self, recovers_tail: bool) -> Hello {
         let Shared { config, store, .. } = &*self.0;
         Hello {
             version: VERSION,
@@ -517,31 +523,31 @@ impl Ha {
             first: store.min_offset().0,
             end: store.copied_to(),
             segment_size: config.segment_size,
-            epochs: self.memory().epochs.clone(),
-            takes_back,
+            epochs: self.state().epochs.clone(),
+            recovers_tail,
         }
     }
 
     /// Exchanges [`NodeInfo`] with the replica at `address`.
-    pub(crate) async fn ask(&self, address: &str) -> io::Result<Who> {
-        ask(&self.0.handles, address, self.who()).await
+    pub(crate) async fn probe(&self, address: &str) -> io::Result<NodeInfo> {
+        probe(&self.0.handles, address, self.node_info()).await
     }
 
     /// Steps down if `other` is also a master and has a newer epoch.
-    pub(crate) async fn judge(&self, other: &Who) {
+    pub(crate) async fn step_down_if_replaced(&self, other: &NodeInfo) {
         let config = &self.0.config;
         if self.0.election.is_some() {
             return;
         }
         let rank = |epoch: Option<Epoch>| epoch.map(|epoch| epoch.rank());
         let is_ours = other.name == config.name && other.cluster == config.cluster;
-        let mine = rank(self.who().epoch);
+        let mine = rank(self.node_info().epoch);
         if !(config.leads && other.leads && is_ours && rank(other.epoch) > mine) {
             return;
         }
         tracing::warn!(master = other.ha_address, "another broker leads now; this one follows it");
-        let seat = seat_below(other, config.configured_id);
-        match self.change(|memory| memory.seat = Some(seat)).await {
+        let role = slave_role(other, config.configured_id);
+        match self.update_state(|state| state.seat = Some(role)).await {
             Ok(()) => self.0.changed.stop(),
             Err(error) => tracing::error!(%error, "this broker cannot step down; trying again"),
         }
@@ -551,7 +557,7 @@ impl Ha {
 impl Candidate for Ha {
     fn position(&self) -> LogPosition {
         let end = self.0.store.copied_to();
-        let epoch = self.memory().epochs.reached(end).map_or(0, |epoch| epoch.number);
+        let epoch = self.state().epochs.reached(end).map_or(0, |epoch| epoch.number);
         LogPosition { epoch, end }
     }
 
@@ -566,52 +572,57 @@ impl Candidate for Ha {
     fn is_stuck(&self) -> bool {
         let (store, now) = (&self.0.store, self.0.handles.clock.monotonic());
         let held = store.held().reached();
-        let mut pace = self.0.pace.lock().unwrap_or_else(PoisonError::into_inner);
-        if pace.is_none_or(|(last, _)| last != held) || held >= store.appended().reached() {
-            *pace = Some((held, now));
+        let mut disk_progress = self.0.disk_progress.lock().unwrap_or_else(PoisonError::into_inner);
+        if disk_progress.is_none_or(|(last, _)| last != held) || held >= store.appended().reached()
+        {
+            *disk_progress = Some((held, now));
         }
-        pace.is_some_and(|(_, since)| now.since(since) > self.0.config.silence_max)
+        disk_progress.is_some_and(|(_, since)| now.since(since) > self.0.config.silence_max)
     }
 
-    fn is_alone(&self) -> bool {
+    fn lacks_quorum(&self) -> bool {
         !self.0.replicas.has_majority()
     }
 
-    fn meet(&self, first: Frame, stream: Stream) -> Boxed<'static, ()> {
+    fn serve_peer(&self, first: Frame, stream: Stream) -> Boxed<'static, ()> {
         let ha = self.clone();
-        Box::pin(async move { ha.serve_until_the_end(Some(first), stream).await })
+        Box::pin(async move { ha.serve_connection(Some(first), stream).await })
     }
 }
 
 /// Returns the slave role under `master` for a broker whose configured id is `id`.
-fn seat_below(master: &Who, id: i64) -> Seat {
+fn slave_role(master: &NodeInfo, id: i64) -> AssignedRole {
     let id = if id > 0 { id } else { master.free_id.max(1) };
-    Seat::Slave { master: master.ha_address.clone(), id }
+    AssignedRole::Slave { master: master.ha_address.clone(), id }
 }
 
 /// Sends this replica's [`NodeInfo`] to `address` and returns the peer's.
-pub(crate) async fn ask(handles: &Handles, address: &str, who: Who) -> io::Result<Who> {
-    let mut stream = handles.net.connect(address, ANSWER_WAIT_MAX).await?;
-    let asking = async {
-        frame::write(&mut stream, &Frame::Who(who)).await?;
+pub(crate) async fn probe(
+    handles: &Handles,
+    address: &str,
+    info: NodeInfo,
+) -> io::Result<NodeInfo> {
+    let mut stream = handles.net.connect(address, HANDSHAKE_TIMEOUT).await?;
+    let exchange = async {
+        frame::write(&mut stream, &Frame::NodeInfo(info)).await?;
         match frame::read(&mut stream).await? {
-            Frame::Who(who) => Ok(who),
+            Frame::NodeInfo(info) => Ok(info),
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, "no answer to who it is")),
         }
     };
-    let answer = handles.clock.timeout(ANSWER_WAIT_MAX, asking).await;
-    answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    let response = handles.clock.timeout(HANDSHAKE_TIMEOUT, exchange).await;
+    response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 /// Probes the known peers of a starting master. If one is a master with a newer epoch, returns the
 /// slave role that this broker must take.
-pub async fn seat_at_start(
+pub async fn role_at_startup(
     handles: &Handles,
     (cluster, name, id): (&str, &str, i64),
-    memory: &Memory,
-) -> Option<Seat> {
-    let epoch = memory.epochs.last();
-    let who = Who {
+    state: &ReplicaState,
+) -> Option<AssignedRole> {
+    let epoch = state.epochs.last();
+    let info = NodeInfo {
         version: VERSION,
         cluster: cluster.to_owned(),
         name: name.to_owned(),
@@ -620,17 +631,17 @@ pub async fn seat_at_start(
         ha_address: String::new(),
         free_id: id,
     };
-    for peer in &memory.peers {
-        let Ok(other) = ask(handles, peer, who.clone()).await else { continue };
+    for peer in &state.peers {
+        let Ok(other) = probe(handles, peer, info.clone()).await else { continue };
         let is_later = other.epoch.map(|it| it.rank()) > epoch.map(|it| it.rank());
         if other.leads && is_later && other.name == name && other.cluster == cluster {
-            return Some(seat_below(&other, id));
+            return Some(slave_role(&other, id));
         }
     }
     None
 }
 
 /// Returns the remote address of a connection.
-pub(crate) fn peer(stream: &Stream) -> String {
+pub(crate) fn peer_addr(stream: &Stream) -> String {
     stream.peer_addr().to_string()
 }

@@ -10,14 +10,14 @@ use runtime::sync::race;
 use store::Damage;
 
 use crate::frame::{self, Fetch, Frame};
-use crate::node::{ANSWER_WAIT_MAX, Ha};
+use crate::node::{HANDSHAKE_TIMEOUT, Ha};
 
 /// The timeout for fetching a range from one replica, which may have to read it from disk.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The initial backoff between attempts to repair quarantined ranges. It doubles up to
 /// `BACKOFF_MAX`.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 impl Ha {
     /// Runs `work`, and repairs the corruption that the store reports until `work` completes.
@@ -29,27 +29,27 @@ impl Ha {
             }
             std::future::pending::<()>().await;
         };
-        race(work, race(repairing, self.keep_restoring())).await;
+        race(work, race(repairing, self.repair_quarantined_loop())).await;
     }
 
     /// Tries to repair quarantined ranges immediately, and then with exponential backoff.
-    async fn keep_restoring(&self) {
-        let mut pause = PAUSE_MIN;
+    async fn repair_quarantined_loop(&self) {
+        let mut backoff = BACKOFF_MIN;
         loop {
             match self.0.store.repair_quarantined().await {
                 Ok(true) => self.0.changed.stop(),
                 Ok(false) => {}
                 Err(error) => tracing::error!(%error, "quarantined ranges cannot be repaired"),
             }
-            self.0.handles.clock.sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            self.0.handles.clock.sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }
 
     async fn repair(&self, mut damage: Damage) {
         let others: Vec<String> = match &self.0.election {
             Some(election) => election.members().into_iter().map(|it| it.address).collect(),
-            None => self.memory().peers.clone(),
+            None => self.state().peers.clone(),
         };
         for other in others {
             let fetching = self.fetch_range(&other, damage.range());
@@ -62,9 +62,8 @@ impl Ha {
     }
 
     async fn fetch_range(&self, address: &str, range: Range<u64>) -> io::Result<Bytes> {
-        let mut stream = self.0.handles.net.connect(address, ANSWER_WAIT_MAX).await?;
-        let fetch =
-            Fetch { from: range.start, to: range.end, epochs: self.memory().epochs.clone() };
+        let mut stream = self.0.handles.net.connect(address, HANDSHAKE_TIMEOUT).await?;
+        let fetch = Fetch { from: range.start, to: range.end, epochs: self.state().epochs.clone() };
         frame::write(&mut stream, &Frame::Fetch(fetch)).await?;
         match frame::read(&mut stream).await? {
             Frame::Data { bytes, .. } => Ok(bytes),
@@ -75,10 +74,10 @@ impl Ha {
     /// Sends the requested range of the log, if the epochs show that both logs are identical there.
     pub(crate) async fn send_range(&self, stream: &mut Stream, fetch: Fetch) -> io::Result<()> {
         let (Fetch { from, to, epochs }, end) = (fetch, self.0.store.copied_to());
-        if self.memory().epochs.common(end, &epochs, to) != Some(to) {
+        if self.state().epochs.common(end, &epochs, to) != Some(to) {
             return Err(io::Error::other(format!("it asks for a log up to {to} that is not here")));
         }
         let bytes = self.0.store.unchecked(from..to).await?;
-        frame::write(stream, &Frame::Data { from, next: to, agreed: 0, bytes }).await
+        frame::write(stream, &Frame::Data { from, next: to, commit_point: 0, bytes }).await
     }
 }

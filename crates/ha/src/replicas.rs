@@ -12,7 +12,7 @@ use store::Store;
 use crate::election::{Election, Member};
 
 /// A slave can be in sync only after its lag has once dropped to this many bytes.
-const NEAR_LEN: u64 = 1 << 20;
+const CAUGHT_UP_LAG_MAX: u64 = 1 << 20;
 
 /// The replication status of one slave.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,10 +87,10 @@ struct Follower {
     address: String,
     appended: u64,
     held: u64,
-    heard: Monotonic,
+    acked_at: Monotonic,
     /// When the follower started to lag.
     behind_since: Option<Monotonic>,
-    was_near: bool,
+    has_caught_up: bool,
 }
 
 /// The followers of a master or leader.
@@ -99,24 +99,24 @@ pub(crate) struct Replicas {
     clock: Clock,
     /// The number of replicas, including the master, that must have a message before it is
     /// acknowledged. `None` means asynchronous replication.
-    wanted: Option<usize>,
+    required: Option<usize>,
     /// The maximum lag, in bytes, of an in-sync slave.
     behind_max: u64,
     /// The maximum time since the last acknowledgement of an in-sync slave.
     silence_max: Duration,
     followers: Mutex<BTreeMap<u64, Follower>>,
     /// The highest offset that the required number of slaves have acknowledged.
-    copied: AtomicU64,
+    replicated: AtomicU64,
     /// The election, if this broker is an elected leader.
     election: Option<Election>,
     /// The term that this member leads, or `None` until it starts to lead.
-    lead: Mutex<Option<Lead>>,
+    lead: Mutex<Option<Leadership>>,
 }
 
 /// An elected leader's term, with the start offset and start time of its epoch.
 #[derive(Clone, Copy)]
-struct Lead {
-    round: u64,
+struct Leadership {
+    term: u64,
     start: u64,
     since: Monotonic,
     /// True once a quorum has replicated everything written before this term.
@@ -127,7 +127,7 @@ impl Replicas {
     pub(crate) fn new(
         store: Store,
         clock: Clock,
-        wanted: Option<usize>,
+        required: Option<usize>,
         (behind_max, silence_max): (u64, Duration),
         election: Option<Election>,
     ) -> Self {
@@ -136,11 +136,11 @@ impl Replicas {
             lead: Mutex::default(),
             store,
             clock,
-            wanted,
+            required,
             behind_max,
             silence_max,
             followers: Mutex::default(),
-            copied: AtomicU64::new(0),
+            replicated: AtomicU64::new(0),
         }
     }
 
@@ -150,34 +150,34 @@ impl Replicas {
 
     /// Records that this member leads `term`, whose epoch starts at `start`. All followers must
     /// reconnect, because their acknowledgements from an earlier term do not apply to this term.
-    pub(crate) fn lead(&self, round: u64, start: u64) {
+    pub(crate) fn lead(&self, term: u64, start: u64) {
         let since = self.clock.monotonic();
         self.followers().clear();
-        *self.lead_now() = Some(Lead { round, start, since, is_settled: false });
+        *self.leadership() = Some(Leadership { term, start, since, is_settled: false });
     }
 
-    fn lead_now(&self) -> MutexGuard<'_, Option<Lead>> {
+    fn leadership(&self) -> MutexGuard<'_, Option<Leadership>> {
         self.lead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the term that this member leads, if it is an elected leader.
     pub(crate) fn leads(&self) -> Option<u64> {
-        self.lead_now().map(|lead| lead.round)
+        self.leadership().map(|lead| lead.term)
     }
 
     /// Returns true if a quorum has replicated everything written before the leader's term.
     pub(crate) fn is_settled(&self) -> bool {
-        self.lead_now().is_some_and(|lead| lead.is_settled)
+        self.leadership().is_some_and(|lead| lead.is_settled)
     }
 
     /// Returns the number of replicas, including this one, that must have a message before it is
     /// acknowledged, or `None` for asynchronous replication.
-    fn wanted(&self) -> Option<usize> {
-        self.election.as_ref().map(Election::majority).or(self.wanted)
+    fn required(&self) -> Option<usize> {
+        self.election.as_ref().map(Election::majority).or(self.required)
     }
 
     /// Returns true if the follower's acknowledgements count towards the commit point.
-    fn counts(&self, follower: &Follower) -> bool {
+    fn is_voter(&self, follower: &Follower) -> bool {
         let votes = |election: &Election| election.votes(follower.id as u64);
         self.election.as_ref().is_none_or(votes)
     }
@@ -191,17 +191,20 @@ impl Replicas {
     /// Returns true if enough followers are connected to acknowledge messages, or if the term has
     /// only just started.
     pub(crate) fn has_majority(&self) -> bool {
-        let (Some(wanted), Some(lead)) = (self.wanted(), *self.lead_now()) else { return true };
+        let (Some(required), Some(lead)) = (self.required(), *self.leadership()) else {
+            return true;
+        };
         let now = self.clock.monotonic();
-        let is_heard = |heard: Monotonic| now.since(heard) <= self.silence_max;
+        let is_recent = |acked_at: Monotonic| now.since(acked_at) <= self.silence_max;
         let followers = self.followers();
-        let there = followers.values().filter(|it| is_heard(it.heard) && self.counts(it)).count();
-        there + 1 >= wanted || is_heard(lead.since)
+        let connected =
+            followers.values().filter(|it| is_recent(it.acked_at) && self.is_voter(it)).count();
+        connected + 1 >= required || is_recent(lead.since)
     }
 
     /// Registers an accepted slave whose log ends at `end`.
     pub(crate) fn join(&self, connection: u64, id: i64, address: &str, end: u64) {
-        let heard = self.clock.monotonic();
+        let acked_at = self.clock.monotonic();
         let mut followers = self.followers();
         // Drop any older connection of the same slave whose failure has not been detected yet.
         followers.retain(|_, follower| follower.address != address);
@@ -213,9 +216,9 @@ impl Replicas {
                 appended: end,
                 // The durable offset is unknown until the first acknowledgement.
                 held: 0,
-                heard,
-                behind_since: Some(heard),
-                was_near: false,
+                acked_at,
+                behind_since: Some(acked_at),
+                has_caught_up: false,
             },
         );
     }
@@ -223,7 +226,7 @@ impl Replicas {
     /// Removes a disconnected slave.
     pub(crate) fn leave(&self, connection: u64) {
         self.followers().remove(&connection);
-        self.agree();
+        self.advance_commit_point();
     }
 
     /// Records a slave's acknowledgement. Returns false if the offsets are invalid or a newer
@@ -239,73 +242,73 @@ impl Replicas {
                 return false;
             }
             let now = self.clock.monotonic();
-            (follower.appended, follower.held, follower.heard) = (appended, held, now);
-            follower.was_near |= end - appended <= NEAR_LEN;
+            (follower.appended, follower.held, follower.acked_at) = (appended, held, now);
+            follower.has_caught_up |= end - appended <= CAUGHT_UP_LAG_MAX;
             follower.behind_since = match appended < end {
                 true => follower.behind_since.or(Some(now)),
                 false => None,
             };
         }
-        self.agree();
+        self.advance_commit_point();
         true
     }
 
     fn is_in_sync(&self, follower: &Follower, now: Monotonic) -> bool {
         let behind = self.store.appended().reached().saturating_sub(follower.appended);
-        follower.was_near
+        follower.has_caught_up
             && behind <= self.behind_max
-            && now.since(follower.heard) <= self.silence_max
+            && now.since(follower.acked_at) <= self.silence_max
     }
 
     /// Advances the commit point as far as the followers' acknowledgements and the local log allow.
-    pub(crate) fn agree(&self) {
-        let others = match self.wanted() {
-            Some(wanted) if wanted > 1 || self.election.is_some() => wanted - 1,
+    pub(crate) fn advance_commit_point(&self) {
+        let others = match self.required() {
+            Some(required) if required > 1 || self.election.is_some() => required - 1,
             _ => return self.store.agree(u64::MAX),
         };
         let now = self.clock.monotonic();
         let (mut held, in_sync) = {
             let followers = self.followers();
-            let followers = followers.values().filter(|it| self.counts(it));
+            let followers = followers.values().filter(|it| self.is_voter(it));
             let held: Vec<u64> = followers.clone().map(|follower| follower.held).collect();
             let in_sync = followers.filter(|it| self.is_in_sync(it, now)).count();
             (held, in_sync)
         };
         held.sort_unstable_by(|one, other| other.cmp(one));
-        let copied = match others.checked_sub(1) {
+        let replicated = match others.checked_sub(1) {
             Some(last) => held.get(last).copied().unwrap_or(0),
             // This member is the only voter.
             None => self.store.held().reached(),
         };
         // Update the replicated offset first, so that a task that sees the new commit point also
         // sees whether it is replicated.
-        self.copied.fetch_max(copied, Ordering::AcqRel);
+        self.replicated.fetch_max(replicated, Ordering::AcqRel);
         if self.election.is_some() {
             // Records of earlier epochs are committed only once a quorum has reached this leader's
             // epoch. Until then, a member with a newer epoch could win the next election without
             // them. Acknowledgements that arrive after a later term has started are ignored.
-            let lead = *self.lead_now();
-            if lead.is_some_and(|lead| copied >= lead.start) && !self.is_deposed() {
-                if let Some(lead) = self.lead_now().as_mut() {
+            let lead = *self.leadership();
+            if lead.is_some_and(|lead| replicated >= lead.start) && !self.is_deposed() {
+                if let Some(lead) = self.leadership().as_mut() {
                     lead.is_settled = true;
                 }
                 runtime::always!(
-                    copied <= self.store.appended().reached(),
-                    "the commit point {copied} is beyond the leader's log"
+                    replicated <= self.store.appended().reached(),
+                    "the commit point {replicated} is beyond the leader's log"
                 );
-                self.store.agree(copied);
+                self.store.agree(replicated);
             }
             return;
         }
-        self.store.agree(if in_sync < others { u64::MAX } else { copied });
+        self.store.agree(if in_sync < others { u64::MAX } else { replicated });
     }
 
     /// Returns true if enough slaves have the log up to `end`. Always returns true for asynchronous
     /// replication, and in a replica group, where the commit point already implies a quorum.
-    pub(crate) fn hold(&self, end: u64) -> bool {
-        self.wanted.is_none()
+    pub(crate) fn is_replicated(&self, end: u64) -> bool {
+        self.required.is_none()
             || self.election.is_some()
-            || end <= self.copied.load(Ordering::Acquire)
+            || end <= self.replicated.load(Ordering::Acquire)
     }
 
     /// Returns the status of each connected follower.
@@ -320,7 +323,7 @@ impl Replicas {
             held: it.held,
             behind_bytes: end.saturating_sub(it.appended),
             behind_ms: it.behind_since.map_or(0, ms),
-            silent_ms: ms(it.heard),
+            silent_ms: ms(it.acked_at),
             in_sync: self.is_in_sync(it, now),
         };
         followers.values().map(replica).collect()

@@ -20,7 +20,7 @@ impl RouteTable {
     /// Returns the brokers that have not been seen for longer than `silence_max`, ordered by
     /// address.
     pub fn expired(&self, now: Monotonic, silence_max: Duration) -> Vec<Expired> {
-        let silent = self.live.iter().filter(|(_, live)| now.since(live.heard_at) > silence_max);
+        let silent = self.live.iter().filter(|(_, live)| now.since(live.last_seen) > silence_max);
         silent
             .map(|(address, live)| Expired {
                 broker_addr: address.clone(),
@@ -32,7 +32,7 @@ impl RouteTable {
     /// Returns the oldest last-seen time of any broker, which determines the next possible expiry.
     /// Returns `None` if there are no brokers.
     pub fn heard_first(&self) -> Option<Monotonic> {
-        self.live.values().map(|live| live.heard_at).min()
+        self.live.values().map(|live| live.last_seen).min()
     }
 
     /// Removes the brokers returned by [`expired`](Self::expired).

@@ -7,25 +7,22 @@
 //! *Invariant:* the route table uses neither the clock nor the network; the time and connection ids
 //! are arguments. No response waits for another server.
 
-mod answer_broker;
-mod answer_config;
-mod answer_kv;
-mod answer_route;
-mod answers;
-mod change;
+mod admin;
 mod config;
 mod expire;
+mod handlers;
 mod kv_config;
 mod kv_store;
 mod namesrv;
 mod query;
-mod refusal;
 mod register;
+mod request_error;
+mod service;
 mod state;
 mod table;
 mod write_names;
 
-pub use change::WritePermission;
+pub use admin::WritePermission;
 pub use config::{NamesrvConfig, ORDER_TOPIC_CONFIG};
 pub use expire::Expired;
 pub use kv_config::{KvConfig, KvConfigError};

@@ -8,9 +8,9 @@ use std::time::Duration;
 use remoting::{Handles, Server};
 use runtime::{Runtime, Task};
 
-use crate::answers::Answers;
 use crate::config::NamesrvConfig;
 use crate::kv_store::{KvLoadError, KvStore};
+use crate::service::NamesrvService;
 use crate::state::State;
 
 /// The reason why a name server failed to start.
@@ -49,8 +49,8 @@ impl Namesrv {
             config.order_message_enable,
             config.properties,
         ));
-        let answers = Arc::new(Answers(state.clone()));
-        let server = Server::start(Handles::from(runtime), &config.listen, answers, config.server)
+        let service = Arc::new(NamesrvService(state.clone()));
+        let server = Server::start(Handles::from(runtime), &config.listen, service, config.server)
             .await
             .map_err(|source| StartError::Listen { address: config.listen, source })?;
         let expiry = expire(state, config.broker_silence_max, config.scan_interval);
@@ -76,13 +76,13 @@ impl Namesrv {
 async fn expire(state: Arc<State>, silence_max: Duration, scan_interval: Duration) {
     loop {
         let seen = state.registrations.reached();
-        let Some(heard) = state.table().heard_first() else {
+        let Some(oldest) = state.table().heard_first() else {
             // This watermark is never closed.
             let _ = state.registrations.wait(seen + 1).await;
             continue;
         };
         let now = state.clock.monotonic();
-        state.clock.sleep_until((heard + silence_max).max(now) + scan_interval).await;
+        state.clock.sleep_until((oldest + silence_max).max(now) + scan_interval).await;
         let expired = state.table().expired(state.clock.monotonic(), silence_max);
         state.table().remove_expired(&expired);
         for gone in expired {

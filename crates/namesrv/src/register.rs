@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::body::{BrokerData, DataVersion, QueueData, TopicConfig};
 use runtime::Monotonic;
 
-use crate::table::{Live, MASTER_ID, RouteTable};
+use crate::table::{LiveBroker, MASTER_ID, RouteTable};
 
 /// The contents of a broker's registration request.
 #[derive(Clone, Debug)]
@@ -69,11 +69,11 @@ impl RouteTable {
         if moved {
             self.remove_address(&from.broker_addr);
         }
-        let version_is_news = self
+        let version_changed = self
             .live
             .get(&from.broker_addr)
             .is_none_or(|live| live.data_version != from.data_version);
-        let before = self.enter_address(&from);
+        let before = self.insert_address(&from);
         let is_first = before.as_ref() != Some(&from.broker_addr);
         if from.broker_id == MASTER_ID {
             self.write_names.insert(from.broker_name.clone(), from.write_names);
@@ -83,18 +83,18 @@ impl RouteTable {
             };
             let misses_topics =
                 self.live.get(&from.broker_addr).is_some_and(|live| live.misses_topics);
-            if is_first || version_is_news {
-                self.enter_topics(&from.broker_name, &from.topics, |_| true);
+            if is_first || version_changed {
+                self.insert_topics(&from.broker_name, &from.topics, |_| true);
             } else if misses_topics {
                 // Keep the existing entries, because an administrator may have changed them.
-                self.enter_topics(&from.broker_name, &from.topics, |known| known.is_none());
+                self.insert_topics(&from.broker_name, &from.topics, |known| known.is_none());
             }
         }
         let conflict_with = before
             .filter(|before| is_first && from.epoch.is_none() && self.live.contains_key(before))
-            .filter(|_| self.tells_conflict(&from, now));
-        let live = Live {
-            heard_at: now,
+            .filter(|_| self.should_report_conflict(&from, now));
+        let live = LiveBroker {
+            last_seen: now,
             data_version: from.data_version,
             connection: from.connection,
             ha_server_addr: from.ha_server_addr,
@@ -123,14 +123,14 @@ impl RouteTable {
 
     /// Returns true if a conflict over this name and id should be reported now, and records the
     /// report.
-    fn tells_conflict(&mut self, from: &Registration, now: Monotonic) -> bool {
+    fn should_report_conflict(&mut self, from: &Registration, now: Monotonic) -> bool {
         let claimed = (from.broker_name.clone(), from.broker_id);
-        let told = self.conflicts_told.get(&claimed);
-        let tells = told.is_none_or(|told| now.since(*told) >= CONFLICT_TOLD_EVERY);
-        if tells {
-            self.conflicts_told.insert(claimed, now);
+        let reported = self.conflicts_reported.get(&claimed);
+        let is_due = reported.is_none_or(|reported| now.since(*reported) >= CONFLICT_TOLD_EVERY);
+        if is_due {
+            self.conflicts_reported.insert(claimed, now);
         }
-        tells
+        is_due
     }
 
     /// Removes a broker at its own request. Only the address that currently holds the id is
@@ -156,15 +156,15 @@ impl RouteTable {
         now: Monotonic,
     ) -> (bool, Option<DataVersion>) {
         let Some(live) = self.live.get_mut(address) else { return (true, None) };
-        let is_news = live.data_version != *version || live.misses_topics;
-        if !is_news {
-            live.heard_at = now;
+        let changed = live.data_version != *version || live.misses_topics;
+        if !changed {
+            live.last_seen = now;
         }
-        (is_news, Some(live.data_version))
+        (changed, Some(live.data_version))
     }
 
     /// Stores the address under its broker name and id, and returns the previous address.
-    fn enter_address(&mut self, from: &Registration) -> Option<String> {
+    fn insert_address(&mut self, from: &Registration) -> Option<String> {
         let broker = self.brokers.entry(from.broker_name.clone()).or_insert_with(|| BrokerData {
             cluster: from.cluster_name.clone(),
             broker_name: from.broker_name.clone(),
@@ -180,7 +180,7 @@ impl RouteTable {
 
     /// Stores the topics for which `wants` returns true. `wants` receives the topic's existing
     /// entry.
-    fn enter_topics(
+    fn insert_topics(
         &mut self,
         broker_name: &str,
         topics: &BTreeMap<String, TopicConfig>,

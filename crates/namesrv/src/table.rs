@@ -26,7 +26,7 @@ pub const MASTER_ID: i64 = 0;
 pub struct RouteTable {
     pub(crate) topics: BTreeMap<String, BTreeMap<String, QueueData>>,
     pub(crate) brokers: BTreeMap<String, BrokerData>,
-    pub(crate) live: BTreeMap<String, Live>,
+    pub(crate) live: BTreeMap<String, LiveBroker>,
     /// The number of write names for each broker name.
     pub(crate) write_names: BTreeMap<String, usize>,
     /// The ids of the members that the leader cannot reach, for each broker name.
@@ -34,14 +34,14 @@ pub struct RouteTable {
     /// The master's epoch for each broker name, if the master reported one.
     pub(crate) epochs: BTreeMap<String, u64>,
     /// When a conflict over each broker name and id was last reported.
-    pub(crate) conflicts_told: BTreeMap<(String, i64), Monotonic>,
+    pub(crate) conflicts_reported: BTreeMap<(String, i64), Monotonic>,
 }
 
 /// The liveness record of one registered broker.
 #[derive(Clone, Debug)]
-pub(crate) struct Live {
+pub(crate) struct LiveBroker {
     /// When the broker last registered or confirmed an unchanged data version.
-    pub(crate) heard_at: Monotonic,
+    pub(crate) last_seen: Monotonic,
     /// The version of the registered topics. Versions are compared for equality only.
     pub(crate) data_version: DataVersion,
     /// The connection on which the broker registered. The broker is removed when it closes.
@@ -80,7 +80,7 @@ impl RouteTable {
         self.write_names.remove(broker_name);
         self.silent.remove(broker_name);
         self.epochs.remove(broker_name);
-        self.conflicts_told.retain(|(name, _), _| name != broker_name);
+        self.conflicts_reported.retain(|(name, _), _| name != broker_name);
         self.topics.retain(|_, brokers| {
             brokers.remove(broker_name);
             !brokers.is_empty()

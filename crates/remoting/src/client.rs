@@ -12,12 +12,12 @@ use runtime::sync::Stop;
 use crate::config::{BeforeSend, ClientConfig, Limits, ServerConfig};
 use crate::connection::Connection;
 use crate::error::RemotingError;
-use crate::frame_room::FrameRoom;
-use crate::gate::Gate;
+use crate::frame_budget::FrameBudget;
 use crate::handles::ClientHandles;
-use crate::open::{OpenWith, open};
+use crate::open::{OpenOptions, open};
 use crate::reply::Reply;
-use crate::serve::Service;
+use crate::request_limiter::RequestLimiter;
+use crate::service::Service;
 
 /// A pool of connections, one per address, that are opened on first use and replaced when they
 /// break. Clones share the pool, and dropping the last clone closes the connections.
@@ -28,8 +28,8 @@ struct Inner {
     handles: ClientHandles,
     config: ClientConfig,
     service: Arc<dyn Service>,
-    gate: Arc<Gate>,
-    frame_room: Arc<FrameRoom>,
+    limiter: Arc<RequestLimiter>,
+    frame_budget: Arc<FrameBudget>,
     /// The pool has its own `Arc`, so that a pending connect does not keep the client alive.
     pool: Arc<Mutex<Pool>>,
 }
@@ -66,14 +66,15 @@ impl Client {
         service: Option<Arc<dyn Service>>,
         config: ClientConfig,
     ) -> Client {
-        let gate = Arc::new(Gate::new(
+        let limiter = Arc::new(RequestLimiter::new(
             config.requests_in_flight_total_max,
             config.requests_in_flight_total_max,
         ));
-        let service = service.unwrap_or_else(|| Arc::new(ServesNothing));
-        let frame_room = Arc::new(FrameRoom::new(ServerConfig::default().partial_bytes_total_max));
+        let service = service.unwrap_or_else(|| Arc::new(UnsupportedService));
+        let frame_budget =
+            Arc::new(FrameBudget::new(ServerConfig::default().partial_bytes_total_max));
         let pool = Arc::default();
-        Client(Arc::new(Inner { handles, config, service, gate, frame_room, pool }))
+        Client(Arc::new(Inner { handles, config, service, limiter, frame_budget, pool }))
     }
 
     /// Returns the connection to `HOST:PORT`, connecting if necessary. Concurrent callers share one
@@ -82,7 +83,7 @@ impl Client {
     /// # Errors
     /// Returns `Connect` if the connection fails. Nothing was sent in that case.
     pub async fn connection(&self, address: &str) -> Result<Connection, RemotingError> {
-        let attempt = match self.0.find_or_begin(address) {
+        let attempt = match self.0.get_or_connect(address) {
             Slot::Open(connection) => return Ok(connection),
             Slot::Connecting(attempt) => attempt,
         };
@@ -121,15 +122,15 @@ impl Client {
         };
         let sent = clock.monotonic();
         let left = deadline.0.saturating_sub(sent.0);
-        let answer = connection.request(command, left).await;
-        match answer {
+        let response = connection.request(command, left).await;
+        match response {
             Err(RemotingError::Timeout { .. }) => {
                 if connection.shared().read_at() < sent {
                     connection.close_because("nothing came from the peer while it owed an answer");
                 }
                 Err(RemotingError::Timeout { peer: address.to_owned(), timeout })
             }
-            answer => answer,
+            response => response,
         }
     }
 
@@ -181,7 +182,7 @@ impl Client {
 
 impl Inner {
     /// Returns the open connection or the pending attempt for `address`, or starts a new attempt.
-    fn find_or_begin(&self, address: &str) -> Slot {
+    fn get_or_connect(&self, address: &str) -> Slot {
         let mut pool = locked(&self.pool);
         match pool.slots.get(address) {
             Some(Slot::Open(connection)) if !connection.is_closed() => {
@@ -211,12 +212,12 @@ impl Inner {
     fn connect(&self, address: String, attempt: Arc<Attempt>) -> Boxed<'static, ()> {
         let (net, connect_max) = (self.handles.net.clone(), self.config.connect_max);
         let (pool, tasks) = (self.pool.clone(), self.handles.tasks.clone());
-        let with = OpenWith {
+        let with = OpenOptions {
             service: self.service.clone(),
             tasks: tasks.clone(),
             clock: self.handles.clock.clone(),
-            gate: self.gate.clone(),
-            frame_room: self.frame_room.clone(),
+            limiter: self.limiter.clone(),
+            frame_budget: self.frame_budget.clone(),
             limits: Limits::from(&self.config),
         };
         Box::pin(async move {
@@ -232,13 +233,18 @@ impl Inner {
                 tasks.detach("connection", driven);
                 connection
             });
-            settle(&pool, &address, &attempt, outcome);
+            finish_attempt(&pool, &address, &attempt, outcome);
         })
     }
 }
 
 /// Stores the outcome of an attempt in the pool and wakes the waiting callers.
-fn settle(pool: &Mutex<Pool>, address: &str, attempt: &Attempt, outcome: io::Result<Connection>) {
+fn finish_attempt(
+    pool: &Mutex<Pool>,
+    address: &str,
+    attempt: &Attempt,
+    outcome: io::Result<Connection>,
+) {
     let mut pool = locked(pool);
     match &outcome {
         Ok(connection) if pool.closed => connection.close(),
@@ -275,9 +281,9 @@ fn locked(pool: &Mutex<Pool>) -> MutexGuard<'_, Pool> {
 }
 
 /// The default service of a client, which rejects every request as unsupported.
-struct ServesNothing;
+struct UnsupportedService;
 
-impl Service for ServesNothing {
+impl Service for UnsupportedService {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
         let response =
             RemotingCommand::response_to(&request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED)

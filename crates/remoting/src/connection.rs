@@ -46,9 +46,9 @@ impl Connection {
         timeout: Duration,
     ) -> Result<RemotingCommand, RemotingError> {
         let deadline = self.0.clock.monotonic() + timeout;
-        let (opaque, answer) = self.0.ask(command)?;
+        let (opaque, response) = self.0.queue_request(command)?;
         let _waiting = Waiting { shared: &self.0, opaque };
-        match self.0.clock.timeout_at(deadline, answer).await {
+        match self.0.clock.timeout_at(deadline, response).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(_)) => Err(self.0.closed_error(true)),
             Err(_) => Err(RemotingError::Timeout { peer: self.0.peer.to_string(), timeout }),
@@ -60,7 +60,7 @@ impl Connection {
     /// # Errors
     /// Returns `TooManyRequests`, `Protocol` or `Closed`. Nothing was sent in any of these cases.
     pub fn oneway(&self, command: RemotingCommand) -> Result<(), RemotingError> {
-        self.0.tell(command.into_oneway())
+        self.0.queue_oneway(command.into_oneway())
     }
 
     /// Closes the connection immediately. Queued data is discarded and pending requests fail.

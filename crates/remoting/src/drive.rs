@@ -14,12 +14,12 @@ use tokio::io::AsyncWrite;
 
 use bytes::Bytes;
 
-use crate::frame_room::{FrameRoom, LOOK_INTERVAL, is_large};
-use crate::intake::Intake;
+use crate::frame_budget::{FrameBudget, RETRY_INTERVAL, is_large};
 use crate::ordinary::Ordinary;
 use crate::outbox::Outbox;
-use crate::serve::FastPath;
-use crate::shared::{Orders, Phase, Shared};
+use crate::read_buffer::ReadBuffer;
+use crate::service::FastPath;
+use crate::shared::{ConnectionStatus, Phase, Shared};
 
 /// The maximum number of read, serve and write rounds in one poll before the task yields.
 const ROUNDS_MAX: usize = 32;
@@ -37,13 +37,13 @@ enum End {
     /// The peer closed the connection after sending `partial_bytes` of an incomplete frame.
     Peer { partial_bytes: usize },
     /// An I/O error occurred.
-    Broken(io::Error),
+    Io(io::Error),
     /// The peer sent an invalid frame or command.
-    Garbage(String),
+    InvalidData(String),
     /// Nothing was read or written within the idle timeout.
     Idle,
     /// This side closed the connection, for the given reason.
-    Asked(Arc<str>),
+    Requested(Arc<str>),
     /// All pending responses were written during a graceful shutdown.
     Drained,
 }
@@ -55,26 +55,26 @@ impl std::fmt::Display for End {
             Self::Peer { partial_bytes } => {
                 write!(to, "the peer closed it {partial_bytes} bytes into a frame")
             }
-            Self::Broken(error) => write!(to, "the net broke it: {error}"),
-            Self::Garbage(cause) => write!(to, "the peer sent garbage: {cause}"),
+            Self::Io(error) => write!(to, "the net broke it: {error}"),
+            Self::InvalidData(cause) => write!(to, "the peer sent garbage: {cause}"),
             Self::Idle => to.write_str("it was idle for too long"),
-            Self::Asked(cause) => to.write_str(cause),
+            Self::Requested(cause) => to.write_str(cause),
             Self::Drained => to.write_str("it was drained for shutdown"),
         }
     }
 }
 
 /// Drives a connection until it ends, then notifies its service.
-pub(crate) async fn drive(stream: Stream, ordinary: Ordinary, frame_room: Arc<FrameRoom>) {
+pub(crate) async fn drive(stream: Stream, ordinary: Ordinary, frame_budget: Arc<FrameBudget>) {
     let service = ordinary.service.clone();
     let connection = ordinary.connection.clone();
     service.opened(&connection);
     let fast = service.fast_path(&connection);
-    let mut driver = Driver::new(stream, ordinary, fast, frame_room);
+    let mut driver = Driver::new(stream, ordinary, fast, frame_budget);
     let end = std::future::poll_fn(|context| driver.poll(context)).await;
     let (peer, local) = (connection.peer_addr(), connection.local_addr());
     match &end {
-        End::Garbage(_) => tracing::warn!(%peer, %local, "connection closed: {end}"),
+        End::InvalidData(_) => tracing::warn!(%peer, %local, "connection closed: {end}"),
         _ => tracing::debug!(%peer, %local, "connection closed: {end}"),
     }
     driver.shared.fail(&end.to_string());
@@ -88,21 +88,21 @@ struct Driver {
     shared: Arc<Shared>,
     ordinary: Ordinary,
     fast: Option<Box<dyn FastPath>>,
-    intake: Intake,
-    frame_room: Arc<FrameRoom>,
+    read_buffer: ReadBuffer,
+    frame_budget: Arc<FrameBudget>,
     /// True if the partially received frame has a reservation in the frame budget.
-    has_room: bool,
+    has_budget: bool,
     /// The timer for retrying a reservation that failed.
-    waits_for_room: Option<Boxed<'static, ()>>,
+    budget_retry: Option<Boxed<'static, ()>>,
     /// The frames of the current read; `responses` receives the response frames. Both vectors are
     /// kept to reuse their allocations.
     frames: Vec<Frame>,
-    answers: Vec<Frame>,
+    responses: Vec<Frame>,
     /// The data that is currently being written.
     out: Outbox,
     /// True if data was written but not flushed. A TLS stream buffers writes.
     unflushed: bool,
-    moved_at: Monotonic,
+    active_at: Monotonic,
     /// The idle timer. It is re-armed only when it fires, not on every read or write.
     idle: Boxed<'static, ()>,
 }
@@ -112,7 +112,7 @@ impl Drop for Driver {
     /// caller hangs.
     fn drop(&mut self) {
         self.shared.fail("its task is gone");
-        self.frame_room.leave(self.shared.id);
+        self.frame_budget.release(self.shared.id);
     }
 }
 
@@ -121,25 +121,25 @@ impl Driver {
         stream: Stream,
         ordinary: Ordinary,
         fast: Option<Box<dyn FastPath>>,
-        frame_room: Arc<FrameRoom>,
+        frame_budget: Arc<FrameBudget>,
     ) -> Self {
         let shared = ordinary.connection.shared().clone();
-        let moved_at = shared.clock.monotonic();
-        let idle = shared.clock.sleep_until(moved_at + shared.limits.idle_max);
+        let active_at = shared.clock.monotonic();
+        let idle = shared.clock.sleep_until(active_at + shared.limits.idle_max);
         Self {
             stream,
-            intake: Intake::new(shared.limits.read_bytes_max),
-            frame_room,
-            has_room: false,
-            waits_for_room: None,
+            read_buffer: ReadBuffer::new(shared.limits.read_bytes_max),
+            frame_budget,
+            has_budget: false,
+            budget_retry: None,
             shared,
             ordinary,
             fast,
             frames: Vec::new(),
-            answers: Vec::new(),
+            responses: Vec::new(),
             out: Outbox::new(),
             unflushed: false,
-            moved_at,
+            active_at,
             idle,
         }
     }
@@ -162,62 +162,66 @@ impl Driver {
     /// Runs one pass of writing and reading. Returns true if it made progress; otherwise all wakers
     /// are registered.
     fn round(&mut self, context: &mut Context<'_>) -> Result<bool, End> {
-        let orders = self.shared.look_in(context, &mut self.out);
-        let owed = self.owed(context);
-        let draining = match &orders.phase {
+        let status = self.shared.refill(context, &mut self.out);
+        let collected = self.collect_responses(context);
+        let draining = match &status.phase {
             Phase::Open => false,
             Phase::Draining => true,
-            Phase::Closing(cause) | Phase::Ended(cause) => return Err(End::Asked(cause.clone())),
+            Phase::Closing(cause) | Phase::Ended(cause) => {
+                return Err(End::Requested(cause.clone()));
+            }
         };
         let wrote = self.write(context)?;
         if draining {
-            self.end_if_quiet(&orders, context)?;
-            return Ok(owed || wrote);
+            self.end_if_drained(&status, context)?;
+            return Ok(collected || wrote);
         }
-        let read = !self.holds_back(&orders) && self.may_read_on(context) && self.read(context)?;
-        Ok(owed || wrote || read)
+        let read =
+            !self.must_pause_reading(&status) && self.poll_budget(context) && self.read(context)?;
+        Ok(collected || wrote || read)
     }
 
     /// Returns true if the idle timeout has expired.
     fn is_idle(&mut self, context: &mut Context<'_>) -> bool {
         let idle_max = self.shared.limits.idle_max;
         while self.idle.as_mut().poll(context).is_ready() {
-            if self.shared.clock.monotonic().since(self.moved_at) >= idle_max {
+            if self.shared.clock.monotonic().since(self.active_at) >= idle_max {
                 return true;
             }
-            self.idle = self.shared.clock.sleep_until(self.moved_at + idle_max);
+            self.idle = self.shared.clock.sleep_until(self.active_at + idle_max);
         }
         false
     }
 
     /// Returns true if reading must pause for back-pressure, because too many bytes are queued or
     /// too many responses are pending.
-    fn holds_back(&self, orders: &Orders) -> bool {
+    fn must_pause_reading(&self, status: &ConnectionStatus) -> bool {
         let limits = &self.shared.limits;
-        let outbound_bytes = self.out.len_bytes() + orders.queued_bytes;
+        let outbound_bytes = self.out.len_bytes() + status.queued_bytes;
         let unanswered = self.fast.as_ref().map_or(0, |fast| fast.unanswered());
         outbound_bytes > limits.outbound_bytes_max || unanswered > limits.unanswered_max
     }
 
     /// Returns true if reading may continue, reserving budget for a large partial frame if
     /// necessary. Otherwise registers a waker.
-    fn may_read_on(&mut self, context: &mut Context<'_>) -> bool {
-        let Some(bytes) = self.intake.begun_frame().filter(|bytes| is_large(*bytes)) else {
-            if std::mem::take(&mut self.has_room) {
-                self.frame_room.leave(self.shared.id);
+    fn poll_budget(&mut self, context: &mut Context<'_>) -> bool {
+        let Some(bytes) = self.read_buffer.partial_frame_len().filter(|bytes| is_large(*bytes))
+        else {
+            if std::mem::take(&mut self.has_budget) {
+                self.frame_budget.release(self.shared.id);
             }
             return true;
         };
-        if !self.has_room {
-            self.has_room = self.frame_room.enter(&self.shared, bytes, context.waker());
+        if !self.has_budget {
+            self.has_budget = self.frame_budget.reserve(&self.shared, bytes, context.waker());
         }
-        if self.has_room {
-            self.waits_for_room = None;
+        if self.has_budget {
+            self.budget_retry = None;
             return true;
         }
         let clock = &self.shared.clock;
-        let later = || clock.sleep_until(clock.monotonic() + LOOK_INTERVAL);
-        let timer = self.waits_for_room.get_or_insert_with(later);
+        let later = || clock.sleep_until(clock.monotonic() + RETRY_INTERVAL);
+        let timer = self.budget_retry.get_or_insert_with(later);
         while timer.as_mut().poll(context).is_ready() {
             *timer = later();
         }
@@ -226,7 +230,7 @@ impl Driver {
 
     /// Collects the fast path's ready responses, unless the write buffer is already full. In that
     /// case the stream wakes this task when it accepts more data.
-    fn owed(&mut self, context: &mut Context<'_>) -> bool {
+    fn collect_responses(&mut self, context: &mut Context<'_>) -> bool {
         let room = self.out.len_bytes() < Shared::REFILL_BYTES;
         let Some(fast) = self.fast.as_mut().filter(|_| room) else { return false };
         fast.poll_owed(context, &mut self.out).is_ready()
@@ -241,9 +245,9 @@ impl Driver {
             let stream = Pin::new(&mut self.stream);
             match stream.poll_write_vectored(context, &slots[..count]) {
                 Poll::Pending => break,
-                Poll::Ready(Ok(0)) => return Err(End::Broken(io::ErrorKind::WriteZero.into())),
+                Poll::Ready(Ok(0)) => return Err(End::Io(io::ErrorKind::WriteZero.into())),
                 Poll::Ready(Ok(len)) => self.out.advance(len),
-                Poll::Ready(Err(error)) => return Err(End::Broken(error)),
+                Poll::Ready(Err(error)) => return Err(End::Io(error)),
             }
             (wrote, self.unflushed) = (true, true);
         }
@@ -251,73 +255,73 @@ impl Driver {
             match Pin::new(&mut self.stream).poll_flush(context) {
                 Poll::Pending => {}
                 Poll::Ready(Ok(())) => self.unflushed = false,
-                Poll::Ready(Err(error)) => return Err(End::Broken(error)),
+                Poll::Ready(Err(error)) => return Err(End::Io(error)),
             }
         }
         if wrote {
-            self.moved_at = self.shared.clock.monotonic();
+            self.active_at = self.shared.clock.monotonic();
         }
         Ok(wrote)
     }
 
     /// Reads once and serves all complete frames. Returns true if it read anything.
     fn read(&mut self, context: &mut Context<'_>) -> Result<bool, End> {
-        match self.intake.poll_read(&mut self.stream, context) {
+        match self.read_buffer.poll_read(&mut self.stream, context) {
             Poll::Pending => return Ok(false),
             Poll::Ready(Ok(0)) => {
-                return Err(End::Peer { partial_bytes: self.intake.partial_bytes() });
+                return Err(End::Peer { partial_bytes: self.read_buffer.partial_bytes() });
             }
             Poll::Ready(Ok(_)) => {}
-            Poll::Ready(Err(error)) => return Err(End::Broken(error)),
+            Poll::Ready(Err(error)) => return Err(End::Io(error)),
         }
-        self.moved_at = self.shared.clock.monotonic();
-        self.shared.note_read(self.moved_at);
-        let garbage = self.cut();
+        self.active_at = self.shared.clock.monotonic();
+        self.shared.note_read(self.active_at);
+        let invalid = self.split_frames();
         if let Some(fast) = self.fast.as_mut().filter(|_| !self.frames.is_empty()) {
             fast.serve(&mut self.frames, &mut self.out);
         }
-        self.sort();
-        self.take_answers()?;
-        self.take_requests()?;
+        self.separate_responses();
+        self.dispatch_responses()?;
+        self.dispatch_requests()?;
         // Complete frames before the invalid data are still served, because the peer may rely on
         // having sent them.
-        garbage.map_or(Ok(true), Err)
+        invalid.map_or(Ok(true), Err)
     }
 
     /// Splits the read buffer into frames. Returns the reason to close the connection if the data
     /// is invalid.
-    fn cut(&mut self) -> Option<End> {
+    fn split_frames(&mut self) -> Option<End> {
         loop {
-            match self.intake.next_frame() {
+            match self.read_buffer.next_frame() {
                 Ok(Some(frame)) => self.frames.push(frame),
                 Ok(None) => return None,
-                Err(error) => return Some(End::Garbage(error.to_string())),
+                Err(error) => return Some(End::InvalidData(error.to_string())),
             }
         }
     }
 
     /// Moves the response frames out of `frames`. A frame whose header cannot be peeked is
     /// classified later, when it is decoded.
-    fn sort(&mut self) {
-        let is_answer = |frame: &mut Frame| {
+    fn separate_responses(&mut self) {
+        let is_response = |frame: &mut Frame| {
             peek(frame).is_some_and(|head| head.flag & RemotingCommand::RESPONSE_FLAG != 0)
         };
-        self.answers.extend(self.frames.extract_if(.., is_answer));
+        self.responses.extend(self.frames.extract_if(.., is_response));
     }
 
-    fn take_answers(&mut self) -> Result<(), End> {
-        if let Some(fast) = self.fast.as_mut().filter(|_| !self.answers.is_empty()) {
-            fast.answers(&mut self.answers);
+    fn dispatch_responses(&mut self) -> Result<(), End> {
+        if let Some(fast) = self.fast.as_mut().filter(|_| !self.responses.is_empty()) {
+            fast.answers(&mut self.responses);
         }
-        let mut answers = std::mem::take(&mut self.answers);
-        for frame in answers.drain(..) {
+        let mut responses = std::mem::take(&mut self.responses);
+        for frame in responses.drain(..) {
             self.resolve(decode(&frame)?);
         }
-        self.answers = answers;
+        self.responses = responses;
         Ok(())
     }
 
-    fn take_requests(&mut self) -> Result<(), End> {
+    fn dispatch_requests(&mut self) -> Result<(), End> {
         let mut requests = std::mem::take(&mut self.frames);
         for (number, frame) in requests.drain(..).enumerate() {
             let command = decode(&frame)?;
@@ -340,25 +344,29 @@ impl Driver {
 
     /// Ends a draining connection once no response is pending. Shuts down the write side first, so
     /// that the peer can read everything.
-    fn end_if_quiet(&mut self, orders: &Orders, context: &mut Context<'_>) -> Result<(), End> {
+    fn end_if_drained(
+        &mut self,
+        status: &ConnectionStatus,
+        context: &mut Context<'_>,
+    ) -> Result<(), End> {
         let unanswered = self.fast.as_ref().map_or(0, |fast| fast.unanswered());
-        let owing = orders.in_flight > 0
-            || orders.queued_bytes > 0
+        let has_pending = status.in_flight > 0
+            || status.queued_bytes > 0
             || unanswered > 0
             || !self.out.is_empty();
-        if owing {
+        if has_pending {
             return Ok(());
         }
         match Pin::new(&mut self.stream).poll_shutdown(context) {
             Poll::Pending => Ok(()),
             Poll::Ready(Ok(())) => Err(End::Drained),
-            Poll::Ready(Err(error)) => Err(End::Broken(error)),
+            Poll::Ready(Err(error)) => Err(End::Io(error)),
         }
     }
 }
 
 fn decode(frame: &Frame) -> Result<RemotingCommand, End> {
-    let mut command = frame.decode().map_err(|error| End::Garbage(error.to_string()))?;
+    let mut command = frame.decode().map_err(|error| End::InvalidData(error.to_string()))?;
     if command.body.len() <= BODY_COPIED_MAX {
         command.body = Bytes::copy_from_slice(&command.body);
     }

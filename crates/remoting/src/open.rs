@@ -8,10 +8,10 @@ use runtime::{Boxed, Clock, Stream, Tasks};
 use crate::config::Limits;
 use crate::connection::Connection;
 use crate::drive::drive;
-use crate::frame_room::FrameRoom;
-use crate::gate::Gate;
+use crate::frame_budget::FrameBudget;
 use crate::ordinary::Ordinary;
-use crate::serve::Service;
+use crate::request_limiter::RequestLimiter;
+use crate::service::Service;
 use crate::shared::Shared;
 
 /// Connection ids are unique across all servers and clients of this process, because they can share
@@ -19,26 +19,26 @@ use crate::shared::Shared;
 static IDS: AtomicU64 = AtomicU64::new(1);
 
 /// The dependencies and limits of a new connection.
-pub(crate) struct OpenWith {
+pub(crate) struct OpenOptions {
     pub(crate) service: Arc<dyn Service>,
     pub(crate) tasks: Tasks,
     pub(crate) clock: Clock,
-    pub(crate) gate: Arc<Gate>,
-    pub(crate) frame_room: Arc<FrameRoom>,
+    pub(crate) limiter: Arc<RequestLimiter>,
+    pub(crate) frame_budget: Arc<FrameBudget>,
     pub(crate) limits: Limits,
 }
 
 /// Returns the handle of a new connection, and the future that the caller must run to drive it.
-pub(crate) fn open(stream: Stream, with: OpenWith) -> (Connection, Boxed<'static, ()>) {
+pub(crate) fn open(stream: Stream, with: OpenOptions) -> (Connection, Boxed<'static, ()>) {
     let id = IDS.fetch_add(1, Ordering::Relaxed);
     let ends = (stream.peer_addr(), stream.local_addr());
-    let shared = Shared::new(id, ends, with.clock, with.limits, with.gate.clone());
+    let shared = Shared::new(id, ends, with.clock, with.limits, with.limiter.clone());
     let connection = Connection::new(Arc::new(shared));
     let ordinary = Ordinary {
         connection: connection.clone(),
         service: with.service,
         tasks: with.tasks,
-        gate: with.gate,
+        limiter: with.limiter,
     };
-    (connection, Box::pin(drive(stream, ordinary, with.frame_room)))
+    (connection, Box::pin(drive(stream, ordinary, with.frame_budget)))
 }

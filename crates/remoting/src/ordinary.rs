@@ -8,10 +8,10 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode, SerializeType};
 use runtime::Tasks;
 
 use crate::connection::Connection;
-use crate::gate::Gate;
 use crate::outbox::{FrameTooLarge, Outbox};
 use crate::reply::Reply;
-use crate::serve::Service;
+use crate::request_limiter::RequestLimiter;
+use crate::service::Service;
 use crate::shared::Shared;
 
 /// The maximum number of requests per read that start inline in the connection task. Further
@@ -23,7 +23,7 @@ pub(crate) struct Ordinary {
     pub(crate) connection: Connection,
     pub(crate) service: Arc<dyn Service>,
     pub(crate) tasks: Tasks,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) limiter: Arc<RequestLimiter>,
 }
 
 impl Ordinary {
@@ -36,25 +36,25 @@ impl Ordinary {
             && out.len_bytes() < Shared::REFILL_BYTES
             && !self.connection.shared().has_queued();
         match self.admit() {
-            Ok(place) if is_quick => self.begin_here(place, request, out),
-            Ok(place) => {
+            Ok(permit) if is_quick => self.start_inline(permit, request, out),
+            Ok(permit) => {
                 let (service, connection) = (self.service.clone(), self.connection.clone());
                 let patience = self.service.patience(&request);
-                let came = self.connection.shared().clock.monotonic();
+                let arrived = self.connection.shared().clock.monotonic();
                 self.tasks.detach("request", async move {
-                    let slip = Slip::of(&request);
-                    let waited = connection.shared().clock.monotonic().since(came);
+                    let info = RequestInfo::of(&request);
+                    let waited = connection.shared().clock.monotonic().since(arrived);
                     let reply = match patience {
                         Some(patience) if waited > patience => {
-                            Some(too_late(&request, waited, patience))
+                            Some(queue_timeout_response(&request, waited, patience))
                         }
                         _ => service.serve(connection, request).await,
                     };
-                    place.answer(&slip, reply);
+                    permit.respond(&info, reply);
                 });
             }
             Err(remark) => {
-                if self.gate.refuse() {
+                if self.limiter.refuse() {
                     tracing::warn!(peer = %self.connection.peer_addr(), "{remark}");
                 }
                 if !request.is_oneway() {
@@ -68,19 +68,19 @@ impl Ordinary {
 
     /// Serves a request inline in the connection task, and moves it to its own task if it has to
     /// wait.
-    fn begin_here(&self, place: Place, request: RemotingCommand, out: &mut Outbox) {
-        let slip = Slip::of(&request);
+    fn start_inline(&self, permit: Permit, request: RemotingCommand, out: &mut Outbox) {
+        let info = RequestInfo::of(&request);
         let mut serving = self.service.serve(self.connection.clone(), request);
         // A no-op waker is enough, because a pending future is polled again by its own task.
         let Poll::Ready(reply) = serving.as_mut().poll(&mut Context::from_waker(Waker::noop()))
         else {
-            let rest = async move { place.answer(&slip, serving.await) };
+            let rest = async move { permit.respond(&info, serving.await) };
             return self.tasks.detach("request", rest);
         };
-        place.answer_by(&slip, reply, |reply| out.push_command(&reply.command, reply.body));
+        permit.respond_with(&info, reply, |reply| out.push_command(&reply.command, reply.body));
     }
 
-    fn admit(&self) -> Result<Place, String> {
+    fn admit(&self) -> Result<Permit, String> {
         let shared = self.connection.shared();
         shared.enter().map_err(|taken| {
             format!(
@@ -88,18 +88,22 @@ impl Ordinary {
                  bound; send fewer at a time or retry later"
             )
         })?;
-        if let Err(taken) = self.gate.enter() {
+        if let Err(taken) = self.limiter.enter() {
             shared.leave();
             return Err(format!(
                 "[OVERLOAD]{taken} requests are being served here, which is the bound; retry later"
             ));
         }
-        Ok(Place { shared: shared.clone(), gate: self.gate.clone() })
+        Ok(Permit { shared: shared.clone(), limiter: self.limiter.clone() })
     }
 }
 
 /// Builds the `SYSTEM_BUSY` response for a request that was queued for longer than its timeout.
-fn too_late(request: &RemotingCommand, waited: Duration, patience: Duration) -> Reply {
+fn queue_timeout_response(
+    request: &RemotingCommand,
+    waited: Duration,
+    patience: Duration,
+) -> Reply {
     runtime::sometimes!("remoting: a request waited too long to be served");
     let remark = format!(
         "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while: the request waited \
@@ -111,14 +115,14 @@ fn too_late(request: &RemotingCommand, waited: Duration, patience: Duration) -> 
 }
 
 /// The request fields that are needed to build the matching response.
-struct Slip {
+struct RequestInfo {
     code: i32,
     opaque: i32,
     oneway: bool,
     serialize_type: SerializeType,
 }
 
-impl Slip {
+impl RequestInfo {
     fn of(request: &RemotingCommand) -> Self {
         Self {
             code: request.code,
@@ -128,7 +132,7 @@ impl Slip {
         }
     }
 
-    fn put_on(&self, command: &mut RemotingCommand) {
+    fn apply_to(&self, command: &mut RemotingCommand) {
         command.opaque = self.opaque;
         command.flag = RemotingCommand::RESPONSE_FLAG;
         command.serialize_type = self.serialize_type;
@@ -137,38 +141,38 @@ impl Slip {
 
 /// A permit for one in-flight request on the ordinary path. It is released on drop, however the
 /// task ends.
-struct Place {
+struct Permit {
     shared: Arc<Shared>,
-    gate: Arc<Gate>,
+    limiter: Arc<RequestLimiter>,
 }
 
-impl Place {
-    fn answer(&self, slip: &Slip, reply: Option<Reply>) {
-        self.answer_by(slip, reply, |reply| self.shared.answer(reply));
+impl Permit {
+    fn respond(&self, info: &RequestInfo, reply: Option<Reply>) {
+        self.respond_with(info, reply, |reply| self.shared.queue_response(reply));
     }
 
-    fn answer_by(
+    fn respond_with(
         &self,
-        slip: &Slip,
+        info: &RequestInfo,
         reply: Option<Reply>,
         mut send: impl FnMut(Reply) -> Result<(), FrameTooLarge>,
     ) {
-        let Some(mut reply) = reply.filter(|_| !slip.oneway) else { return };
-        slip.put_on(&mut reply.command);
+        let Some(mut reply) = reply.filter(|_| !info.oneway) else { return };
+        info.apply_to(&mut reply.command);
         let Err(too_large) = send(reply) else { return };
-        tracing::warn!(peer = %self.shared.peer, code = slip.code, "{too_large}");
+        tracing::warn!(peer = %self.shared.peer, code = info.code, "{too_large}");
         let remark = format!("the answer cannot be sent: {too_large}");
-        let request = RemotingCommand::request_without_header(RequestCode(slip.code));
+        let request = RemotingCommand::request_without_header(RequestCode(info.code));
         let mut failure = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_ERROR);
-        slip.put_on(&mut failure);
+        info.apply_to(&mut failure);
         // This cannot fail, because a short remark always fits in a frame.
         let _ = send(failure.with_remark(remark).into());
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.gate.leave();
+        self.limiter.leave();
         self.shared.leave();
     }
 }

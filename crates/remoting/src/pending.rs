@@ -33,8 +33,8 @@ impl Pending {
     /// Registers a request and returns the receiver for its response. The receiver fails when the
     /// connection ends.
     pub(crate) fn wait(&mut self, opaque: i32) -> oneshot::Receiver<RemotingCommand> {
-        let (answer, waiter) = oneshot::channel();
-        self.waiters.insert(opaque, answer);
+        let (sender, waiter) = oneshot::channel();
+        self.waiters.insert(opaque, sender);
         waiter
     }
 
@@ -45,7 +45,7 @@ impl Pending {
 
     /// Delivers a response to the waiting caller. Returns false if the response is late or
     /// unsolicited.
-    pub(crate) fn answer(&mut self, response: RemotingCommand) -> bool {
+    pub(crate) fn resolve(&mut self, response: RemotingCommand) -> bool {
         self.waiters.remove(&response.opaque).is_some_and(|waiter| waiter.send(response).is_ok())
     }
 

@@ -10,11 +10,11 @@ use runtime::{Listener, Stream, Task};
 
 use crate::config::{Limits, ServerConfig};
 use crate::connection::Connection;
-use crate::frame_room::FrameRoom;
-use crate::gate::Gate;
+use crate::frame_budget::FrameBudget;
 use crate::handles::ServerHandles;
-use crate::open::{OpenWith, open};
-use crate::serve::Service;
+use crate::open::{OpenOptions, open};
+use crate::request_limiter::RequestLimiter;
+use crate::service::Service;
 
 /// A listening server. Dropping it does not stop the server; call [`Server::shutdown`].
 pub struct Server {
@@ -27,8 +27,8 @@ struct Inner {
     handles: ServerHandles,
     config: ServerConfig,
     service: Arc<dyn Service>,
-    gate: Arc<Gate>,
-    frame_room: Arc<FrameRoom>,
+    limiter: Arc<RequestLimiter>,
+    frame_budget: Arc<FrameBudget>,
     stop: Stop,
     connections: Mutex<BTreeMap<u64, Connection>>,
 }
@@ -47,11 +47,11 @@ impl Server {
         let listener = handles.net.listen(address).await?;
         let local_addr = listener.local_addr();
         let inner = Arc::new(Inner {
-            gate: Arc::new(Gate::new(
+            limiter: Arc::new(RequestLimiter::new(
                 config.requests_in_flight_total_max,
                 config.requests_suspended_total_max,
             )),
-            frame_room: Arc::new(FrameRoom::new(config.partial_bytes_total_max)),
+            frame_budget: Arc::new(FrameBudget::new(config.partial_bytes_total_max)),
             handles,
             config,
             service,
@@ -124,19 +124,19 @@ impl Inner {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(self: &Arc<Self>, stream: Stream) {
+    fn start_connection(self: &Arc<Self>, stream: Stream) {
         let peer = stream.peer_addr();
         let count = self.connections().len();
         if count >= self.config.connections_max {
             tracing::warn!(%peer, count, "connection refused: connections_max is reached");
             return;
         }
-        let with = OpenWith {
+        let with = OpenOptions {
             service: self.service.clone(),
             tasks: self.handles.tasks.clone(),
             clock: self.handles.clock.clone(),
-            gate: self.gate.clone(),
-            frame_room: self.frame_room.clone(),
+            limiter: self.limiter.clone(),
+            frame_budget: self.frame_budget.clone(),
             limits: Limits::from(&self.config),
         };
         let (connection, driven) = open(stream, with);
@@ -157,7 +157,7 @@ async fn accept(inner: Arc<Inner>, listener: Listener) {
             Either::Right(accepted) => accepted,
         };
         match accepted {
-            Ok(stream) => inner.take(stream),
+            Ok(stream) => inner.start_connection(stream),
             Err(error) => {
                 // The listener is still usable after errors such as too many open files, so back
                 // off and retry.

@@ -13,10 +13,10 @@ use tokio::sync::oneshot;
 
 use crate::config::Limits;
 use crate::error::RemotingError;
-use crate::gate::Gate;
 use crate::outbox::{FrameTooLarge, Outbox};
 use crate::pending::Pending;
 use crate::reply::Reply;
+use crate::request_limiter::RequestLimiter;
 
 /// The lifecycle phase of a connection.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub(crate) enum Phase {
 }
 
 /// The shared state as the connection task sees it at the start of a round.
-pub(crate) struct Orders {
+pub(crate) struct ConnectionStatus {
     pub(crate) phase: Phase,
     /// The number of queued bytes that have not been moved to the task's write buffer yet.
     pub(crate) queued_bytes: usize,
@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     pub(crate) clock: Clock,
     pub(crate) limits: Limits,
     /// The limiter for in-flight requests across all connections.
-    gate: Arc<Gate>,
+    limiter: Arc<RequestLimiter>,
     /// Signaled after the connection has ended and its service has been notified.
     pub(crate) ended: Stop,
     /// The time of the last read, in nanoseconds on the monotonic clock.
@@ -87,7 +87,7 @@ impl Shared {
         ends: (SocketAddr, SocketAddr),
         clock: Clock,
         limits: Limits,
-        gate: Arc<Gate>,
+        limiter: Arc<RequestLimiter>,
     ) -> Self {
         let (peer, local) = ends;
         let state = State {
@@ -100,12 +100,12 @@ impl Shared {
         };
         let read_at = AtomicU64::new(nanos(clock.monotonic()));
         let (ended, state) = (Stop::new(), Mutex::new(state));
-        Self { id, peer, local, clock, limits, gate, ended, read_at, state }
+        Self { id, peer, local, clock, limits, limiter, ended, read_at, state }
     }
 
     /// Registers the task's waker, moves queued data to `out` if `out` is running low, and returns
     /// the current state.
-    pub(crate) fn look_in(&self, context: &Context<'_>, out: &mut Outbox) -> Orders {
+    pub(crate) fn refill(&self, context: &Context<'_>, out: &mut Outbox) -> ConnectionStatus {
         let mut state = self.state();
         match &mut state.waker {
             Some(waker) => waker.clone_from(context.waker()),
@@ -114,7 +114,7 @@ impl Shared {
         if out.len_bytes() < Self::REFILL_BYTES && !state.queue.is_empty() {
             out.append(&mut state.queue);
         }
-        Orders {
+        ConnectionStatus {
             phase: state.phase.clone(),
             queued_bytes: state.queue.len_bytes(),
             in_flight: state.in_flight,
@@ -122,7 +122,7 @@ impl Shared {
     }
 
     /// Queues an outgoing request, and returns its opaque and the receiver for its response.
-    pub(crate) fn ask(
+    pub(crate) fn queue_request(
         &self,
         mut command: RemotingCommand,
     ) -> Result<(i32, oneshot::Receiver<RemotingCommand>), RemotingError> {
@@ -136,7 +136,7 @@ impl Shared {
     }
 
     /// Queues an outgoing oneway request.
-    pub(crate) fn tell(&self, mut command: RemotingCommand) -> Result<(), RemotingError> {
+    pub(crate) fn queue_oneway(&self, mut command: RemotingCommand) -> Result<(), RemotingError> {
         let mut state = self.state();
         self.admit(&state)?;
         command.opaque = state.pending.next_opaque();
@@ -147,7 +147,7 @@ impl Shared {
 
     /// Queues a response. Responses need no limit of their own, because in-flight requests are
     /// limited and reading stops while the outbound limit is exceeded.
-    pub(crate) fn answer(&self, reply: Reply) -> Result<(), FrameTooLarge> {
+    pub(crate) fn queue_response(&self, reply: Reply) -> Result<(), FrameTooLarge> {
         let mut state = self.state();
         if matches!(state.phase, Phase::Ended(_)) {
             return Ok(());
@@ -169,16 +169,16 @@ impl Shared {
 
     /// Delivers a response to the waiting caller. Returns false if there is none.
     pub(crate) fn resolve(&self, response: RemotingCommand) -> bool {
-        self.state().pending.answer(response)
+        self.state().pending.resolve(response)
     }
 
     /// Acquires an in-flight permit for this connection. At the limit, returns the number of
     /// permits in use as the error.
     pub(crate) fn enter(&self) -> Result<(), usize> {
         let mut state = self.state();
-        let at_work = state.in_flight.saturating_sub(state.suspended);
-        if at_work >= self.limits.requests_in_flight_max {
-            return Err(at_work);
+        let running = state.in_flight.saturating_sub(state.suspended);
+        if running >= self.limits.requests_in_flight_max {
+            return Err(running);
         }
         state.in_flight += 1;
         Ok(())
@@ -196,14 +196,14 @@ impl Shared {
     /// Marks one in-flight request as suspended. Returns false if too many requests are suspended
     /// across all connections.
     pub(crate) fn suspend(&self) -> bool {
-        let suspended = self.gate.suspend();
+        let suspended = self.limiter.suspend();
         self.state().suspended += usize::from(suspended);
         suspended
     }
 
     /// Marks a suspended request as running again.
     pub(crate) fn resume(&self) {
-        self.gate.resume();
+        self.limiter.resume();
         self.state().suspended -= 1;
     }
 

@@ -37,7 +37,7 @@ fn short_wait() -> MutexGuard<'static, ShortWait> {
 ///
 /// Idle workers stay asleep meanwhile, so sockets and timers may go unpolled. If `work` takes long,
 /// the watchdog wakes a worker.
-pub(crate) fn briefly<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn block_briefly<T>(work: impl FnOnce() -> T) -> T {
     static WATCHER: LazyLock<Option<JoinHandle<()>>> = LazyLock::new(|| {
         std::thread::Builder::new().name("hotfire-watch".into()).spawn(watch).ok()
     });
@@ -95,7 +95,7 @@ mod tests {
             let waited = runtime.spawn(async move {
                 // Only the worker that drives the timers wakes up.
                 tokio::time::sleep(Duration::from_millis(30)).await;
-                briefly(|| has_fired.recv_timeout(Duration::from_secs(60)))
+                block_briefly(|| has_fired.recv_timeout(Duration::from_secs(60)))
             });
             assert_eq!(runtime.block_on(waited).unwrap(), Ok(()), "{workers} workers");
         }

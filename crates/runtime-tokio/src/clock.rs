@@ -20,26 +20,26 @@ pub fn clock_is_synchronised() -> io::Result<bool> {
     let mut state = MaybeUninit::<libc::timex>::zeroed();
     #[expect(unsafe_code, reason = "std knows no time service")]
     // SAFETY: all zeroes is a valid `timex`, and with `modes` 0 the call only writes to it.
-    let (answer, state) = unsafe { (libc::adjtimex(state.as_mut_ptr()), state.assume_init()) };
-    if answer == -1 {
+    let (result, state) = unsafe { (libc::adjtimex(state.as_mut_ptr()), state.assume_init()) };
+    if result == -1 {
         return Err(io::Error::last_os_error());
     }
     Ok(state.status & libc::STA_UNSYNC == 0)
 }
 
 /// The clock backend, based on `CLOCK_REALTIME` and `CLOCK_MONOTONIC`.
-pub(crate) struct MachineClock {
+pub(crate) struct OsClock {
     /// The origin of the monotonic clock.
     origin: Instant,
 }
 
-impl MachineClock {
+impl OsClock {
     pub(crate) fn new() -> Self {
         Self { origin: Instant::now() }
     }
 }
 
-impl ClockBackend for MachineClock {
+impl ClockBackend for OsClock {
     fn now_ms(&self) -> u64 {
         // A wall clock before 1970 was never set, so zero is an equally good value.
         SystemTime::now()
@@ -107,9 +107,9 @@ fn alarm(at_ms: u64) -> io::Result<AsyncFd<OwnedFd>> {
     let flags = libc::TFD_TIMER_ABSTIME | libc::TFD_TIMER_CANCEL_ON_SET;
     #[expect(unsafe_code, reason = "as above")]
     // SAFETY: the descriptor is open, `when` is live, and the old-value pointer may be null.
-    let answer =
+    let result =
         unsafe { libc::timerfd_settime(timer.as_raw_fd(), flags, &when, std::ptr::null_mut()) };
-    if answer == -1 {
+    if result == -1 {
         return Err(io::Error::last_os_error());
     }
     #[expect(unsafe_code, reason = "tokio cannot know how long a file stays open")]

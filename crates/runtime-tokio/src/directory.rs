@@ -92,24 +92,24 @@ pub(crate) fn sync_all(directory: &File) -> io::Result<()> {
 /// Returns the total and available space of the file system that contains `path`.
 pub(crate) fn space(path: &Path) -> io::Result<DiskSpace> {
     let path = CString::new(path.as_os_str().as_bytes())?;
-    let mut answer = MaybeUninit::<libc::statvfs>::zeroed();
+    let mut stats = MaybeUninit::<libc::statvfs>::zeroed();
     #[expect(unsafe_code, reason = "statvfs has no safe form in std")]
     // SAFETY: `path` is NUL-terminated and `stats` is a writable `statvfs`. All of its fields are
     // integers, so all zeroes is a valid value.
-    let answer = unsafe {
-        if libc::statvfs(path.as_ptr(), answer.as_mut_ptr()) != 0 {
+    let stats = unsafe {
+        if libc::statvfs(path.as_ptr(), stats.as_mut_ptr()) != 0 {
             return Err(io::Error::last_os_error());
         }
-        answer.assume_init()
+        stats.assume_init()
     };
-    Ok(in_bytes(&answer))
+    Ok(in_bytes(&stats))
 }
 
 /// Computes the space as `df` does: reserved blocks count as neither used nor free. Counting them
 /// as used could make a half-empty disk look full and cause messages to be deleted.
-fn in_bytes(answer: &libc::statvfs) -> DiskSpace {
-    let (block, available) = (answer.f_frsize, answer.f_bavail);
-    let used = answer.f_blocks.saturating_sub(answer.f_bfree);
+fn in_bytes(stats: &libc::statvfs) -> DiskSpace {
+    let (block, available) = (stats.f_frsize, stats.f_bavail);
+    let used = stats.f_blocks.saturating_sub(stats.f_bfree);
     DiskSpace { total: block * (used + available), available: block * available }
 }
 
@@ -121,11 +121,11 @@ mod tests {
     fn reserved_blocks_do_not_count_as_used() {
         // SAFETY: all fields of `statvfs` are integers, so all zeroes is a valid value.
         #[expect(unsafe_code, reason = "libc offers no other value of it")]
-        let mut answer = unsafe { MaybeUninit::<libc::statvfs>::zeroed().assume_init() };
-        (answer.f_frsize, answer.f_blocks) = (4096, 1_000);
+        let mut stats = unsafe { MaybeUninit::<libc::statvfs>::zeroed().assume_init() };
+        (stats.f_frsize, stats.f_blocks) = (4096, 1_000);
         // 210 blocks are used, and 640 of the 790 free blocks are reserved.
-        (answer.f_bfree, answer.f_bavail) = (790, 150);
-        let space = in_bytes(&answer);
+        (stats.f_bfree, stats.f_bavail) = (790, 150);
+        let space = in_bytes(&stats);
         assert_eq!(space, DiskSpace { total: 360 * 4096, available: 150 * 4096 });
     }
 }

@@ -16,20 +16,20 @@ use bytes::Bytes;
 use runtime::{Boxed, DiskBackend, DiskLock, DiskSpace, Entry, SegmentBackend, SegmentFile};
 use tokio::runtime::Handle;
 
-use crate::file::MachineFile;
+use crate::file::BackingFile;
 use crate::memory::Advice;
-use crate::pace::{Ahead, Pace};
 use crate::ring::{self, OpenRing, Ring};
 use crate::segment::Segment;
 use crate::sparse::Sparse;
-use crate::sync_thread::{Place, move_to};
+use crate::sync_thread::{ThreadKind, move_to};
+use crate::write_pattern::{Preparation, WritePattern};
 use crate::{blocking, directory, limits, lock, memory};
 
 /// The backoff before an operation is retried after hitting the open file limit.
 const PAUSE_WITHOUT_FILES: Duration = Duration::from_secs(1);
 
 /// A root directory, and additional directories that may be on other disks.
-pub(crate) struct MachineDisk {
+pub(crate) struct OsDisk {
     root: PathBuf,
     /// The only directories below which absolute paths are accepted.
     directories: Vec<PathBuf>,
@@ -41,16 +41,16 @@ pub(crate) struct MachineDisk {
     handle: Handle,
 }
 
-impl MachineDisk {
+impl OsDisk {
     /// Opens `root`, creating it if necessary. The other directories are not created.
     pub(crate) fn open(root: &Path, others: &[PathBuf], handle: Handle) -> io::Result<Self> {
-        let named = |error| naming("open the directory", root, error);
+        let named = |error| with_context("open the directory", root, error);
         let root = directory::create(root).and_then(|()| root.canonicalize()).map_err(named)?;
         let above = others.iter().map(|directory| directory::existing(directory));
         let mut opened = Vec::new();
         let mut devices = Vec::new();
         for directory in std::iter::once(&*root).chain(above) {
-            let named = |error| naming("open the directory", directory, error);
+            let named = |error| with_context("open the directory", directory, error);
             let file = File::open(directory).map_err(named)?;
             let device = file.metadata().map_err(named)?.dev();
             if !devices.contains(&device) {
@@ -78,7 +78,7 @@ impl MachineDisk {
         let begin = move || {
             let (path, work) = (path.clone(), work.clone());
             self.handle.spawn_blocking(move || match work(&path) {
-                Err(error) if limits::are_too_many_open(&error) => {
+                Err(error) if limits::is_too_many_open_files(&error) => {
                     tracing::warn!(
                         path = %path.display(),
                         %error,
@@ -87,7 +87,7 @@ impl MachineDisk {
                     );
                     Ok(None)
                 }
-                done => done.map(Some).map_err(|error| naming(verb, &path, error)),
+                done => done.map(Some).map_err(|error| with_context(verb, &path, error)),
             })
         };
         let first = begin();
@@ -115,7 +115,7 @@ impl MachineDisk {
             let segment = open(path)?;
             let rings = rings.lock().unwrap_or_else(PoisonError::into_inner);
             let ring = path.parent().and_then(|directory| rings.get(directory)?.upgrade());
-            Ok(SegmentFile::new(MachineSegment::new(segment.through(ring, path), handle.clone())))
+            Ok(SegmentFile::new(AsyncSegment::new(segment.with_ring(ring, path), handle.clone())))
         })
     }
 
@@ -133,7 +133,7 @@ impl MachineDisk {
     }
 }
 
-impl DiskBackend for MachineDisk {
+impl DiskBackend for OsDisk {
     fn create_segment<'a>(&'a self, path: &'a str, len: u64) -> Boxed<'a, io::Result<SegmentFile>> {
         self.create_growing(path, len, len)
     }
@@ -182,14 +182,14 @@ impl DiskBackend for MachineDisk {
     fn create_sparse<'a>(&'a self, path: &'a str, len: u64) -> Boxed<'a, io::Result<SegmentFile>> {
         let handle = self.handle.clone();
         self.blocking("create the sparse file", path, move |path| {
-            Ok(SegmentFile::new(MachineSegment::new(Sparse::create(path, len)?, handle.clone())))
+            Ok(SegmentFile::new(AsyncSegment::new(Sparse::create(path, len)?, handle.clone())))
         })
     }
 
     fn open_sparse<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<SegmentFile>> {
         let handle = self.handle.clone();
         self.blocking("open the sparse file", path, move |path| {
-            Ok(SegmentFile::new(MachineSegment::new(Sparse::open(path)?, handle.clone())))
+            Ok(SegmentFile::new(AsyncSegment::new(Sparse::open(path)?, handle.clone())))
         })
     }
 
@@ -264,7 +264,8 @@ impl DiskBackend for MachineDisk {
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
-        directory::space(&self.root).map_err(|error| naming("ask the space of", &self.root, error))
+        directory::space(&self.root)
+            .map_err(|error| with_context("ask the space of", &self.root, error))
     }
 
     fn boot_id(&self) -> Option<String> {
@@ -275,7 +276,7 @@ impl DiskBackend for MachineDisk {
     fn space_at(&self, path: &str) -> io::Result<DiskSpace> {
         let path = self.resolve(path)?;
         let there = directory::existing(&path);
-        directory::space(there).map_err(|error| naming("ask the space of", there, error))
+        directory::space(there).map_err(|error| with_context("ask the space of", there, error))
     }
 }
 
@@ -288,24 +289,24 @@ fn mode_of_replaced(path: &Path) -> Option<u32> {
     Some(known.find_map(Result::ok)?.mode() & 0o777)
 }
 
-fn naming(verb: &str, path: &Path, error: io::Error) -> io::Error {
+fn with_context(verb: &str, path: &Path, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{verb} {}: {error}", path.display()))
 }
 
 /// Adapts a segment file to the async backend trait, and decides which thread blocks on the device.
-struct MachineSegment<S> {
+struct AsyncSegment<S> {
     segment: S,
     handle: Handle,
-    pace: Mutex<Pace>,
+    pattern: Mutex<WritePattern>,
 }
 
-impl<S: MachineFile> MachineSegment<S> {
+impl<S: BackingFile> AsyncSegment<S> {
     fn new(segment: S, handle: Handle) -> Self {
-        Self { segment, handle, pace: Mutex::default() }
+        Self { segment, handle, pattern: Mutex::default() }
     }
 
-    fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pattern(&self) -> MutexGuard<'_, WritePattern> {
+        self.pattern.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Fsyncs within the calling task, so that its next fsync does not have to wake a thread. The
@@ -313,33 +314,33 @@ impl<S: MachineFile> MachineSegment<S> {
     /// worker's tasks to a spare thread. For a single sender on a fast device neither is worth the
     /// cost, so the fsync runs directly on the worker.
     async fn sync_in_task(&self, range: Range<u64>) -> io::Result<()> {
-        let mut is_lone = self.pace().is_lone(&range);
-        if is_lone {
-            move_to(Place::Worker).await;
+        let mut is_single_sender = self.pattern().is_single_sender(&range);
+        if is_single_sender {
+            move_to(ThreadKind::Worker).await;
             // Yield, so that any other senders can append and be detected.
             tokio::task::yield_now().await;
-            is_lone = self.pace().is_lone(&range);
+            is_single_sender = self.pattern().is_single_sender(&range);
         }
-        let has_thread = !is_lone && move_to(Place::OwnThread).await;
+        let has_thread = !is_single_sender && move_to(ThreadKind::OwnThread).await;
         let (began, sync) = (Instant::now(), || self.segment.sync(range.clone()));
-        let synced = match (is_lone, has_thread) {
-            (true, _) => blocking::briefly(sync),
+        let synced = match (is_single_sender, has_thread) {
+            (true, _) => blocking::block_briefly(sync),
             (_, true) => sync(),
             _ => tokio::task::block_in_place(sync),
         };
-        self.pace().synced(&range, began.elapsed());
+        self.pattern().synced(&range, began.elapsed());
         synced
     }
 
     /// Runs `work` on a blocking thread, so that it does not stall other tasks.
-    async fn waiting(&self, work: impl FnOnce(&S) + Send + 'static) {
+    async fn run_hint(&self, work: impl FnOnce(&S) + Send + 'static) {
         let segment = self.segment.clone();
         // `work` is only a hint to the kernel, so a failure is ignored.
         let _ = self.handle.spawn_blocking(move || work(&segment)).await;
     }
 }
 
-impl<S: MachineFile> SegmentBackend for MachineSegment<S> {
+impl<S: BackingFile> SegmentBackend for AsyncSegment<S> {
     fn len(&self) -> u64 {
         self.segment.len()
     }
@@ -351,13 +352,13 @@ impl<S: MachineFile> SegmentBackend for MachineSegment<S> {
     fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.segment.append(offset, parts)?;
         let end = offset + parts.iter().map(|part| part.len() as u64).sum::<u64>();
-        let ahead = self.pace().appended(offset..end, Instant::now);
-        match ahead {
-            Some(Ahead::HugePages(range)) if self.segment.appends_to_page_cache() => {
+        let preparation = self.pattern().appended(offset..end, Instant::now);
+        match preparation {
+            Some(Preparation::HugePages(range)) if self.segment.appends_to_page_cache() => {
                 let segment = self.segment.clone();
                 self.handle.spawn_blocking(move || segment.prepare(range));
             }
-            Some(Ahead::WriteThrough) => self.segment.write_through(end),
+            Some(Preparation::Prezero) => self.segment.prezero(end),
             _ => {}
         }
         Ok(())
@@ -395,11 +396,11 @@ impl<S: MachineFile> SegmentBackend for MachineSegment<S> {
     }
 
     fn load(&self, range: Range<u64>) -> Boxed<'_, ()> {
-        Box::pin(self.waiting(move |segment| segment.load(range)))
+        Box::pin(self.run_hint(move |segment| segment.load(range)))
     }
 
     fn populate(&self, range: Range<u64>) -> Boxed<'_, ()> {
-        Box::pin(self.waiting(move |segment| segment.advise(Advice::Load, range)))
+        Box::pin(self.run_hint(move |segment| segment.advise(Advice::Load, range)))
     }
 
     fn is_loaded(&self, range: Range<u64>) -> bool {

@@ -14,14 +14,14 @@ use crate::memory::Advice;
 /// The maximum number of parts in one vectored write.
 const PARTS_AT_ONCE: usize = 16;
 
-/// The size of the range that is zero-filled ahead of appends; see [`MachineFile::prezero`].
-pub(crate) const THROUGH_LEN: usize = 256 << 10;
+/// The size of the range that is zero-filled ahead of appends; see [`BackingFile::prezero`].
+pub(crate) const PREZERO_LEN: usize = 256 << 10;
 
 /// A buffer that is aligned for direct I/O.
 #[repr(align(4096))]
 pub(crate) struct Aligned<const LEN: usize>(pub(crate) [u8; LEN]);
 
-pub(crate) static ZEROS: Aligned<THROUGH_LEN> = Aligned([0; THROUGH_LEN]);
+pub(crate) static ZEROS: Aligned<PREZERO_LEN> = Aligned([0; PREZERO_LEN]);
 
 /// Writes the parts consecutively, starting at `offset`.
 ///
@@ -92,7 +92,7 @@ pub(crate) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
 }
 
 /// The blocking file operations that back a segment. Clones refer to the same file.
-pub(crate) trait MachineFile: Clone + Send + Sync + 'static {
+pub(crate) trait BackingFile: Clone + Send + Sync + 'static {
     fn len(&self) -> u64;
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
     fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
@@ -118,8 +118,8 @@ pub(crate) trait MachineFile: Clone + Send + Sync + 'static {
     /// Writes zeros from `end`, the end of the last append, to the next multiple of
     /// [`PREZERO_LEN`]. The first write to a block changes file system metadata, which an fsync
     /// would otherwise have to wait for.
-    fn write_through(&self, _end: u64) {}
-    /// Returns true if appends go through the page cache, so that [`MachineFile::prepare`] is
+    fn prezero(&self, _end: u64) {}
+    /// Returns true if appends go through the page cache, so that [`BackingFile::prepare`] is
     /// useful.
     fn appends_to_page_cache(&self) -> bool {
         true

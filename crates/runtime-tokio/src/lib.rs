@@ -18,7 +18,6 @@ mod lock;
 mod memory;
 mod net;
 mod open_file;
-mod pace;
 mod ring;
 mod rng;
 mod segment;
@@ -26,6 +25,7 @@ mod signal;
 mod sparse;
 mod sync_thread;
 mod task;
+mod write_pattern;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -58,11 +58,11 @@ impl TokioRuntime {
     pub fn open_with(root: &Path, directories: &[PathBuf]) -> io::Result<Runtime> {
         let handle = tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
         Ok(Runtime {
-            clock: Clock::new(clock::MachineClock::new()),
-            disk: Disk::new(disk::MachineDisk::open(root, directories, handle.clone())?),
-            net: Net::new(net::MachineNet),
+            clock: Clock::new(clock::OsClock::new()),
+            disk: Disk::new(disk::OsDisk::open(root, directories, handle.clone())?),
+            net: Net::new(net::TcpNet),
             rng: rng::from_entropy()?,
-            tasks: Tasks::new(task::MachineTasks::new(handle)),
+            tasks: Tasks::new(task::TokioTasks::new(handle)),
         })
     }
 }

@@ -30,6 +30,6 @@ pub fn raise_open_files() -> io::Result<u64> {
 }
 
 /// Returns true if `error` means that the per-process or system-wide open file limit was reached.
-pub(crate) fn are_too_many_open(error: &io::Error) -> bool {
+pub(crate) fn is_too_many_open_files(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }

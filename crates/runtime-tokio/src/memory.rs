@@ -114,8 +114,8 @@ pub(crate) fn pin(bytes: &[u8]) -> io::Result<()> {
     #[expect(unsafe_code, reason = "std cannot lock memory")]
     // SAFETY: the range is live, and locking pages does not change their contents. Other data on
     // the same pages is also locked.
-    let answer = unsafe { libc::mlock(bytes.as_ptr().cast(), bytes.len()) };
-    if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    let result = unsafe { libc::mlock(bytes.as_ptr().cast(), bytes.len()) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Returns true if every page of `range` is in memory, or if the kernel cannot report it.
@@ -128,11 +128,11 @@ pub(crate) fn is_loaded(mapping: &MmapRaw, range: Range<usize>) -> bool {
         let mut present = [0_u8; AT_ONCE];
         #[expect(unsafe_code, reason = "mincore has no safe form")]
         // SAFETY: the pages are within a live mapping, and `present` has a byte for each of them.
-        let answered = unsafe {
+        let succeeded = unsafe {
             let from = mapping.as_mut_ptr().add(start).cast();
             libc::mincore(from, len, present.as_mut_ptr()) == 0
         };
-        if answered && present[..len.div_ceil(PAGE)].iter().any(|page| page & 1 == 0) {
+        if succeeded && present[..len.div_ceil(PAGE)].iter().any(|page| page & 1 == 0) {
             return false;
         }
         start += AT_ONCE * PAGE;

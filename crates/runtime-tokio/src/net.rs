@@ -25,12 +25,12 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
 /// The network backend, based on tokio's TCP sockets.
-pub(crate) struct MachineNet;
+pub(crate) struct TcpNet;
 
-impl NetBackend for MachineNet {
+impl NetBackend for TcpNet {
     fn listen<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Listener>> {
         Box::pin(async move {
-            let named = |error| naming("listen on", address, error);
+            let named = |error| with_context("listen on", address, error);
             let mut failed = no_address();
             for candidate in lookup_host(address).await.map_err(named)? {
                 match bind(candidate) {
@@ -46,7 +46,7 @@ impl NetBackend for MachineNet {
         Box::pin(async move {
             let timeout = timeout.min(TIMEOUT_MAX);
             let deadline = Instant::now() + timeout;
-            let named = |error| naming("connect to", address, error);
+            let named = |error| with_context("connect to", address, error);
             let candidates: Vec<SocketAddr> =
                 before(deadline, timeout, lookup_host(address)).await.map_err(named)?.collect();
             let mut failed = no_address();
@@ -68,22 +68,22 @@ impl NetBackend for MachineNet {
     fn resolve<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Vec<SocketAddr>>> {
         Box::pin(async move {
             let found = lookup_host(address).await;
-            Ok(found.map_err(|error| naming("resolve", address, error))?.collect())
+            Ok(found.map_err(|error| with_context("resolve", address, error))?.collect())
         })
     }
 }
 
-fn bind(address: SocketAddr) -> io::Result<MachineListener> {
+fn bind(address: SocketAddr) -> io::Result<SocketListener> {
     let socket = new_socket(address)?;
     // Allow a restarted process to bind the port while old connections are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     let listener = socket.listen(BACKLOG)?;
-    Ok(MachineListener { local: listener.local_addr()?, listener })
+    Ok(SocketListener { local: listener.local_addr()?, listener })
 }
 
-async fn connect(address: SocketAddr) -> io::Result<MachineStream> {
-    MachineStream::new(new_socket(address)?.connect(address).await?)
+async fn connect(address: SocketAddr) -> io::Result<SocketStream> {
+    SocketStream::new(new_socket(address)?.connect(address).await?)
 }
 
 fn new_socket(address: SocketAddr) -> io::Result<TcpSocket> {
@@ -102,7 +102,7 @@ async fn before<T>(
     })
 }
 
-fn naming(verb: &str, address: &str, error: io::Error) -> io::Error {
+fn with_context(verb: &str, address: &str, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{verb} {address}: {error}"))
 }
 
@@ -110,18 +110,18 @@ fn no_address() -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, "the name has no address")
 }
 
-struct MachineListener {
+struct SocketListener {
     listener: TcpListener,
     local: SocketAddr,
 }
 
-impl ListenerBackend for MachineListener {
+impl ListenerBackend for SocketListener {
     fn accept(&self) -> Boxed<'_, io::Result<Stream>> {
         Box::pin(async move {
             loop {
                 let (stream, _) = self.listener.accept().await?;
                 // A peer that has already disconnected is not a listener error.
-                if let Ok(stream) = MachineStream::new(stream) {
+                if let Ok(stream) = SocketStream::new(stream) {
                     return Ok(Stream::new(stream));
                 }
             }
@@ -133,13 +133,13 @@ impl ListenerBackend for MachineListener {
     }
 }
 
-struct MachineStream {
+struct SocketStream {
     stream: TcpStream,
     local: SocketAddr,
     peer: SocketAddr,
 }
 
-impl MachineStream {
+impl SocketStream {
     fn new(stream: TcpStream) -> io::Result<Self> {
         // Responses are sent in a single vectored write, so Nagle's algorithm would only add delay.
         stream.set_nodelay(true)?;
@@ -156,7 +156,7 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-impl StreamBackend for MachineStream {
+impl StreamBackend for SocketStream {
     fn local_addr(&self) -> SocketAddr {
         self.local
     }
@@ -166,7 +166,7 @@ impl StreamBackend for MachineStream {
     }
 }
 
-impl AsyncRead for MachineStream {
+impl AsyncRead for SocketStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -176,7 +176,7 @@ impl AsyncRead for MachineStream {
     }
 }
 
-impl AsyncWrite for MachineStream {
+impl AsyncWrite for SocketStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

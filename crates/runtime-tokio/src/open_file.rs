@@ -63,7 +63,7 @@ fn is_removed(file: &File) -> bool {
 /// elsewhere, for example by a backup.
 fn shrink(file: &File) {
     let mut len = file.metadata().map_or(0, |metadata| metadata.len());
-    if len <= STEP || !is_only_opening(file) {
+    if len <= STEP || !is_sole_opener(file) {
         return;
     }
     while len > STEP {
@@ -78,7 +78,7 @@ fn shrink(file: &File) {
 
 /// Returns true if no other descriptor has the file open. The kernel grants a write lease only in
 /// that case.
-fn is_only_opening(file: &File) -> bool {
+fn is_sole_opener(file: &File) -> bool {
     #[expect(unsafe_code, reason = "std knows no leases")]
     // SAFETY: these commands take no pointers, and the descriptor is open while `file` is borrowed.
     let set =

@@ -105,12 +105,12 @@ impl OpenRing {
             });
             memory::use_huge_pages(&shared.memory, 0);
             memory::use_huge_pages(&shared.file, BLOCK_LEN);
-            let (sender, ended) = mpsc::channel::<Arc<Block>>();
+            let (sender, sealed) = mpsc::channel::<Arc<Block>>();
             let unused = (0..blocks as usize).rev().collect();
             let state = Mutex::new(State { blocks: VecDeque::new(), unused, writer: Some(sender) });
             let ring = Arc::new(Ring { shared, state, warned: Once::new() });
             let written = ring.clone();
-            let write = move || written.keep_writing(&ended, IDLE_AFTER);
+            let write = move || written.run_writer(&sealed, IDLE_AFTER);
             let writer = std::thread::Builder::new().name("hotfire-ring".into()).spawn(write)?;
             Ok(Self { ring, path: path.to_owned(), writer: Some(writer) })
         });
@@ -122,7 +122,7 @@ impl OpenRing {
 impl Drop for OpenRing {
     fn drop(&mut self) {
         let mut state = locked(&self.ring.state);
-        state.end_last();
+        state.seal_last();
         state.writer = None;
         // Release the lock before joining, because the writer thread may need it.
         drop(state);
@@ -142,9 +142,9 @@ impl Drop for OpenRing {
 
 impl State {
     /// Seals the newest block and sends it to the writer thread.
-    fn end_last(&self) {
+    fn seal_last(&self) {
         if let (Some(last), Some(writer)) = (self.blocks.back(), &self.writer)
-            && !last.is_ended.swap(true, Ordering::AcqRel)
+            && !last.is_sealed.swap(true, Ordering::AcqRel)
         {
             // If the writer has exited, the next fsync writes the block.
             let _ = writer.send(last.clone());
@@ -182,10 +182,10 @@ impl State {
 
 impl Ring {
     /// Writes sealed blocks until the ring is closed.
-    fn keep_writing(&self, ended: &mpsc::Receiver<Arc<Block>>, idle_after: Duration) {
-        let _slices = ShortSlices::ask();
+    fn run_writer(&self, sealed: &mpsc::Receiver<Arc<Block>>, idle_after: Duration) {
+        let _slices = ShortSlices::request();
         loop {
-            match ended.recv_timeout(idle_after) {
+            match sealed.recv_timeout(idle_after) {
                 // The block stores any error and reports it at the next fsync.
                 Ok(block) => drop(block.write()),
                 Err(RecvTimeoutError::Timeout) => self.shrink(),
@@ -210,18 +210,18 @@ impl Ring {
         for _ in &written {
             let mut state = locked(&self.state);
             let Some(number) = state.take_oldest_free() else { break };
-            give_back(&self.shared.memory, number);
+            release_block(&self.shared.memory, number);
             state.unused.push(number);
         }
         for slot in &*locked(&self.shared.free_slots) {
-            give_back(&self.shared.file, slot + 1);
+            release_block(&self.shared.file, slot + 1);
         }
     }
 
     /// Starts a block for `segment` at offset `start`. Returns `None` if the data must go through
     /// the page cache instead.
     fn begin(&self, state: &mut State, segment: &Path, start: u64) -> Option<Arc<Block>> {
-        state.end_last();
+        state.seal_last();
         let (mut label, name) = ([0; LABEL_LEN], segment.file_name()?.as_bytes());
         label[..8].copy_from_slice(&start.to_be_bytes());
         label.get_mut(8..8 + name.len())?.copy_from_slice(name);
@@ -240,7 +240,7 @@ impl Ring {
             start,
             len: AtomicUsize::new(0),
             pad_to: AtomicUsize::new(0),
-            is_ended: AtomicBool::new(false),
+            is_sealed: AtomicBool::new(false),
             is_written: AtomicBool::new(false),
             progress: Mutex::new(Progress::Open { file, written: 0 }),
         });
@@ -264,7 +264,7 @@ struct Block {
     /// The offset up to which the next write is padded with zeros.
     pad_to: AtomicUsize,
     /// True once the block is sealed and `len` is final.
-    is_ended: AtomicBool,
+    is_sealed: AtomicBool,
     /// True once the sealed block is fully written to the segment.
     is_written: AtomicBool,
     /// The write progress. The lock is held during a write.
@@ -345,7 +345,7 @@ impl Block {
         };
         // Load the sealed flag before the length, because the length is final only once the block
         // is sealed.
-        let (is_ended, bytes) = (self.is_ended.load(Ordering::Acquire), self.bytes());
+        let (is_sealed, bytes) = (self.is_sealed.load(Ordering::Acquire), self.bytes());
         if bytes.len() > *written
             && let Err(error) = self.write_from(file, bytes, *written / ALIGNMENT * ALIGNMENT)
         {
@@ -353,7 +353,7 @@ impl Block {
             return Err(error);
         }
         *written = bytes.len();
-        if is_ended {
+        if is_sealed {
             *progress = Progress::Done;
             self.entry().store(0, Ordering::Release);
             locked(&self.shared.free_slots).push(self.slot);
@@ -392,23 +392,23 @@ impl Block {
 }
 
 /// Prevents a block from being reused while a slice of it is held.
-struct Held(Arc<Block>);
+struct BlockRef(Arc<Block>);
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for BlockRef {
     fn as_ref(&self) -> &[u8] {
         self.0.bytes()
     }
 }
 
 /// The part of one segment that is in the ring.
-pub(crate) struct InRing {
+pub(crate) struct RingView {
     ring: Arc<Ring>,
     path: PathBuf,
     /// The blocks, indexed by segment offset. Ranges without a live block are read from the file.
     blocks: Box<[Mutex<Weak<Block>>]>,
 }
 
-impl InRing {
+impl RingView {
     /// Returns `None` if `len` is not aligned, because a direct write of the last page would extend
     /// the segment.
     pub(crate) fn new(ring: Arc<Ring>, path: &Path, len: usize) -> Option<Self> {
@@ -445,7 +445,7 @@ impl InRing {
             };
             let gap = at.checked_sub(block.bytes().len());
             let gap = gap
-                .filter(|_| !block.is_ended.load(Ordering::Acquire))
+                .filter(|_| !block.is_sealed.load(Ordering::Acquire))
                 .ok_or_else(appended_before)?;
             if gap > 0 {
                 block.push(&mut state, &vec![0; gap]);
@@ -479,7 +479,7 @@ impl InRing {
         match self.pieces(range.clone()).find_map(|(piece, block)| Some((piece, block?))) {
             None => return mapped.slice(range),
             Some((piece, block)) if piece == range && within.end <= block.bytes().len() => {
-                return Bytes::from_owner(Held(block)).slice(within);
+                return Bytes::from_owner(BlockRef(block)).slice(within);
             }
             Some(_) => {}
         }
@@ -573,7 +573,7 @@ fn each_block(
 }
 
 /// Releases the memory of an unused block.
-fn give_back(mapping: &MmapRaw, number: usize) {
+fn release_block(mapping: &MmapRaw, number: usize) {
     #[expect(unsafe_code, reason = "this advice turns anonymous memory into zeros")]
     // SAFETY: no `Block` uses this part of the mapping, and the caller holds the lock that is
     // needed to acquire it.
@@ -608,15 +608,16 @@ mod tests {
     use super::*;
 
     /// Opens a ring of two blocks and a segment of eight blocks.
-    fn open(directory: &Path) -> (OpenRing, InRing, File) {
+    fn open(directory: &Path) -> (OpenRing, RingView, File) {
         open_with(directory, 2)
     }
 
-    fn open_with(directory: &Path, blocks: u64) -> (OpenRing, InRing, File) {
+    fn open_with(directory: &Path, blocks: u64) -> (OpenRing, RingView, File) {
         let open = OpenRing::create(&directory.join("ring"), blocks * BLOCK_LEN as u64).unwrap();
         let file = File::create_new(directory.join("0")).unwrap();
         file.set_len(8 * BLOCK_LEN as u64).unwrap();
-        let segment = InRing::new(open.ring.clone(), &directory.join("0"), 8 * BLOCK_LEN).unwrap();
+        let segment =
+            RingView::new(open.ring.clone(), &directory.join("0"), 8 * BLOCK_LEN).unwrap();
         (open, segment, file)
     }
 
@@ -707,10 +708,10 @@ mod tests {
             std::thread::yield_now();
         }
         let held = segment.slice(&Bytes::new(), block(1));
-        let (sender, ended) = mpsc::channel();
+        let (sender, sealed) = mpsc::channel();
         std::thread::scope(|scope| {
             let ring = &open.ring;
-            scope.spawn(move || ring.keep_writing(&ended, Duration::from_millis(1)));
+            scope.spawn(move || ring.run_writer(&sealed, Duration::from_millis(1)));
             while locked(&ring.state).unused.is_empty() {
                 std::thread::yield_now();
             }

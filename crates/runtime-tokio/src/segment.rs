@@ -17,18 +17,18 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw};
 
-use crate::file::{MachineFile, THROUGH_LEN, ZEROS, allocate, write_parts};
+use crate::file::{BackingFile, PREZERO_LEN, ZEROS, allocate, write_parts};
 use crate::memory::{self, Advice, HUGE_PAGE, HugePages};
 use crate::open_file::OpenFile;
-use crate::ring::{InRing, Ring};
+use crate::ring::{Ring, RingView};
 
 /// The unit of `st_blocks`, independent of the file system's block size.
 const STAT_BLOCK: u64 = 512;
 
 /// The size of one write-back chunk. At most two chunks are in flight.
-const AT_ONCE: usize = 8 << 20;
+const WRITE_BACK_LEN: usize = 8 << 20;
 /// The `sync_file_range` flags that write all dirty pages of the range and wait for completion.
-const WHOLE: libc::c_uint = libc::SYNC_FILE_RANGE_WAIT_BEFORE
+const WRITE_AND_WAIT: libc::c_uint = libc::SYNC_FILE_RANGE_WAIT_BEFORE
     | libc::SYNC_FILE_RANGE_WRITE
     | libc::SYNC_FILE_RANGE_WAIT_AFTER;
 
@@ -39,7 +39,7 @@ pub(crate) struct Segment {
     /// A view of the whole mapping. Slicing it costs one reference count and no allocation.
     whole: Bytes,
     /// With direct I/O, the ring that contains the segment's newest bytes.
-    in_ring: Option<Arc<InRing>>,
+    in_ring: Option<Arc<RingView>>,
 }
 
 /// The state shared by a segment's clones and views.
@@ -97,8 +97,8 @@ impl Segment {
     }
 
     /// Routes this segment's appends through `ring`, if there is one.
-    pub(crate) fn through(self, ring: Option<Arc<Ring>>, path: &Path) -> Self {
-        let in_ring = ring.and_then(|ring| InRing::new(ring, path, self.shared.mapping.len()));
+    pub(crate) fn with_ring(self, ring: Option<Arc<Ring>>, path: &Path) -> Self {
+        let in_ring = ring.and_then(|ring| RingView::new(ring, path, self.shared.mapping.len()));
         Self { in_ring: in_ring.map(Arc::new), ..self }
     }
 
@@ -114,9 +114,9 @@ impl Segment {
     }
 
     /// Returns the range that `parts` would occupy at `offset`, or an error if it is not allocated.
-    fn room_for(&self, offset: u64, parts: &[&[u8]]) -> io::Result<Range<usize>> {
+    fn allocated_range(&self, offset: u64, parts: &[&[u8]]) -> io::Result<Range<usize>> {
         let len = parts.iter().map(|part| part.len()).sum();
-        let range = self.inside(offset, len)?;
+        let range = self.check_range(offset, len)?;
         if range.end as u64 > self.allocated() {
             let what = format!("{len} bytes at {offset} pass the blocks that the segment has");
             return Err(io::Error::new(io::ErrorKind::StorageFull, what));
@@ -125,7 +125,7 @@ impl Segment {
     }
 
     /// Converts the range to `usize`, or returns an error if it exceeds the segment.
-    fn inside(&self, offset: u64, len: usize) -> io::Result<Range<usize>> {
+    fn check_range(&self, offset: u64, len: usize) -> io::Result<Range<usize>> {
         let start = usize::try_from(offset).unwrap_or(usize::MAX);
         match start.checked_add(len) {
             Some(end) if end <= self.shared.mapping.len() => Ok(start..end),
@@ -137,13 +137,13 @@ impl Segment {
     }
 }
 
-impl MachineFile for Segment {
+impl BackingFile for Segment {
     fn len(&self) -> u64 {
         self.shared.mapping.len() as u64
     }
 
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
-        let range = self.room_for(offset, parts)?;
+        let range = self.allocated_range(offset, parts)?;
         if let Some(ring) = &self.in_ring {
             ring.check_outside(range)?;
         }
@@ -152,7 +152,7 @@ impl MachineFile for Segment {
 
     fn append(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         let Some(ring) = &self.in_ring else { return self.write_at(offset, parts) };
-        let mut at = self.room_for(offset, parts)?.start;
+        let mut at = self.allocated_range(offset, parts)?.start;
         for part in parts {
             ring.append(&self.shared.file, at, part)?;
             at += part.len();
@@ -162,7 +162,7 @@ impl MachineFile for Segment {
 
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
-        let range = self.inside(offset, len)?;
+        let range = self.check_range(offset, len)?;
         Ok(match &self.in_ring {
             Some(ring) => ring.slice(&self.whole, range),
             None => self.whole.slice(range),
@@ -172,7 +172,7 @@ impl MachineFile for Segment {
     /// Blocks until `range` is durable.
     fn sync(&self, range: Range<u64>) -> io::Result<()> {
         let len = range.end.saturating_sub(range.start);
-        let range = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
+        let range = self.check_range(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
         if range.is_empty() {
             return Ok(());
         }
@@ -181,12 +181,13 @@ impl MachineFile for Segment {
         }
         // Write back in chunks, so that concurrent reads do not queue behind the whole range. Each
         // chunk is submitted before waiting for the previous chunk.
-        let pieces = range.clone().step_by(AT_ONCE).filter(|from| from + AT_ONCE < range.end);
+        let pieces =
+            range.clone().step_by(WRITE_BACK_LEN).filter(|from| from + WRITE_BACK_LEN < range.end);
         let mut in_flight = None;
         for from in pieces {
             write_back(&self.shared.file, from, libc::SYNC_FILE_RANGE_WRITE)?;
             if let Some(before) = in_flight.replace(from) {
-                write_back(&self.shared.file, before, WHOLE)?;
+                write_back(&self.shared.file, before, WRITE_AND_WAIT)?;
             }
         }
         // This calls `msync` with MS_SYNC, from the start of the first page.
@@ -214,7 +215,8 @@ impl MachineFile for Segment {
     /// Applies `advice` to `range`. Does nothing if the range exceeds the segment.
     fn advise(&self, advice: Advice, range: Range<u64>) {
         let len = range.end.saturating_sub(range.start);
-        if let Ok(range) = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX)) {
+        if let Ok(range) = self.check_range(range.start, usize::try_from(len).unwrap_or(usize::MAX))
+        {
             memory::advise(&self.shared.mapping, &self.shared.file, advice, range);
         }
     }
@@ -235,8 +237,8 @@ impl MachineFile for Segment {
         }
     }
 
-    fn write_through(&self, end: u64) {
-        let range = end as usize..(end as usize).next_multiple_of(THROUGH_LEN);
+    fn prezero(&self, end: u64) {
+        let range = end as usize..(end as usize).next_multiple_of(PREZERO_LEN);
         if range.is_empty()
             || range.end as u64 > self.allocated()
             || self.in_ring.as_ref().is_some_and(|ring| ring.pad(range.clone()))
@@ -257,7 +259,7 @@ impl MachineFile for Segment {
     fn is_loaded(&self, range: Range<u64>) -> bool {
         let len = range.end.saturating_sub(range.start);
         let is_loaded = |range| memory::is_loaded(&self.shared.mapping, range);
-        let range = self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX));
+        let range = self.check_range(range.start, usize::try_from(len).unwrap_or(usize::MAX));
         range.is_ok_and(|range| match &self.in_ring {
             Some(ring) => ring.outside(range).all(is_loaded),
             None => is_loaded(range),
@@ -289,7 +291,8 @@ impl AsRef<[u8]> for View {
 fn write_back(file: &File, from: usize, how: libc::c_uint) -> io::Result<()> {
     #[expect(unsafe_code, reason = "std has no form of it")]
     // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
-    let code = unsafe { libc::sync_file_range(file.as_raw_fd(), from as i64, AT_ONCE as i64, how) };
+    let code =
+        unsafe { libc::sync_file_range(file.as_raw_fd(), from as i64, WRITE_BACK_LEN as i64, how) };
     match code {
         0 => Ok(()),
         _ => match io::Error::last_os_error() {
@@ -396,13 +399,16 @@ mod tests {
     #[test]
     fn an_fsync_of_several_chunks_succeeds() {
         let dir = tempfile::tempdir().unwrap();
-        let len = 3 * AT_ONCE as u64 + 5;
+        let len = 3 * WRITE_BACK_LEN as u64 + 5;
         let segment = Segment::create(&dir.path().join("segment"), len, len).unwrap();
-        segment.write_at(0, &[&vec![7; 2 * AT_ONCE], b"end"]).unwrap();
+        segment.write_at(0, &[&vec![7; 2 * WRITE_BACK_LEN], b"end"]).unwrap();
         segment.sync(1..len).unwrap();
         let without_ranges = File::open("/dev/null").unwrap();
-        assert!(write_back(&without_ranges, 0, WHOLE).is_ok(), "left to the sync that follows");
-        assert_eq!(segment.slice(2 * AT_ONCE as u64 - 1, 4).unwrap(), "\u{7}end");
+        assert!(
+            write_back(&without_ranges, 0, WRITE_AND_WAIT).is_ok(),
+            "left to the sync that follows"
+        );
+        assert_eq!(segment.slice(2 * WRITE_BACK_LEN as u64 - 1, 4).unwrap(), "\u{7}end");
     }
 
     #[test]

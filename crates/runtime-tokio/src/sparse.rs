@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::file::{MachineFile, write_parts};
+use crate::file::{BackingFile, write_parts};
 use crate::memory::{self, Advice};
 use crate::open_file::OpenFile;
 
@@ -48,7 +48,7 @@ impl Sparse {
         Ok(Self { file: Arc::new(OpenFile::new(file)), len })
     }
 
-    fn inside(&self, offset: u64, len: usize) -> io::Result<()> {
+    fn check_range(&self, offset: u64, len: usize) -> io::Result<()> {
         match offset.checked_add(len as u64) {
             Some(end) if end <= self.len => Ok(()),
             _ => Err(io::Error::new(
@@ -59,20 +59,20 @@ impl Sparse {
     }
 }
 
-impl MachineFile for Sparse {
+impl BackingFile for Sparse {
     fn len(&self) -> u64 {
         self.len
     }
 
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         let len = parts.iter().map(|part| part.len()).sum();
-        self.inside(offset, len)?;
+        self.check_range(offset, len)?;
         write_parts(&self.file, offset, parts)
     }
 
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
-        self.inside(offset, len)?;
+        self.check_range(offset, len)?;
         let mut bytes = vec![0; len];
         self.file.read_exact_at(&mut bytes, offset)?;
         Ok(bytes.into())
@@ -81,7 +81,7 @@ impl MachineFile for Sparse {
     /// Blocks until the whole file is durable, because the kernel cannot fsync only a range.
     fn sync(&self, range: Range<u64>) -> io::Result<()> {
         let len = range.end.saturating_sub(range.start);
-        self.inside(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
+        self.check_range(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
         if range.is_empty() { Ok(()) } else { self.file.sync_data() }
     }
 

@@ -19,25 +19,25 @@ const SHORT_SLICE: Duration = Duration::from_micros(100);
 
 /// The kind of thread on which a task runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ThreadKind {
     Worker,
     OwnThread,
 }
 
 thread_local! {
     /// The current thread kind. It is set only while a movable task is being polled.
-    static HERE: Cell<Option<Place>> = const { Cell::new(None) };
+    static HERE: Cell<Option<ThreadKind>> = const { Cell::new(None) };
     static WANTS_TO_MOVE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs a task that may call [`move_to`]. The task must not unwind. Dropping this future ends the
 /// task, whichever thread it is on.
 pub(crate) async fn run(mut task: Boxed<'static, ()>) {
-    while let Some(leaving) = until_it_moves(Place::Worker, task).await {
+    while let Some(leaving) = poll_until_move(ThreadKind::Worker, task).await {
         let (mut back, is_back) = oneshot::channel();
         tokio::task::spawn_blocking(move || {
-            let _slices = ShortSlices::ask();
-            let stay = race(back.closed(), until_it_moves(Place::OwnThread, leaving));
+            let _slices = ShortSlices::request();
+            let stay = race(back.closed(), poll_until_move(ThreadKind::OwnThread, leaving));
             if let Either::Right(Some(task)) = Handle::current().block_on(stay) {
                 drop(back.send(task));
             }
@@ -48,7 +48,10 @@ pub(crate) async fn run(mut task: Boxed<'static, ()>) {
 }
 
 /// Polls `task` until it requests a move, and returns it. Returns `None` if the task completes.
-async fn until_it_moves(here: Place, mut task: Boxed<'static, ()>) -> Option<Boxed<'static, ()>> {
+async fn poll_until_move(
+    here: ThreadKind,
+    mut task: Boxed<'static, ()>,
+) -> Option<Boxed<'static, ()>> {
     let moves = poll_fn(|context| {
         HERE.set(Some(here));
         let polled = task.as_mut().poll(context);
@@ -63,9 +66,9 @@ async fn until_it_moves(here: Place, mut task: Boxed<'static, ()>) -> Option<Box
 
 /// Continues the current task on the given kind of thread. Returns false if the task is not
 /// movable.
-pub(crate) async fn move_to(place: Place) -> bool {
+pub(crate) async fn move_to(kind: ThreadKind) -> bool {
     poll_fn(|_| match HERE.get() {
-        Some(here) if here != place => {
+        Some(here) if here != kind => {
             // No wake-up is needed, because the destination thread polls the task.
             WANTS_TO_MOVE.set(true);
             Poll::Pending
@@ -82,7 +85,7 @@ pub(crate) struct ShortSlices(u64);
 impl ShortSlices {
     /// Returns `None` if the kernel rejects the request or the operator has chosen another
     /// scheduling policy.
-    pub(crate) fn ask() -> Option<Self> {
+    pub(crate) fn request() -> Option<Self> {
         replace_slice(SHORT_SLICE.as_nanos() as u64).map(Self)
     }
 }
@@ -124,35 +127,40 @@ mod tests {
 
     #[test]
     fn a_task_moves_back_and_forth_and_its_timer_follows() {
-        let (runtime, (say, heard)) = (one_worker(), mpsc::channel());
+        let (runtime, (sender, receiver)) = (one_worker(), mpsc::channel());
         let task = runtime.spawn(run(Box::pin(async move {
             let worker = thread::current().id();
-            for place in [Place::OwnThread, Place::OwnThread, Place::Worker, Place::OwnThread] {
+            for kind in [
+                ThreadKind::OwnThread,
+                ThreadKind::OwnThread,
+                ThreadKind::Worker,
+                ThreadKind::OwnThread,
+            ] {
                 let (_, moved) =
-                    tokio::join!(tokio::time::sleep(Duration::from_millis(5)), move_to(place));
-                say.send((moved, thread::current().id() == worker)).unwrap();
+                    tokio::join!(tokio::time::sleep(Duration::from_millis(5)), move_to(kind));
+                sender.send((moved, thread::current().id() == worker)).unwrap();
             }
         })));
         runtime.block_on(task).unwrap();
         assert_eq!(
-            Vec::from_iter(heard),
+            Vec::from_iter(receiver),
             [false, false, true, false].map(|on_worker| (true, on_worker))
         );
         assert!(
-            !runtime.block_on(runtime.spawn(move_to(Place::OwnThread))).unwrap(),
+            !runtime.block_on(runtime.spawn(move_to(ThreadKind::OwnThread))).unwrap(),
             "others stay"
         );
     }
 
     #[test]
     fn a_task_on_its_own_thread_ends_with_its_runtime() {
-        let (runtime, (say, heard)) = (one_worker(), mpsc::channel());
+        let (runtime, (sender, receiver)) = (one_worker(), mpsc::channel());
         runtime.spawn(run(Box::pin(async move {
-            say.send(move_to(Place::OwnThread).await).unwrap();
+            sender.send(move_to(ThreadKind::OwnThread).await).unwrap();
             std::future::pending().await
         })));
-        assert_eq!(heard.recv(), Ok(true));
+        assert_eq!(receiver.recv(), Ok(true));
         runtime.shutdown_timeout(Duration::from_secs(60));
-        assert_eq!(heard.try_recv(), Err(mpsc::TryRecvError::Disconnected));
+        assert_eq!(receiver.try_recv(), Err(mpsc::TryRecvError::Disconnected));
     }
 }

@@ -10,15 +10,15 @@ use tokio::runtime::Handle;
 use crate::sync_thread;
 
 /// Spawns tasks on one tokio runtime. Shutting that runtime down ends all of the node's tasks.
-pub(crate) struct MachineTasks(Handle);
+pub(crate) struct TokioTasks(Handle);
 
-impl MachineTasks {
+impl TokioTasks {
     pub(crate) fn new(handle: Handle) -> Self {
         Self(handle)
     }
 }
 
-impl TaskBackend for MachineTasks {
+impl TaskBackend for TokioTasks {
     fn spawn(&self, name: &'static str, task: Boxed<'static, ()>) {
         self.0.spawn(logging_panics(name, task));
     }

@@ -24,15 +24,15 @@ async fn a_task_that_has_synced_can_be_cancelled_and_can_panic() {
     let runtime = TokioRuntime::open(root.path()).unwrap();
     let segment = runtime.disk.create_sparse("file", 4096).await.unwrap();
     for panics in [true, false] {
-        let (segment, (say, heard)) = (segment.clone(), tokio::sync::oneshot::channel());
+        let (segment, (sender, receiver)) = (segment.clone(), tokio::sync::oneshot::channel());
         let task = runtime.tasks.syncing().spawn("syncs", async move {
             let before = std::thread::current().id();
             segment.sync(0..4096).await.unwrap();
-            say.send(std::thread::current().id() != before).unwrap();
+            sender.send(std::thread::current().id() != before).unwrap();
             assert!(!panics, "on purpose");
             std::future::pending().await
         });
-        assert_eq!(heard.await, Ok(true), "it has left the worker");
+        assert_eq!(receiver.await, Ok(true), "it has left the worker");
         task.cancel();
         task.join().await;
     }

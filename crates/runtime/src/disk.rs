@@ -396,7 +396,7 @@ impl Disk {
     /// Returns `StorageFull` or another I/O error. The file keeps its old contents, or has either
     /// version if only the last step failed.
     pub async fn replace(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
-        let temporary = self.write_aside(path, bytes).await?;
+        let temporary = self.write_temporary(path, bytes).await?;
         self.rename(&temporary, path).await?;
         self.sync_dir(parent(path)).await
     }
@@ -412,7 +412,7 @@ impl Disk {
     /// Returns `StorageFull` or another I/O error. The old contents remain under one of the two
     /// names, or the new contents may be in place if only the last step failed.
     pub async fn replace_keeping(&self, path: &str, kept: &str, bytes: &[u8]) -> io::Result<()> {
-        let temporary = self.write_aside(path, bytes).await?;
+        let temporary = self.write_temporary(path, bytes).await?;
         match self.rename(path, kept).await {
             Ok(()) => self.sync_dir(parent(kept)).await?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -424,7 +424,7 @@ impl Disk {
 
     /// Durably writes `bytes` to a temporary file next to `path`, and returns the temporary file's
     /// path.
-    async fn write_aside(&self, path: &str, bytes: &[u8]) -> io::Result<String> {
+    async fn write_temporary(&self, path: &str, bytes: &[u8]) -> io::Result<String> {
         let temporary = format!("{path}.tmp");
         self.write(&temporary, bytes).await?;
         self.sync_file(&temporary).await?;

@@ -14,7 +14,7 @@ use rustls::{ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig}
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::error::TlsError;
-use crate::trust::{AnyServer, Authorities, Clients, Servers};
+use crate::trust::{AnyServer, Authorities, ClientVerifier, ServerVerifier};
 
 /// The kinds of connection that a server accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,15 +82,15 @@ pub struct ClientTls {
 }
 
 /// The prepared configuration from which handshakes start.
-pub(crate) struct Ready {
+pub(crate) struct Prepared {
     pub(crate) mode: Mode,
     pub(crate) acceptor: TlsAcceptor,
     pub(crate) connector: Option<TlsConnector>,
 }
 
-impl Ready {
+impl Prepared {
     pub(crate) fn new(server: &ServerTls, client: Option<&ClientTls>) -> Result<Self, TlsError> {
-        let provider = cryptography();
+        let provider = crypto_provider();
         let connector = client.map(|client| connector(client, &provider)).transpose()?;
         Ok(Self { mode: server.mode, acceptor: acceptor(server, &provider)?, connector })
     }
@@ -99,14 +99,14 @@ impl Ready {
 /// Returns the ring crypto provider, which is deprecated because it lacks post-quantum key
 /// exchange.
 #[expect(deprecated, reason = "the other one takes a minute to build, in C")]
-fn cryptography() -> Arc<CryptoProvider> {
+fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn acceptor(tls: &ServerTls, provider: &Arc<CryptoProvider>) -> Result<TlsAcceptor, TlsError> {
     let own = match &tls.identity {
         Some(identity) => identity.read(provider)?,
-        None => made_up(provider)?,
+        None => self_signed(provider)?,
     };
     let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(own));
     let config = ServerConfig::builder_with_provider(provider.clone())
@@ -116,7 +116,7 @@ fn acceptor(tls: &ServerTls, provider: &Arc<CryptoProvider>) -> Result<TlsAccept
         wanted => {
             let roots = tls.trusted.as_deref().map(authorities).transpose()?;
             let is_required = wanted == ClientAuth::Require;
-            config.with_client_cert_verifier(Clients::new(roots, is_required, provider)?)
+            config.with_client_cert_verifier(ClientVerifier::new(roots, is_required, provider)?)
         }
     };
     Ok(TlsAcceptor::from(Arc::new(config.with_cert_resolver(resolver))))
@@ -129,7 +129,7 @@ fn connector(tls: &ClientTls, provider: &Arc<CryptoProvider>) -> Result<TlsConne
     let config = match &tls.trusted {
         None => config.with_custom_certificate_verifier(Arc::new(AnyServer(provider.clone()))),
         Some(text) => {
-            let servers = Servers::new(authorities(text)?, provider.clone());
+            let servers = ServerVerifier::new(authorities(text)?, provider.clone());
             config.with_custom_certificate_verifier(Arc::new(servers))
         }
     };
@@ -145,7 +145,7 @@ fn connector(tls: &ClientTls, provider: &Arc<CryptoProvider>) -> Result<TlsConne
 }
 
 /// Generates a self-signed certificate.
-fn made_up(provider: &Arc<CryptoProvider>) -> Result<CertifiedKey, TlsError> {
+fn self_signed(provider: &Arc<CryptoProvider>) -> Result<CertifiedKey, TlsError> {
     let unreadable = |error: rcgen::Error| TlsError::Unreadable {
         what: "a certificate that was just made",
         why: error.to_string(),
@@ -223,11 +223,11 @@ fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
 }
 
 fn authorities(text: &str) -> Result<Authorities, TlsError> {
-    let themselves = certificates(text)?;
+    let configured = certificates(text)?;
     let mut roots = RootCertStore::empty();
     // A certificate that cannot be parsed as a CA is still trusted by exact match.
-    roots.add_parsable_certificates(themselves.iter().cloned());
-    Ok(Authorities { roots, themselves })
+    roots.add_parsable_certificates(configured.iter().cloned());
+    Ok(Authorities { roots, configured })
 }
 
 #[cfg(test)]
@@ -242,7 +242,7 @@ mod tests {
     }
 
     fn read(identity: &Identity) -> Result<CertifiedKey, TlsError> {
-        identity.read(&cryptography())
+        identity.read(&crypto_provider())
     }
 
     #[test]

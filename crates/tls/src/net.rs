@@ -9,12 +9,12 @@ use runtime::{Boxed, Listener, ListenerBackend, Net, NetBackend, Stream};
 use rustls::pki_types::ServerName;
 
 use crate::error::TlsError;
-use crate::material::{ClientTls, Ready, ServerTls};
-use crate::stream::Secured;
+use crate::material::{ClientTls, Prepared, ServerTls};
+use crate::stream::MaybeTlsStream;
 
 /// The current TLS configuration, which can be replaced at runtime. Clones share it.
 #[derive(Clone)]
-pub struct Tls(Arc<RwLock<Arc<Ready>>>);
+pub struct Tls(Arc<RwLock<Arc<Prepared>>>);
 
 impl Tls {
     /// Creates the configuration for listeners, and for outgoing connections if `client` is given.
@@ -22,7 +22,7 @@ impl Tls {
     /// # Errors
     /// Returns a [`TlsError`] that describes the invalid key or certificate.
     pub fn new(server: &ServerTls, client: Option<&ClientTls>) -> Result<Self, TlsError> {
-        Ok(Self(Arc::new(RwLock::new(Arc::new(Ready::new(server, client)?)))))
+        Ok(Self(Arc::new(RwLock::new(Arc::new(Prepared::new(server, client)?)))))
     }
 
     /// Replaces the configuration for new connections. Existing connections are unaffected.
@@ -30,7 +30,7 @@ impl Tls {
     /// # Errors
     /// See [`Tls::new`]. The previous configuration stays in effect.
     pub fn renew(&self, server: &ServerTls, client: Option<&ClientTls>) -> Result<(), TlsError> {
-        let ready = Arc::new(Ready::new(server, client)?);
+        let ready = Arc::new(Prepared::new(server, client)?);
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = ready;
         Ok(())
     }
@@ -41,7 +41,7 @@ impl Tls {
         Net::new(TlsNet { inner: net, tls: self.clone(), open })
     }
 
-    fn ready(&self) -> Arc<Ready> {
+    fn ready(&self) -> Arc<Prepared> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -67,7 +67,7 @@ impl NetBackend for TlsNet {
             let stream = self.inner.connect(address, timeout).await?;
             Ok(match &self.tls.ready().connector {
                 Some(connector) => {
-                    Stream::new(Secured::begun(stream, connector, server_name(address)))
+                    Stream::new(MaybeTlsStream::connected(stream, connector, server_name(address)))
                 }
                 None => stream,
             })
@@ -84,8 +84,8 @@ fn server_name(address: &str) -> ServerName<'static> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_matches(['[', ']']).to_owned();
     // For an invalid host name, use an IP address, for which no SNI is sent.
-    let nobody = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    ServerName::try_from(host).unwrap_or_else(|_| ServerName::IpAddress(nobody.into()))
+    let fallback = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    ServerName::try_from(host).unwrap_or_else(|_| ServerName::IpAddress(fallback.into()))
 }
 
 struct TlsListener {
@@ -98,7 +98,7 @@ impl ListenerBackend for TlsListener {
     fn accept(&self) -> Boxed<'_, io::Result<Stream>> {
         Box::pin(async move {
             let stream = self.inner.accept().await?;
-            Ok(Stream::new(Secured::accepted(stream, self.tls.ready(), self.is_open)))
+            Ok(Stream::new(MaybeTlsStream::accepted(stream, self.tls.ready(), self.is_open)))
         })
     }
 

@@ -11,14 +11,14 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use crate::material::{Mode, Ready};
+use crate::material::{Mode, Prepared};
 
 /// The first byte of a TLS handshake. No RocketMQ request starts with it, nor does any other
 /// protocol served here.
 const HANDSHAKE: u8 = 0x16;
 
 /// A stream that may use TLS. The handshake runs lazily, as part of the first reads and writes.
-pub(crate) struct Secured {
+pub(crate) struct MaybeTlsStream {
     state: State,
     local: SocketAddr,
     peer: SocketAddr,
@@ -30,18 +30,18 @@ enum State {
     /// An accepted connection with no data yet. Its first byte decides between TLS and plaintext.
     New {
         stream: Stream,
-        ready: Arc<Ready>,
+        ready: Arc<Prepared>,
         is_open: bool,
     },
     Plain(Stream),
-    Greeting(Boxed<'static, io::Result<TlsStream<Replayed>>>),
+    Handshaking(Boxed<'static, io::Result<TlsStream<Replayed>>>),
     Secure(Box<TlsStream<Replayed>>),
     Ended,
 }
 
-impl Secured {
+impl MaybeTlsStream {
     /// Wraps an accepted connection. If `is_open` is true, plaintext is allowed in any mode.
-    pub(crate) fn accepted(stream: Stream, ready: Arc<Ready>, is_open: bool) -> Self {
+    pub(crate) fn accepted(stream: Stream, ready: Arc<Prepared>, is_open: bool) -> Self {
         let (local, peer) = (stream.local_addr(), stream.peer_addr());
         let state = match ready.mode {
             Mode::Disabled => State::Plain(stream),
@@ -51,16 +51,16 @@ impl Secured {
     }
 
     /// Wraps an outgoing connection and starts a handshake with the server `name`.
-    pub(crate) fn begun(
+    pub(crate) fn connected(
         stream: Stream,
         connector: &TlsConnector,
         name: ServerName<'static>,
     ) -> Self {
         let (local, peer) = (stream.local_addr(), stream.peer_addr());
-        let greeting = connector.connect(name, Replayed { read: Vec::new(), at: 0, stream });
-        let greeting = async move {
-            let greeted = greeting.await.map(TlsStream::from);
-            greeted.map_err(|error| match error.kind() {
+        let handshake = connector.connect(name, Replayed { read: Vec::new(), at: 0, stream });
+        let handshake = async move {
+            let result = handshake.await.map(TlsStream::from);
+            result.map_err(|error| match error.kind() {
                 io::ErrorKind::UnexpectedEof => {
                     let why = "the other end closed the connection; does it take those with TLS?";
                     io::Error::new(io::ErrorKind::ConnectionReset, why)
@@ -68,7 +68,7 @@ impl Secured {
                 kind => io::Error::new(kind, format!("no TLS connection: {error}")),
             })
         };
-        Self { state: State::Greeting(Box::pin(greeting)), local, peer, waiting: Vec::new() }
+        Self { state: State::Handshaking(Box::pin(handshake)), local, peer, waiting: Vec::new() }
     }
 
     /// Reads the first bytes of a new connection to detect TLS. For a plaintext connection, those
@@ -91,8 +91,8 @@ impl Secured {
             let read = into.filled()[before..].to_vec();
             into.set_filled(before);
             let accept = ready.acceptor.accept(Replayed { read, at: 0, stream });
-            let greeting = async move { accept.await.map(TlsStream::from) };
-            self.state = State::Greeting(Box::pin(greeting));
+            let handshake = async move { accept.await.map(TlsStream::from) };
+            self.state = State::Handshaking(Box::pin(handshake));
         } else if ready.mode == Mode::Enforcing && !is_open {
             into.set_filled(before);
             let why = "a plain connection, and this server takes only those with TLS";
@@ -104,19 +104,19 @@ impl Secured {
     }
 
     /// Drives the handshake, if one is in progress.
-    fn poll_greeting(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let State::Greeting(greeting) = &mut self.state else { return Poll::Ready(Ok(())) };
-        match greeting.as_mut().poll(context) {
+    fn poll_handshake(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let State::Handshaking(handshake) = &mut self.state else { return Poll::Ready(Ok(())) };
+        match handshake.as_mut().poll(context) {
             Poll::Pending => {
                 if !self.waiting.iter().any(|waker| waker.will_wake(context.waker())) {
                     self.waiting.push(context.waker().clone());
                 }
                 Poll::Pending
             }
-            Poll::Ready(greeted) => {
+            Poll::Ready(result) => {
                 self.waiting.drain(..).for_each(Waker::wake);
                 self.state = State::Ended;
-                self.state = State::Secure(Box::new(greeted?));
+                self.state = State::Secure(Box::new(result?));
                 Poll::Ready(Ok(()))
             }
         }
@@ -127,19 +127,19 @@ impl Secured {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Pin<&mut (dyn AsyncWrite + Send + Unpin)>>> {
-        ready!(self.poll_greeting(context))?;
+        ready!(self.poll_handshake(context))?;
         Poll::Ready(match &mut self.state {
             State::New { ready, is_open, .. } if ready.mode == Mode::Enforcing && !*is_open => {
                 Err(io::Error::new(io::ErrorKind::NotConnected, "TLS has not begun"))
             }
             State::New { stream, .. } | State::Plain(stream) => Ok(Pin::new(stream)),
             State::Secure(stream) => Ok(Pin::new(stream.as_mut())),
-            State::Greeting(_) | State::Ended => Err(io::ErrorKind::NotConnected.into()),
+            State::Handshaking(_) | State::Ended => Err(io::ErrorKind::NotConnected.into()),
         })
     }
 }
 
-impl StreamBackend for Secured {
+impl StreamBackend for MaybeTlsStream {
     fn local_addr(&self) -> SocketAddr {
         self.local
     }
@@ -149,7 +149,7 @@ impl StreamBackend for Secured {
     }
 }
 
-impl AsyncRead for Secured {
+impl AsyncRead for MaybeTlsStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -160,12 +160,12 @@ impl AsyncRead for Secured {
         }
         if let State::New { .. } = self.state {
             ready!(self.poll_first(context, into))?;
-            if !matches!(self.state, State::Greeting(_)) {
+            if !matches!(self.state, State::Handshaking(_)) {
                 // The first plaintext bytes are in the buffer, or the stream has ended.
                 return Poll::Ready(Ok(()));
             }
         }
-        ready!(self.poll_greeting(context))?;
+        ready!(self.poll_handshake(context))?;
         let State::Secure(stream) = &mut self.state else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
@@ -178,7 +178,7 @@ impl AsyncRead for Secured {
     }
 }
 
-impl AsyncWrite for Secured {
+impl AsyncWrite for MaybeTlsStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -19,7 +19,7 @@ use crate::version1::Version1;
 pub(crate) struct Authorities {
     pub(crate) roots: RootCertStore,
     /// All configured certificates, which may include a peer's own certificate.
-    pub(crate) themselves: Vec<CertificateDer<'static>>,
+    pub(crate) configured: Vec<CertificateDer<'static>>,
 }
 
 /// A verifier that trusts every server.
@@ -27,35 +27,35 @@ pub(crate) struct AnyServer(pub(crate) Arc<CryptoProvider>);
 
 /// A verifier that trusts servers certified by the given authorities, without checking the host
 /// name.
-pub(crate) struct Servers {
+pub(crate) struct ServerVerifier {
     trusted: Authorities,
     provider: Arc<CryptoProvider>,
 }
 
 /// A verifier that trusts clients certified by the given authorities, or any client certificate if
 /// none are given.
-pub(crate) struct Clients {
+pub(crate) struct ClientVerifier {
     inner: Option<Arc<dyn ClientCertVerifier>>,
-    themselves: Vec<CertificateDer<'static>>,
+    configured: Vec<CertificateDer<'static>>,
     is_required: bool,
     provider: Arc<CryptoProvider>,
 }
 
-impl Servers {
+impl ServerVerifier {
     pub(crate) fn new(trusted: Authorities, provider: Arc<CryptoProvider>) -> Self {
         Self { trusted, provider }
     }
 }
 
-impl Clients {
+impl ClientVerifier {
     pub(crate) fn new(
         trusted: Option<Authorities>,
         is_required: bool,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Arc<Self>, TlsError> {
-        let (mut inner, mut themselves) = (None, Vec::new());
+        let (mut inner, mut configured) = (None, Vec::new());
         if let Some(trusted) = trusted {
-            themselves = trusted.themselves;
+            configured = trusted.configured;
             let of = |error: rustls::server::VerifierBuilderError| TlsError::Unreadable {
                 what: "a certificate of the clients' authority",
                 why: error.to_string(),
@@ -64,7 +64,7 @@ impl Clients {
             let builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
             inner = Some(builder.build().map_err(of)?);
         }
-        Ok(Arc::new(Self { inner, themselves, is_required, provider: provider.clone() }))
+        Ok(Arc::new(Self { inner, configured, is_required, provider: provider.clone() }))
     }
 }
 
@@ -118,25 +118,31 @@ impl ServerCertVerifier for AnyServer {
     signatures!(0);
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let algorithms = self.provider.signature_verification_algorithms.all;
-        if self.trusted.themselves.contains(certificate) {
+        if self.trusted.configured.contains(certificate) {
             return Ok(ServerCertVerified::assertion());
         }
         if let Some(old) = Version1::read(certificate) {
-            old.signed_by(&self.trusted.themselves, now, algorithms)?;
+            old.signed_by(&self.trusted.configured, now, algorithms)?;
         } else {
             let parsed = ParsedCertificate::try_from(certificate)?;
             let roots = &self.trusted.roots;
-            verify_server_cert_signed_by_trust_anchor(&parsed, roots, between, now, algorithms)?;
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                roots,
+                intermediates,
+                now,
+                algorithms,
+            )?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -144,7 +150,7 @@ impl ServerCertVerifier for Servers {
     signatures!(provider);
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.is_required
     }
@@ -156,15 +162,15 @@ impl ClientCertVerifier for Clients {
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let algorithms = self.provider.signature_verification_algorithms.all;
         match &self.inner {
-            Some(inner) if !self.themselves.contains(certificate) => {
+            Some(inner) if !self.configured.contains(certificate) => {
                 match Version1::read(certificate) {
-                    Some(old) => old.signed_by(&self.themselves, now, algorithms)?,
-                    None => return inner.verify_client_cert(certificate, between, now),
+                    Some(old) => old.signed_by(&self.configured, now, algorithms)?,
+                    None => return inner.verify_client_cert(certificate, intermediates, now),
                 }
             }
             _ => {}
@@ -181,13 +187,13 @@ impl fmt::Debug for AnyServer {
     }
 }
 
-impl fmt::Debug for Servers {
+impl fmt::Debug for ServerVerifier {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         to.write_str("Servers")
     }
 }
 
-impl fmt::Debug for Clients {
+impl fmt::Debug for ClientVerifier {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         to.write_str("Clients")
     }

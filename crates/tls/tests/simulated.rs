@@ -9,7 +9,7 @@ use sim::{Latency, World};
 use tls::{ClientAuth, ClientTls, Identity, Mode, ServerTls, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn server(mode: Mode) -> ServerTls {
     ServerTls { mode, identity: None, client_auth: ClientAuth::None, trusted: None }
@@ -42,27 +42,27 @@ where
 async fn echo(runtime: &Runtime, ours: &Net, theirs: &Net, sent: &[u8]) -> io::Result<Vec<u8>> {
     let listener = theirs.listen("127.0.0.1:0").await?;
     let address = listener.local_addr().to_string();
-    let answering = runtime.tasks.spawn("echo", async move {
+    let server_task = runtime.tasks.spawn("echo", async move {
         let mut stream: Stream = listener.accept().await.expect("somebody connects");
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         // The client detects a rejection through its own read.
-        if stream.read_to_end(&mut heard).await.is_ok() {
-            let _ = stream.write_all(&heard).await;
+        if stream.read_to_end(&mut received).await.is_ok() {
+            let _ = stream.write_all(&received).await;
             let _ = stream.shutdown().await;
         }
     });
-    let mut stream = ours.connect(&address, PATIENCE).await?;
-    let mut answer = Vec::new();
+    let mut stream = ours.connect(&address, TIMEOUT).await?;
+    let mut response = Vec::new();
     let asked = async {
         stream.write_all(sent).await?;
         stream.shutdown().await?;
-        stream.read_to_end(&mut answer).await
+        stream.read_to_end(&mut response).await
     };
-    let asked = runtime.clock.timeout(PATIENCE, asked).await;
+    let asked = runtime.clock.timeout(TIMEOUT, asked).await;
     drop(stream);
-    answering.join().await;
+    server_task.join().await;
     asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
-    Ok(answer)
+    Ok(response)
 }
 
 /// Returns true if a short message is echoed correctly.
@@ -90,8 +90,8 @@ fn a_mebibyte_is_echoed_unchanged() {
             let net = tls.over(runtime.net.clone(), Vec::new());
             let mut sent = vec![0; 1 << 20];
             runtime.rng.stream("echo").fill(&mut sent);
-            let answer = echo(&runtime, &net, &net, &sent).await.expect("it is served");
-            assert!(answer == sent, "{} of {} bytes", answer.len(), sent.len());
+            let response = echo(&runtime, &net, &net, &sent).await.expect("it is served");
+            assert!(response == sent, "{} of {} bytes", response.len(), sent.len());
         });
     }
 }

@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use crate::io::Io;
 
 /// The backoff after a failed accept.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The connection limits of an HTTP server.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +39,7 @@ pub async fn serve<A, F, B>(
     name: &'static str,
     limits: Limits,
     stop: Stop,
-    answer: A,
+    handler: A,
 ) where
     A: Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
@@ -47,7 +47,7 @@ pub async fn serve<A, F, B>(
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let places = Arc::new(Semaphore::new(limits.connections_max));
+    let permits = Arc::new(Semaphore::new(limits.connections_max));
     loop {
         let accepted = match race(stop.stopped(), listener.accept()).await {
             Either::Left(()) => return,
@@ -55,23 +55,24 @@ pub async fn serve<A, F, B>(
         };
         match accepted {
             Ok(stream) => {
-                let Ok(place) = places.clone().try_acquire_owned() else { continue };
-                let (answer, clock, stop) = (answer.clone(), runtime.clock.clone(), stop.clone());
+                let Ok(permit) = permits.clone().try_acquire_owned() else { continue };
+                let (handler, clock, stop) = (handler.clone(), runtime.clock.clone(), stop.clone());
                 runtime.tasks.detach(name, async move {
-                    let _place = place;
-                    let served = clock.timeout(limits.connection_time_max, talk(stream, answer));
+                    let _permit = permit;
+                    let served = clock
+                        .timeout(limits.connection_time_max, serve_connection(stream, handler));
                     race(stop.stopped(), served).await;
                 });
             }
             Err(error) => {
                 tracing::debug!(%error, "an HTTP client could not connect");
-                runtime.clock.sleep(PAUSE).await;
+                runtime.clock.sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-async fn talk<A, F, B>(stream: Stream, answer: A)
+async fn serve_connection<A, F, B>(stream: Stream, handler: A)
 where
     A: Fn(Request<Incoming>) -> F,
     F: Future<Output = Response<B>>,
@@ -79,8 +80,8 @@ where
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     let service = service_fn(|request| {
-        let answered = answer(request);
-        async move { Ok::<_, Infallible>(answered.await) }
+        let response = handler(request);
+        async move { Ok::<_, Infallible>(response.await) }
     });
     if let Err(error) = http1::Builder::new().serve_connection(Io(stream), service).await {
         tracing::debug!(%error, "an HTTP connection ended");

@@ -17,13 +17,15 @@ use super::members::{Members, Peer};
 pub(crate) struct Decision {
     /// The current term: the index of the Raft entry that started it, or 0 before the first
     /// election.
-    pub(crate) round: u64,
+    #[serde(rename = "round")]
+    pub(crate) term: u64,
     /// The leader of this term, once elected.
     pub(crate) leader: Option<u64>,
     /// The [`Report::process`] of the report that elected the leader; 0 if unknown.
     pub(crate) process: u64,
     /// The target of a leadership transfer. It is elected if its log is sufficiently up to date.
-    pub(crate) wish: Option<u64>,
+    #[serde(rename = "wish")]
+    pub(crate) transfer_to: Option<u64>,
     /// The membership of the replica group.
     pub(crate) members: Members,
 }
@@ -33,15 +35,19 @@ pub(crate) struct Decision {
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Step {
     /// Starts a new term that has no leader yet.
-    Seek {
+    #[serde(rename = "seek")]
+    StartTerm {
         /// See [`Decision::transfer_to`].
-        wish: Option<u64>,
+        #[serde(rename = "wish")]
+        transfer_to: Option<u64>,
     },
     /// Elects the leader of a term.
-    Lead {
+    #[serde(rename = "lead")]
+    ElectLeader {
         /// The term that the leader was chosen for. The command is ignored if a later term has
         /// started.
-        round: u64,
+        #[serde(rename = "round")]
+        term: u64,
         /// The id of the elected member.
         member: u64,
         /// See [`Decision::process`].
@@ -50,11 +56,13 @@ pub(crate) enum Step {
     },
     /// Changes the membership and starts a new term, because the previous leader counted
     /// acknowledgements against the old membership.
-    Change {
+    #[serde(rename = "change")]
+    ChangeMembers {
         /// The complete new membership.
         members: BTreeMap<u64, Peer>,
         /// See [`Decision::transfer_to`].
-        wish: Option<u64>,
+        #[serde(rename = "wish")]
+        transfer_to: Option<u64>,
     },
 }
 
@@ -62,19 +70,20 @@ impl Decision {
     /// Applies the committed Raft entry at `index`.
     pub(crate) fn apply(&mut self, index: u64, step: Step) {
         match step {
-            Step::Seek { wish } => {
-                (self.round, self.leader, self.process, self.wish) = (index, None, 0, wish)
+            Step::StartTerm { transfer_to } => {
+                (self.term, self.leader, self.process, self.transfer_to) =
+                    (index, None, 0, transfer_to)
             }
-            Step::Change { members, wish } => {
+            Step::ChangeMembers { members, transfer_to } => {
                 let members = Members { since: index, all: members };
-                *self = Self { round: index, leader: None, process: 0, wish, members };
+                *self = Self { term: index, leader: None, process: 0, transfer_to, members };
             }
-            Step::Lead { round, member, process }
-                if round == self.round && self.leader.is_none() =>
+            Step::ElectLeader { term, member, process }
+                if term == self.term && self.leader.is_none() =>
             {
                 (self.leader, self.process) = (Some(member), process);
             }
-            Step::Lead { .. } => {}
+            Step::ElectLeader { .. } => {}
         }
     }
 }
@@ -95,7 +104,8 @@ pub(crate) struct LogPosition {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
     /// The member's current term. The member promises not to acknowledge messages of earlier terms.
-    pub(crate) round: u64,
+    #[serde(rename = "round")]
+    pub(crate) term: u64,
     /// The member's log position, or `None` while its broker is starting.
     pub(crate) position: Option<LogPosition>,
     /// The term in which the member accepts messages as the leader, if any.
@@ -150,18 +160,21 @@ pub(crate) fn choose(
     reports: &[(u64, Report)],
     preferred: &[u64],
 ) -> Option<u64> {
-    let answers = reports.iter().filter(|(_, report)| report.round == decision.round);
-    let answers: Vec<(u64, bool, LogPosition)> = answers
+    let positions = reports.iter().filter(|(_, report)| report.term == decision.term);
+    let positions: Vec<(u64, bool, LogPosition)> = positions
         .filter_map(|(id, report)| Some((*id, report.is_complete, report.position?)))
         .collect();
-    let longest = answers.iter().map(|(.., position)| *position).max()?;
+    let longest = positions.iter().map(|(.., position)| *position).max()?;
     let may_lead = |own: LogPosition| {
-        let not_ahead = answers.iter().filter(|(_, complete, other)| *complete && *other <= own);
-        not_ahead.count() > members / 2 || answers.len() == members && own == longest
+        let not_ahead = positions.iter().filter(|(_, complete, other)| *complete && *other <= own);
+        not_ahead.count() > members / 2 || positions.len() == members && own == longest
     };
-    let mut able = answers.iter().filter(|(.., position)| may_lead(*position));
-    let wished = preferred.iter().find(|id| able.clone().any(|(able, ..)| able == *id));
-    wished.copied().or_else(|| able.find(|(.., it)| *it == longest).map(|(id, ..)| *id))
+    let mut eligible = positions.iter().filter(|(.., position)| may_lead(*position));
+    let first_preferred =
+        preferred.iter().find(|id| eligible.clone().any(|(eligible, ..)| eligible == *id));
+    first_preferred
+        .copied()
+        .or_else(|| eligible.find(|(.., it)| *it == longest).map(|(id, ..)| *id))
 }
 
 /// Chooses a leader as [`choose`] does, without relying on a member whose store may be an old
@@ -192,11 +205,11 @@ mod tests {
 
     fn report(epoch: u64, end: u64, is_complete: bool) -> Report {
         let position = Some(LogPosition { epoch, end });
-        Report { round: ROUND, position, is_complete, ..Report::default() }
+        Report { term: ROUND, position, is_complete, ..Report::default() }
     }
 
     fn chosen(members: usize, reports: &[(u64, Report)], preferred: &[u64]) -> Option<u64> {
-        choose(&Decision { round: ROUND, ..Decision::default() }, members, reports, preferred)
+        choose(&Decision { term: ROUND, ..Decision::default() }, members, reports, preferred)
     }
 
     #[test]
@@ -230,7 +243,7 @@ mod tests {
     fn a_restarted_member_does_not_help_a_lagging_member_to_win() {
         let restored = (1, Report { is_unverified: true, ..report(3, 10, true) });
         let reports = [restored, (2, report(3, 800, true)), (3, report(3, 900, true))];
-        let decision = Decision { round: ROUND, ..Decision::default() };
+        let decision = Decision { term: ROUND, ..Decision::default() };
         let chosen = |reports, timed_out| choose_verified(&decision, 3, reports, (&[2], timed_out));
         assert_eq!(chosen(&reports, false), Some(3));
         assert_eq!(chosen(&reports, true), Some(3));
@@ -240,7 +253,7 @@ mod tests {
 
     #[test]
     fn reports_from_another_term_or_without_a_position_are_ignored() {
-        let old = Report { round: ROUND - 1, ..report(3, 900, true) };
+        let old = Report { term: ROUND - 1, ..report(3, 900, true) };
         let starting = Report { position: None, ..report(3, 900, true) };
         assert_eq!(chosen(3, &[(1, report(3, 5, true)), (2, old), (3, starting)], &[]), None);
     }
@@ -248,32 +261,33 @@ mod tests {
     #[test]
     fn a_term_has_one_leader_and_stale_results_are_ignored() {
         let mut decision = Decision::default();
-        decision.apply(4, Step::Seek { wish: None });
-        decision.apply(5, Step::Lead { round: 4, member: 2, process: 0 });
-        decision.apply(6, Step::Lead { round: 4, member: 3, process: 0 });
-        let expected = Decision { round: 4, leader: Some(2), ..Decision::default() };
+        decision.apply(4, Step::StartTerm { transfer_to: None });
+        decision.apply(5, Step::ElectLeader { term: 4, member: 2, process: 0 });
+        decision.apply(6, Step::ElectLeader { term: 4, member: 3, process: 0 });
+        let expected = Decision { term: 4, leader: Some(2), ..Decision::default() };
         assert_eq!(decision, expected);
-        decision.apply(7, Step::Seek { wish: Some(3) });
-        decision.apply(8, Step::Lead { round: 4, member: 1, process: 0 });
-        let expected = Decision { round: 7, wish: Some(3), ..Decision::default() };
+        decision.apply(7, Step::StartTerm { transfer_to: Some(3) });
+        decision.apply(8, Step::ElectLeader { term: 4, member: 1, process: 0 });
+        let expected = Decision { term: 7, transfer_to: Some(3), ..Decision::default() };
         assert_eq!(decision, expected);
     }
 
     #[test]
     fn a_membership_change_starts_a_new_term() {
         let mut decision = Decision::default();
-        decision.apply(4, Step::Seek { wish: None });
-        decision.apply(5, Step::Lead { round: 4, member: 2, process: 0 });
+        decision.apply(4, Step::StartTerm { transfer_to: None });
+        decision.apply(5, Step::ElectLeader { term: 4, member: 2, process: 0 });
         let members = Members::configured(&[(2, "b:1".into()), (3, "c:1".into())].into());
-        decision.apply(6, Step::Change { members: members.all.clone(), wish: Some(2) });
+        decision
+            .apply(6, Step::ChangeMembers { members: members.all.clone(), transfer_to: Some(2) });
         let members = Members { since: 6, ..members };
         assert_eq!(
             decision,
-            Decision { round: 6, leader: None, process: 0, wish: Some(2), members }
+            Decision { term: 6, leader: None, process: 0, transfer_to: Some(2), members }
         );
-        decision.apply(7, Step::Lead { round: 4, member: 1, process: 0 });
+        decision.apply(7, Step::ElectLeader { term: 4, member: 1, process: 0 });
         assert_eq!(decision.leader, None, "chosen by others");
-        decision.apply(8, Step::Seek { wish: None });
+        decision.apply(8, Step::StartTerm { transfer_to: None });
         assert_eq!(decision.members.since, 6);
     }
 }

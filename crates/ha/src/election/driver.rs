@@ -15,9 +15,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::decision::{Decision, Report, Step, choose, choose_verified};
 use super::handle::{Candidate, Election, ElectionConfig, Event};
-use super::ledger::Ledger;
-use super::letter::{Letter, Vote};
 use super::members::{Change, Members};
+use super::peer_message::{PeerMessage, RaftMessage};
+use super::raft_storage::RaftStorage;
 use super::waiting::waiting_for;
 
 /// A member is considered unreachable after this many ticks without a report. This is also the Raft
@@ -31,7 +31,7 @@ const UNVERIFIED_TICKS: u32 = 20;
 const ISOLATED_TICKS: u32 = 300;
 /// The interval at which a member reports to all peers, in ticks. The Raft leader receives a report
 /// on every tick.
-const SELDOM_TICKS: u32 = 5;
+const BROADCAST_TICKS: u32 = 5;
 /// The minimum interval between two proposals of the same step, in ticks.
 const REPEAT_TICKS: u32 = 5;
 /// The minimum interval between two elections caused by a stalled disk, in ticks. The limit exists
@@ -50,11 +50,11 @@ const RETURN_AFTER_STUCK_TICKS: u32 = 6_000;
 /// the operator's command has timed out or retried.
 const CHANGE_TICKS: u32 = 50;
 /// The backoff before a failed write of the election file is retried.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 /// The latest report from a peer, and whether the peer is still connected.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct PeerStatus {
     report: Report,
     at: Monotonic,
     is_gone: bool,
@@ -64,18 +64,18 @@ struct Heard {
 
 pub(super) struct Driver {
     election: Election,
-    raft: RawNode<Ledger>,
+    raft: RawNode<RaftStorage>,
     /// The latest term that an earlier process of this member may have led. This process declines
     /// all terms up to and including it.
-    before: u64,
+    declined_through: u64,
     /// True if the disk was empty at startup and no committed [`Decision`] has arrived since.
     is_new: bool,
     /// True once this member may vote. A new member may vote only if all other members are new as
     /// well.
     may_vote: bool,
-    heard: BTreeMap<u64, Heard>,
+    peers: BTreeMap<u64, PeerStatus>,
     /// The address and the outbound queue of each peer.
-    links: BTreeMap<u64, (String, UnboundedSender<Letter>)>,
+    links: BTreeMap<u64, (String, UnboundedSender<PeerMessage>)>,
     /// Members that were added or moved by a membership change that this member missed, with the
     /// term of the change and their address. Such a member may be the Raft leader by now, and it
     /// can only update this member if it receives responses.
@@ -85,10 +85,10 @@ pub(super) struct Driver {
     /// The current tick length. It is randomized for each Raft election, so that two members rarely
     /// campaign at the same time.
     tick: Duration,
-    term: u64,
+    raft_term: u64,
     /// When to campaign ahead of the election timeout, because the connection to the Raft leader
     /// was lost.
-    hurry_at: Option<Monotonic>,
+    campaign_at: Option<Monotonic>,
     proposed: Option<(Step, Monotonic)>,
     /// When a leader was last replaced because its disk stalled.
     replaced_at: Option<Monotonic>,
@@ -116,21 +116,23 @@ impl Driver {
         let config = &election.0.config;
         let members = Members::configured(&config.members);
         let disk = election.0.handles.disk.clone();
-        let (mut ledger, is_new) = Ledger::open(disk, config.path.clone(), members).await?;
+        let (mut storage, is_new) = RaftStorage::open(disk, config.path.clone(), members).await?;
         // A process crash leaves the page cache intact. A reboot does not.
-        let is_same_boot = boot_id.is_some() && ledger.page.boot_id == boot_id;
-        ledger.page.is_complete &= config.is_synced || ledger.page.is_closed || is_same_boot;
-        (ledger.page.is_closed, ledger.page.boot_id) = (false, boot_id);
-        let before = ledger.page.decision.round;
-        ledger.page.led = ledger.page.led.max(before);
+        let is_same_boot = boot_id.is_some() && storage.persistent.boot_id == boot_id;
+        storage.persistent.is_complete &=
+            config.is_synced || storage.persistent.is_closed || is_same_boot;
+        (storage.persistent.is_closed, storage.persistent.boot_id) = (false, boot_id);
+        let declined_through = storage.persistent.decision.term;
+        storage.persistent.led = storage.persistent.led.max(declined_through);
         if !is_new {
-            ledger.save().await?;
+            storage.save().await?;
         }
         {
             let mut state = election.state();
-            (state.decision, state.led) = (ledger.page.decision.clone(), ledger.page.led);
+            (state.decision, state.led) =
+                (storage.persistent.decision.clone(), storage.persistent.led);
         }
-        let raft = votes(config, ledger)?;
+        let raft = new_raft_node(config, storage)?;
         let decided_at = election.0.handles.clock.monotonic();
         let mut driver = Self {
             tick: election.0.config.tick,
@@ -138,15 +140,15 @@ impl Driver {
             process: election.0.handles.rng.stream("ha/process").next_u64().max(1),
             election,
             raft,
-            before,
+            declined_through,
             ticked: 0,
             is_new,
             may_vote: !is_new,
-            heard: BTreeMap::new(),
+            peers: BTreeMap::new(),
             links: BTreeMap::new(),
             newcomers: BTreeMap::new(),
-            term: 0,
-            hurry_at: None,
+            raft_term: 0,
+            campaign_at: None,
             proposed: None,
             replaced_at: None,
             changes: Vec::new(),
@@ -157,15 +159,15 @@ impl Driver {
             isolated_at: None,
             recovered: (0, decided_at),
         };
-        driver.link();
+        driver.update_links();
         Ok(driver)
     }
 
     /// Opens a link to every current peer and closes the links to former peers.
-    fn link(&mut self) {
+    fn update_links(&mut self) {
         let own = self.election.0.config.id;
-        let members = self.raft.store().page.decision.members.clone();
-        self.heard.retain(|id, _| members.all.contains_key(id));
+        let members = self.raft.store().persistent.decision.members.clone();
+        self.peers.retain(|id, _| members.all.contains_key(id));
         self.newcomers.retain(|_, (since, _)| *since > members.since);
         let known = members.all.into_iter().map(|(id, peer)| (id, peer.address));
         let new = self.newcomers.iter().map(|(id, (_, address))| (*id, address.clone()));
@@ -175,10 +177,10 @@ impl Driver {
             if self.links.contains_key(&id) {
                 continue;
             }
-            let (letters, queue) = unbounded_channel();
+            let (sender, queue) = unbounded_channel();
             let (election, to) = (self.election.clone(), (id, address.clone()));
-            self.election.spawn("ha.election.write", election.keep_writing(to, queue));
-            self.links.insert(id, (address, letters));
+            self.election.spawn("ha.election.write", election.run_writer(to, queue));
+            self.links.insert(id, (address, sender));
         }
     }
 
@@ -186,33 +188,33 @@ impl Driver {
         let clock = self.election.0.handles.clock.clone();
         let mut tick_at = clock.monotonic();
         loop {
-            let wake_at = self.hurry_at.map_or(tick_at, |at| at.min(tick_at));
+            let wake_at = self.campaign_at.map_or(tick_at, |at| at.min(tick_at));
             match race(inbox.recv(), clock.sleep_until(wake_at)).await {
                 Either::Left(None) => return,
                 Either::Left(Some(Event::Close { clean, done })) => {
-                    let page = &mut self.raft.mut_store().page;
+                    let persistent = &mut self.raft.mut_store().persistent;
                     // After a failed write or fsync, the page cache cannot be trusted either.
-                    (page.is_closed, page.boot_id) = (clean, None);
+                    (persistent.is_closed, persistent.boot_id) = (clean, None);
                     // If the write fails, the next startup treats this shutdown as unclean.
                     let _ = self.raft.mut_store().save().await;
                     let _ = done.send(());
                     return;
                 }
-                Either::Left(Some(event)) => self.take(event).await,
+                Either::Left(Some(event)) => self.handle_event(event).await,
                 Either::Right(()) => {
                     let now = clock.monotonic();
                     if now >= tick_at {
                         self.tick_once();
                         tick_at = now + self.tick;
                     }
-                    if self.hurry_at.take_if(|at| now >= *at).is_some() {
-                        self.hurry();
+                    if self.campaign_at.take_if(|at| now >= *at).is_some() {
+                        self.campaign_if_leaderless();
                     }
                 }
             }
-            self.settle().await;
+            self.process_ready().await;
             if self.decide() {
-                self.settle().await;
+                self.process_ready().await;
             }
         }
     }
@@ -229,9 +231,9 @@ impl Driver {
     /// disk was replaced, so it waits for a [`Decision`] from the Raft leader, unless all members
     /// are new.
     fn may_vote(&mut self) -> bool {
-        let new = self.heard.values().filter(|heard| heard.was_new).count();
+        let new = self.peers.values().filter(|peer| peer.was_new).count();
         self.may_vote |= !self.is_new || new == self.links.len();
-        self.raft.mut_store().page.is_new &= !self.may_vote;
+        self.raft.mut_store().persistent.is_new &= !self.may_vote;
         self.may_vote
     }
 
@@ -240,8 +242,8 @@ impl Driver {
             self.raft.tick();
         }
         let term = self.raft.raft.term;
-        if term != self.term || self.raft.raft.leader_id == INVALID_ID {
-            self.term = term;
+        if term != self.raft_term || self.raft.raft.leader_id == INVALID_ID {
+            self.raft_term = term;
             let tick = self.election.0.config.tick;
             let more = self.rng.below(1_000) as u32;
             self.tick = tick + tick * more / 1_000;
@@ -255,10 +257,10 @@ impl Driver {
             }
         }
         self.ticked = self.ticked.wrapping_add(1);
-        self.tell(self.ticked.is_multiple_of(SELDOM_TICKS));
+        self.send_report(self.ticked.is_multiple_of(BROADCAST_TICKS));
         let now = self.now();
-        let silent_ms = |heard: &Heard| now.since(heard.at).as_millis() as u64;
-        let silent_ms = self.heard.iter().map(|(id, heard)| (*id, silent_ms(heard)));
+        let silent_ms = |peer: &PeerStatus| now.since(peer.at).as_millis() as u64;
+        let silent_ms = self.peers.iter().map(|(id, peer)| (*id, silent_ms(peer)));
         self.election.state().silent_ms = silent_ms.collect();
         self.check_health(now);
     }
@@ -270,9 +272,9 @@ impl Driver {
             let state = self.election.state();
             (state.candidate.clone(), state.recovery.bytes_read())
         };
-        let decision = &self.raft.store().page.decision;
-        let is_leader = |it: &Arc<dyn Candidate>| it.leads() == Some(decision.round);
-        if candidate.filter(is_leader).is_some_and(|it| it.is_alone()) {
+        let decision = &self.raft.store().persistent.decision;
+        let is_leader = |it: &Arc<dyn Candidate>| it.leads() == Some(decision.term);
+        if candidate.filter(is_leader).is_some_and(|it| it.lacks_quorum()) {
             self.isolated_at = Some(now);
         }
         let progress = bytes_read + self.election.0.handles.disk.segments_opened();
@@ -281,7 +283,7 @@ impl Driver {
         }
         // Members report to each other less often than to the Raft leader.
         let silence = self.ticks(2 * SILENCE_TICKS);
-        let report_of = |id: u64| match self.heard.get(&id) {
+        let report_of = |id: u64| match self.peers.get(&id) {
             _ if id == self.election.id() => Some(self.report()),
             Some(it) if !it.is_gone && now.since(it.at) <= silence => Some(it.report),
             _ => None,
@@ -291,17 +293,17 @@ impl Driver {
     }
 
     /// Campaigns immediately if there is no reachable Raft leader.
-    fn hurry(&mut self) {
+    fn campaign_if_leaderless(&mut self) {
         let leader = self.raft.raft.leader_id;
-        let is_gone = leader == INVALID_ID || self.heard.get(&leader).is_some_and(|it| it.is_gone);
+        let is_gone = leader == INVALID_ID || self.peers.get(&leader).is_some_and(|it| it.is_gone);
         if !is_gone || !self.may_vote() || self.raft.raft.state == StateRole::Leader {
             return;
         }
-        self.stand();
+        self.campaign();
     }
 
     /// Ticks the Raft node until its election timeout expires.
-    fn stand(&mut self) {
+    fn campaign(&mut self) {
         let (term, state) = (self.raft.raft.term, self.raft.raft.state);
         for _ in 0..=SILENCE_TICKS {
             self.raft.tick();
@@ -311,44 +313,45 @@ impl Driver {
         }
     }
 
-    fn hurry_soon(&mut self) {
+    fn schedule_campaign(&mut self) {
         let more = self.rng.below(1_000) as u32;
         let tick = self.election.0.config.tick;
-        self.hurry_at = Some(self.now() + tick / 2 + tick * more / 1_000);
+        self.campaign_at = Some(self.now() + tick / 2 + tick * more / 1_000);
     }
 
-    async fn take(&mut self, event: Event) {
+    async fn handle_event(&mut self, event: Event) {
         let own = self.election.0.config.id;
         match event {
-            Event::Letter { from, letter } => self.read(from, letter),
-            Event::Gone { member } => {
-                let known = self.heard.get_mut(&member);
-                let was_there = known.is_some_and(|heard| !mem::replace(&mut heard.is_gone, true));
-                if was_there && self.raft.raft.leader_id == member {
-                    self.hurry_soon();
+            Event::Message { from, message } => self.handle_message(from, message),
+            Event::Disconnected { member } => {
+                let known = self.peers.get_mut(&member);
+                let was_connected =
+                    known.is_some_and(|peer| !mem::replace(&mut peer.is_gone, true));
+                if was_connected && self.raft.raft.leader_id == member {
+                    self.schedule_campaign();
                 }
                 self.raft.report_unreachable(member);
             }
-            Event::Changed => self.tell(true),
-            Event::Begin { done } => {
-                let Decision { round, leader, .. } = self.raft.store().page.decision;
-                let is_chosen = leader == Some(own) && round > self.raft.store().page.led;
+            Event::Changed => self.send_report(true),
+            Event::BeginLeading { done } => {
+                let Decision { term, leader, .. } = self.raft.store().persistent.decision;
+                let is_chosen = leader == Some(own) && term > self.raft.store().persistent.led;
                 if is_chosen {
-                    let page = &mut self.raft.mut_store().page;
-                    (page.led, page.is_complete) = (round, true);
+                    let persistent = &mut self.raft.mut_store().persistent;
+                    (persistent.led, persistent.is_complete) = (term, true);
                     self.is_unverified = false;
                     self.save().await;
-                    self.election.state().led = round;
+                    self.election.state().led = term;
                 }
                 // The caller may have stopped waiting.
-                let _ = done.send(is_chosen.then_some(round));
+                let _ = done.send(is_chosen.then_some(term));
             }
             Event::Complete => {
-                (self.raft.mut_store().page.is_complete, self.is_unverified) = (true, false);
+                (self.raft.mut_store().persistent.is_complete, self.is_unverified) = (true, false);
                 self.save().await;
             }
-            Event::Wish(member) => self.ask(Letter::Wish(member)),
-            Event::Change(change) => self.ask(Letter::Change(change)),
+            Event::TransferTo(member) => self.send_to_raft_leader(PeerMessage::TransferTo(member)),
+            Event::Change(change) => self.send_to_raft_leader(PeerMessage::Change(change)),
             Event::Refused { by, cause } => {
                 let refused = self.election.state().refusals.insert(by, cause.clone());
                 if refused.as_ref() != Some(&cause) {
@@ -357,32 +360,32 @@ impl Driver {
                     self.election.0.decisions.raise_to(self.election.decisions() + 1);
                 }
             }
-            Event::StartOver { done } => {
+            Event::AcceptLoss { done } => {
                 // The caller may have stopped waiting.
-                let _ = done.send(self.start_over().await);
+                let _ = done.send(self.accept_loss().await);
             }
             Event::Close { .. } => {}
         }
     }
 
     /// Sends a request to the Raft leader, which may be this member.
-    fn ask(&mut self, letter: Letter) {
+    fn send_to_raft_leader(&mut self, message: PeerMessage) {
         let own = self.election.0.config.id;
         match self.raft.raft.leader_id {
-            leader if leader == own => self.read(own, letter),
-            leader => self.write(leader, letter),
+            leader if leader == own => self.handle_message(own, message),
+            leader => self.send(leader, message),
         }
     }
 
     /// Makes this member the only voter, with the log that it has. An operator has accepted the
     /// loss of the other members.
-    async fn start_over(&mut self) -> Result<(), String> {
+    async fn accept_loss(&mut self) -> Result<(), String> {
         if self.is_new {
             return Err("this member's disk is new; choose one that holds messages".into());
         }
         let leader = self.raft.raft.leader_id;
         // A quorum can be running and still elect no leader, because too few members are complete.
-        let is_blocked = self.raft.store().page.decision.leader.is_none()
+        let is_blocked = self.raft.store().persistent.decision.leader.is_none()
             && self.election.waiting_for().is_some();
         if leader != INVALID_ID && !is_blocked {
             return Err(format!(
@@ -390,29 +393,30 @@ impl Driver {
                 leader.saturating_sub(1)
             ));
         }
-        let mut ledger = self.raft.store().clone();
-        ledger.start_over(self.election.0.config.id);
-        ledger.save().await.map_err(|error| error.to_string())?;
+        let mut storage = self.raft.store().clone();
+        storage.accept_loss(self.election.0.config.id);
+        storage.save().await.map_err(|error| error.to_string())?;
         tracing::warn!(
             "an operator has given up a majority of the members; this one goes on alone"
         );
-        self.raft = votes(&self.election.0.config, ledger).map_err(|error| error.to_string())?;
+        self.raft =
+            new_raft_node(&self.election.0.config, storage).map_err(|error| error.to_string())?;
         (self.may_vote, self.is_unverified) = (true, false);
-        self.reported = self.raft.store().page.decision.round;
-        self.has_decided();
+        self.reported = self.raft.store().persistent.decision.term;
+        self.on_decision();
         // This member is the only voter, so it wins immediately.
-        self.stand();
+        self.campaign();
         Ok(())
     }
 
-    fn read(&mut self, from: u64, letter: Letter) {
+    fn handle_message(&mut self, from: u64, message: PeerMessage) {
         self.election.state().refusals.remove(&from);
-        match letter {
-            Letter::Report(report) => {
-                let was_new = self.heard.get(&from).is_some_and(|heard| heard.was_new);
-                let was_new = was_new || report.round == 0;
-                let heard = Heard { report, at: self.now(), is_gone: false, was_new };
-                self.heard.insert(from, heard);
+        match message {
+            PeerMessage::Report(report) => {
+                let was_new = self.peers.get(&from).is_some_and(|peer| peer.was_new);
+                let was_new = was_new || report.term == 0;
+                let peer = PeerStatus { report, at: self.now(), is_gone: false, was_new };
+                self.peers.insert(from, peer);
                 // Messages can be lost, and the `raft` crate would wait forever for the response to
                 // a snapshot.
                 let progress = self.raft.raft.prs().get(from);
@@ -422,9 +426,9 @@ impl Driver {
                 if self.is_new && !self.may_vote {
                     // This member may have led this term before its disk was replaced, and must not
                     // lead a term twice.
-                    self.before = self.before.max(report.round);
-                    let page = &mut self.raft.mut_store().page;
-                    page.led = page.led.max(report.round);
+                    self.declined_through = self.declined_through.max(report.term);
+                    let persistent = &mut self.raft.mut_store().persistent;
+                    persistent.led = persistent.led.max(report.term);
                 }
                 // A member whose disk was replaced or restored needs entries that it had already
                 // acknowledged.
@@ -435,22 +439,23 @@ impl Driver {
                     progress.become_probe();
                 }
             }
-            Letter::Wish(member) if self.raft.raft.state == StateRole::Leader => {
-                self.propose(Step::Seek { wish: Some(member) });
+            PeerMessage::TransferTo(member) if self.raft.raft.state == StateRole::Leader => {
+                self.propose(Step::StartTerm { transfer_to: Some(member) });
             }
-            Letter::Change(change) if self.raft.raft.state == StateRole::Leader => {
+            PeerMessage::Change(change) if self.raft.raft.state == StateRole::Leader => {
                 // The latest request for a member replaces earlier ones.
                 self.changes.retain(|(earlier, _)| earlier.id() != change.id());
                 self.changes.push((change, self.now()));
             }
-            Letter::From { since, address, is_given: true, .. } => {
+            PeerMessage::Handshake { since, address, is_given: true, .. } => {
                 self.newcomers.insert(from, (since, address));
-                self.link();
+                self.update_links();
             }
-            Letter::Wish(_) | Letter::Change(_) | Letter::From { .. } => {}
-            Letter::Vote(vote) => {
+            PeerMessage::TransferTo(_) | PeerMessage::Change(_) | PeerMessage::Handshake { .. } => {
+            }
+            PeerMessage::Raft(vote) => {
                 let (own, members) =
-                    (self.election.0.config.id, &self.raft.store().page.decision.members);
+                    (self.election.0.config.id, &self.raft.store().persistent.decision.members);
                 let Some(mut message) = vote.message(from, own, members) else { return };
                 let log = &self.raft.raft.raft_log;
                 if message.msg_type == MessageType::MsgHeartbeat
@@ -459,9 +464,9 @@ impl Driver {
                     // This member acknowledged entries that it no longer has, so its disk is new or
                     // restored. The entries that it does have may differ from the Raft leader's.
                     message.commit = log.committed;
-                    self.raft.mut_store().page.is_complete &= !self.is_unverified;
+                    self.raft.mut_store().persistent.is_complete &= !self.is_unverified;
                 }
-                if self.is_new && !self.may_vote && !self.heard.contains_key(&from) {
+                if self.is_new && !self.may_vote && !self.peers.contains_key(&from) {
                     // A new member must first learn the current term from the sender's report.
                     return;
                 }
@@ -476,33 +481,33 @@ impl Driver {
         }
     }
 
-    fn write(&self, to: u64, letter: Letter) {
+    fn send(&self, to: u64, message: PeerMessage) {
         if let Some((_, link)) = self.links.get(&to) {
             // The link task only exits when the election shuts down.
-            let _ = link.send(letter);
+            let _ = link.send(message);
         }
     }
 
-    fn write_all(&self, messages: Vec<Message>) {
+    fn send_raft_messages(&self, messages: Vec<Message>) {
         for message in messages {
-            self.write(message.to, Letter::Vote(Vote::of(&message)));
+            self.send(message.to, PeerMessage::Raft(RaftMessage::of(&message)));
         }
     }
 
     /// Builds this member's current report.
     fn report(&self) -> Report {
-        let page = &self.raft.store().page;
+        let persistent = &self.raft.store().persistent;
         let candidate = self.election.state().candidate.clone();
-        let Decision { round, leader, .. } = page.decision;
+        let Decision { term, leader, .. } = persistent.decision;
         // A leader without a quorum steps down, even if it still reaches the Raft leader.
-        let is_alone = candidate.as_ref().is_some_and(|it| it.is_alone());
+        let lacks_quorum = candidate.as_ref().is_some_and(|it| it.lacks_quorum());
         let has_lost_quorum =
-            is_alone && candidate.as_ref().is_some_and(|it| it.leads() == Some(round));
+            lacks_quorum && candidate.as_ref().is_some_and(|it| it.leads() == Some(term));
         let is_within = |at: Monotonic, ticks| self.now().since(at) <= self.ticks(ticks);
         Report {
-            round,
+            term,
             declines: leader == Some(self.election.0.config.id)
-                && (round <= self.before || has_lost_quorum),
+                && (term <= self.declined_through || has_lost_quorum),
             position: candidate.as_ref().map(|candidate| candidate.position()),
             leads: candidate
                 .as_ref()
@@ -513,7 +518,7 @@ impl Driver {
             is_recovering: candidate.is_none() && is_within(self.recovered.1, BEGIN_TICKS),
             is_settled: candidate.as_ref().is_some_and(|candidate| candidate.is_settled()),
             is_stuck: candidate.is_some_and(|candidate| candidate.is_stuck()),
-            is_complete: page.is_complete,
+            is_complete: persistent.is_complete,
             is_new: self.is_new,
             process: self.process,
             last_index: Some(self.raft.raft.raft_log.last_index()),
@@ -523,10 +528,13 @@ impl Driver {
 
     /// Sends this member's report to the Raft leader, or to every peer if `all` is true or there is
     /// no Raft leader.
-    fn tell(&self, all: bool) {
+    fn send_report(&self, all: bool) {
         let (report, leader) = (self.report(), self.raft.raft.leader_id);
-        let hears = |to: &&u64| all || leader == INVALID_ID || **to == leader;
-        self.links.keys().filter(hears).for_each(|to| self.write(*to, Letter::Report(report)));
+        let is_recipient = |to: &&u64| all || leader == INVALID_ID || **to == leader;
+        self.links
+            .keys()
+            .filter(is_recipient)
+            .for_each(|to| self.send(*to, PeerMessage::Report(report)));
     }
 
     /// Persists the Raft state, retrying until the write succeeds. No message that depends on the
@@ -535,84 +543,86 @@ impl Driver {
         while let Err(error) = self.raft.mut_store().save().await {
             let path = &self.election.0.config.path;
             tracing::error!(path, %error, "this member takes no part in elections until it can write");
-            self.election.0.handles.clock.sleep(PAUSE_AFTER_FAILURE).await;
+            self.election.0.handles.clock.sleep(BACKOFF_AFTER_FAILURE).await;
         }
     }
 
     /// Processes the Raft node's `Ready` states in the order that the `raft` crate requires.
-    async fn settle(&mut self) {
-        let before = self.raft.store().page.decision.clone();
+    async fn process_ready(&mut self) {
+        let before = self.raft.store().persistent.decision.clone();
         while self.raft.has_ready() {
             let mut ready = self.raft.ready();
-            self.write_all(ready.take_messages());
+            self.send_raft_messages(ready.take_messages());
             if !ready.snapshot().is_empty() {
-                self.raft.mut_store().take_over(ready.snapshot());
+                self.raft.mut_store().apply_snapshot(ready.snapshot());
             }
             self.apply(&ready.take_committed_entries());
             let entries = ready.take_entries();
             self.raft.mut_store().append(&entries);
             if let Some(vote) = ready.hs() {
-                self.raft.mut_store().take_vote(vote);
+                self.raft.mut_store().set_hard_state(vote);
             }
             self.save().await;
-            self.write_all(ready.take_persisted_messages());
+            self.send_raft_messages(ready.take_persisted_messages());
             runtime::always!(self.raft.store().is_saved(), "a vote was sent before it was durable");
             runtime::sometimes!("ha: a vote or a Raft entry was persisted");
             let mut light = self.raft.advance(ready);
             if let Some(commit) = light.commit_index() {
-                self.raft.mut_store().page.commit = commit;
+                self.raft.mut_store().persistent.commit = commit;
             }
-            self.write_all(light.take_messages());
+            self.send_raft_messages(light.take_messages());
             self.apply(&light.take_committed_entries());
             self.raft.advance_apply();
         }
         let own = self.election.0.config.id;
-        let page = &mut self.raft.mut_store().page;
+        let persistent = &mut self.raft.mut_store().persistent;
         // A member that starts to join is incomplete until it has caught up with the leader,
         // whatever data it has from earlier.
-        page.is_complete &= before.members.joins(own) || !page.decision.members.joins(own);
-        let after = &self.raft.store().page.decision;
+        persistent.is_complete &=
+            before.members.joins(own) || !persistent.decision.members.joins(own);
+        let after = &self.raft.store().persistent.decision;
         if *after != before {
-            tracing::info!(round = after.round, leader = after.leader, "the members have decided");
+            tracing::info!(term = after.term, leader = after.leader, "the members have decided");
             self.decline_unless_reported();
             // The order matters: apply the decision locally, persist it, and only then report it.
-            self.obey();
+            self.publish_decision();
             self.save().await;
-            self.has_decided();
+            self.on_decision();
             runtime::sometimes!("ha: a member was elected", self.election.is_chosen());
-            self.tell(true);
+            self.send_report(true);
         }
     }
 
     /// Declines a term for which this member was elected on the report of another process. That
     /// process may have had a longer log, and may already have written the term's epoch.
     fn decline_unless_reported(&mut self) {
-        let page = &mut self.raft.mut_store().page;
-        let Decision { round, leader, process, .. } = page.decision;
+        let persistent = &mut self.raft.mut_store().persistent;
+        let Decision { term, leader, process, .. } = persistent.decision;
         let has_reported = match process {
             // An older version made the decision.
-            0 => self.reported == round,
+            0 => self.reported == term,
             process => process == self.process,
         };
         if leader.is_none() {
-            self.reported = round;
+            self.reported = term;
         } else if leader == Some(self.election.id()) && !has_reported {
             runtime::sometimes!("ha: a member declined a round that an earlier process had won");
-            (page.led, self.before) = (page.led.max(round), self.before.max(round));
+            (persistent.led, self.declined_through) =
+                (persistent.led.max(term), self.declined_through.max(term));
         }
     }
 
     /// Makes the latest decision visible to the rest of the broker.
-    fn obey(&self) {
-        let page = &self.raft.store().page;
+    fn publish_decision(&self) {
+        let persistent = &self.raft.store().persistent;
         let mut state = self.election.state();
-        (state.decision, state.led) = (page.decision.clone(), page.led);
+        (state.decision, state.led) = (persistent.decision.clone(), persistent.led);
     }
 
     /// Publishes a new decision, updates the links, and wakes the tasks that wait for a decision.
-    fn has_decided(&mut self) {
-        self.obey();
-        self.link();
+    fn on_decision(&mut self) {
+        self.publish_decision();
+        self.update_links();
         self.election.0.decisions.raise_to(self.election.decisions() + 1);
         (self.decided_at, self.proposed, self.is_new) = (self.now(), None, false);
     }
@@ -620,7 +630,7 @@ impl Driver {
     fn apply(&mut self, entries: &[Entry]) {
         for entry in entries {
             self.raft.mut_store().apply(entry);
-            let members = self.raft.store().page.decision.members.clone();
+            let members = self.raft.store().persistent.decision.members.clone();
             // Reconfigure Raft before the next entry, because each change is committed by the
             // membership that preceded it.
             while let Some(change) =
@@ -645,29 +655,29 @@ impl Driver {
         }
         let config = &self.election.0.config;
         let (now, own) = (self.now(), config.id);
-        let decision = self.raft.store().page.decision.clone();
+        let decision = self.raft.store().persistent.decision.clone();
         let silence = self.ticks(SILENCE_TICKS);
-        let is_there = |heard: &Heard| !heard.is_gone && now.since(heard.at) <= silence;
-        let others = self.heard.iter().filter(|(_, heard)| is_there(heard));
+        let is_reachable = |peer: &PeerStatus| !peer.is_gone && now.since(peer.at) <= silence;
+        let others = self.peers.iter().filter(|(_, peer)| is_reachable(peer));
         // This member comes first, so it wins ties. With both leader roles on one member, there is
         // one less member whose failure matters.
         let mut reports = vec![(own, self.report())];
-        reports.extend(others.map(|(id, heard)| (*id, heard.report)));
+        reports.extend(others.map(|(id, peer)| (*id, peer.report)));
         let step = match decision.leader {
             Some(leader) => {
                 let report =
                     reports.iter().find(|(id, _)| *id == leader).map(|(_, report)| *report);
                 let begins = now.since(self.decided_at) <= self.ticks(BEGIN_TICKS);
-                let declines = |it: Report| it.round == decision.round && it.declines;
+                let declines = |it: Report| it.term == decision.term && it.declines;
                 let leads = |it: Report| {
-                    it.leads == Some(decision.round)
-                        || (begins || it.is_recovering) && !declines(it)
+                    it.leads == Some(decision.term) || (begins || it.is_recovering) && !declines(it)
                 };
                 // A leader with a stalled disk cannot serve clients, so it is replaced if another
                 // voter's disk is healthy.
-                let is_able = |it: &Report| it.is_complete && !it.is_stuck && it.position.is_some();
+                let is_eligible =
+                    |it: &Report| it.is_complete && !it.is_stuck && it.position.is_some();
                 let has_other =
-                    reports.iter().any(|(id, it)| decision.members.votes(*id) && is_able(it));
+                    reports.iter().any(|(id, it)| decision.members.votes(*id) && is_eligible(it));
                 let may_replace =
                     self.replaced_at.is_none_or(|at| now.since(at) > self.ticks(STUCK_TICKS));
                 match report {
@@ -677,31 +687,31 @@ impl Driver {
                             "the leader's disk stands still; another one is looked for"
                         );
                         self.replaced_at = Some(now);
-                        Some(Step::Seek { wish: None })
+                        Some(Step::StartTerm { transfer_to: None })
                     }
                     Some(it) if leads(it) => {
-                        let is_settled = it.leads == Some(decision.round) && it.is_settled;
+                        let is_settled = it.leads == Some(decision.term) && it.is_settled;
                         let next = || {
                             let change = self.next_members(&decision, &reports);
-                            change.or_else(|| self.back_to_preferred(&decision, &reports))
+                            change.or_else(|| self.transfer_to_preferred(&decision, &reports))
                         };
                         is_settled.then(next).flatten()
                     }
-                    _ => Some(Step::Seek { wish: None }),
+                    _ => Some(Step::StartTerm { transfer_to: None }),
                 }
             }
-            None if decision.round == 0 => Some(Step::Seek { wish: None }),
+            None if decision.term == 0 => Some(Step::StartTerm { transfer_to: None }),
             None => {
                 let members = &decision.members;
                 reports.retain(|(id, _)| members.votes(*id));
                 let is_unfit = |it: &Report| it.is_stuck || it.is_isolated;
                 let is_stuck = |id: &u64| reports.iter().any(|(of, it)| of == id && is_unfit(it));
-                let preferred = [decision.wish, config.preferred].into_iter().flatten();
+                let preferred = [decision.transfer_to, config.preferred].into_iter().flatten();
                 let mut preferred: Vec<u64> = preferred.filter(|id| !is_stuck(id)).collect();
-                let mut able: Vec<&(u64, Report)> =
+                let mut eligible: Vec<&(u64, Report)> =
                     reports.iter().filter(|(_, it)| !is_unfit(it)).collect();
-                able.sort_by_key(|(_, it)| std::cmp::Reverse(it.position));
-                preferred.extend(able.into_iter().map(|(id, _)| *id));
+                eligible.sort_by_key(|(_, it)| std::cmp::Reverse(it.position));
+                preferred.extend(eligible.into_iter().map(|(id, _)| *id));
                 let timed_out = now.since(self.decided_at.max(self.following_at))
                     > self.ticks(UNVERIFIED_TICKS);
                 let chosen =
@@ -711,13 +721,12 @@ impl Driver {
                 let waits = now.since(self.decided_at) <= silence
                     && reports
                         .iter()
-                        .any(|(_, it)| it.round != decision.round || it.position.is_none());
-                let is_wished = |id: &u64| decision.wish.is_none_or(|wish| wish == *id);
-                let chosen = chosen.filter(|id| !waits || is_wished(id) && !is_stuck(id));
-                reports.iter().find(|(id, _)| Some(*id) == chosen).map(|(member, it)| Step::Lead {
-                    round: decision.round,
-                    member: *member,
-                    process: it.process,
+                        .any(|(_, it)| it.term != decision.term || it.position.is_none());
+                let is_target =
+                    |id: &u64| decision.transfer_to.is_none_or(|transfer_to| transfer_to == *id);
+                let chosen = chosen.filter(|id| !waits || is_target(id) && !is_stuck(id));
+                reports.iter().find(|(id, _)| Some(*id) == chosen).map(|(member, it)| {
+                    Step::ElectLeader { term: decision.term, member: *member, process: it.process }
                 })
             }
         };
@@ -726,28 +735,34 @@ impl Driver {
 
     /// Returns a step that transfers leadership to the preferred member once it has caught up. A
     /// leader that an operator chose is not replaced.
-    fn back_to_preferred(&self, decision: &Decision, reports: &[(u64, Report)]) -> Option<Step> {
+    fn transfer_to_preferred(
+        &self,
+        decision: &Decision,
+        reports: &[(u64, Report)],
+    ) -> Option<Step> {
         let preferred = self.election.0.config.preferred?;
-        let wish = Some(preferred);
+        let transfer_to = Some(preferred);
         let is_past = |at: Monotonic, ticks| self.now().since(at) > self.ticks(ticks);
-        let pause = if decision.wish == wish { RETURN_AGAIN_TICKS } else { RETURN_TICKS };
-        let is_due = ![wish, decision.wish].contains(&decision.leader)
+        let pause =
+            if decision.transfer_to == transfer_to { RETURN_AGAIN_TICKS } else { RETURN_TICKS };
+        let is_due = ![transfer_to, decision.transfer_to].contains(&decision.leader)
             && is_past(self.decided_at, pause)
             && self.replaced_at.is_none_or(|at| is_past(at, RETURN_AFTER_STUCK_TICKS));
-        let is_able = |(id, it): &(u64, Report)| {
+        let is_eligible = |(id, it): &(u64, Report)| {
             decision.members.votes(*id)
                 && it.is_complete
                 && !(it.is_stuck || it.is_isolated || it.is_unverified)
         };
-        let able: Vec<_> = reports.iter().copied().filter(is_able).collect();
-        let would_lead = choose(decision, decision.members.voters(), &able, &[preferred]) == wish;
-        (is_due && would_lead).then_some(Step::Seek { wish })
+        let eligible: Vec<_> = reports.iter().copied().filter(is_eligible).collect();
+        let would_lead =
+            choose(decision, decision.members.voters(), &eligible, &[preferred]) == transfer_to;
+        (is_due && would_lead).then_some(Step::StartTerm { transfer_to })
     }
 
     /// Returns the next membership change to propose, if any. The caller guarantees that a quorum
     /// has replicated everything written before the leader's term.
     fn next_members(&mut self, decision: &Decision, reports: &[(u64, Report)]) -> Option<Step> {
-        if self.raft.store().page.applied < self.raft.raft.raft_log.last_index() {
+        if self.raft.store().persistent.applied < self.raft.raft.raft_log.last_index() {
             // An entry that is not yet applied may be another membership change.
             return None;
         }
@@ -761,23 +776,22 @@ impl Driver {
         let next = self.changes.first().and_then(|(change, _)| members.with(change).ok().flatten());
         let has_joined = |(id, report): &&(u64, Report)| {
             members.joins(*id)
-                && report.round == decision.round
+                && report.term == decision.term
                 && report.is_complete
                 && !report.is_new
         };
         let joined = || reports.iter().find(has_joined).map(|(id, _)| members.with_member(*id));
         let members = next.or_else(joined)?;
-        let wish = decision.leader.filter(|leader| members.contains_key(leader));
-        Some(Step::Change { members, wish })
+        let transfer_to = decision.leader.filter(|leader| members.contains_key(leader));
+        Some(Step::ChangeMembers { members, transfer_to })
     }
 
     /// Proposes `step` unless the same step was proposed recently. Returns true if Raft accepted
     /// the proposal.
     fn propose(&mut self, step: Step) -> bool {
         let (now, repeat) = (self.now(), self.ticks(REPEAT_TICKS));
-        let is_under_way =
-            |(last, at): &(Step, Monotonic)| *last == step && now.since(*at) < repeat;
-        if self.proposed.as_ref().is_some_and(is_under_way) {
+        let is_pending = |(last, at): &(Step, Monotonic)| *last == step && now.since(*at) < repeat;
+        if self.proposed.as_ref().is_some_and(is_pending) {
             return false;
         }
         let Ok(text) = serde_json::to_vec(&step) else { return false };
@@ -787,7 +801,10 @@ impl Driver {
 }
 
 /// Creates the Raft node on top of `storage`.
-fn votes(config: &ElectionConfig, ledger: Ledger) -> io::Result<RawNode<Ledger>> {
+fn new_raft_node(
+    config: &ElectionConfig,
+    storage: RaftStorage,
+) -> io::Result<RawNode<RaftStorage>> {
     let ticks = SILENCE_TICKS as usize;
     let raft = Config {
         id: config.id,
@@ -797,11 +814,11 @@ fn votes(config: &ElectionConfig, ledger: Ledger) -> io::Result<RawNode<Ledger>>
         min_election_tick: ticks,
         max_election_tick: ticks + 1,
         heartbeat_tick: 1,
-        applied: ledger.page.applied,
+        applied: storage.persistent.applied,
         check_quorum: true,
         pre_vote: true,
         ..Config::default()
     };
     let silent = slog::Logger::root(slog::Discard, slog::o!());
-    RawNode::new(&raft, ledger, &silent).map_err(io::Error::other)
+    RawNode::new(&raft, storage, &silent).map_err(io::Error::other)
 }

@@ -11,8 +11,8 @@ use store::RecoveryWatch;
 use tokio::sync::{mpsc, oneshot};
 
 use super::decision::{Decision, LogPosition};
-use super::letter::Letter;
 use super::members::{Change, Peer, Standing};
+use super::peer_message::PeerMessage;
 use crate::frame::Frame;
 use crate::handles::Handles;
 
@@ -72,32 +72,32 @@ pub(crate) trait Candidate: Send + Sync {
     /// Returns true if the broker's disk has stalled for a while with writes pending.
     fn is_stuck(&self) -> bool;
     /// Returns true if the broker leads and has had no contact with a quorum for a while.
-    fn is_alone(&self) -> bool;
+    fn lacks_quorum(&self) -> bool;
     /// Serves a peer connection that carries replication traffic instead of election messages.
-    fn meet(&self, first: Frame, stream: Stream) -> Boxed<'static, ()>;
+    fn serve_peer(&self, first: Frame, stream: Stream) -> Boxed<'static, ()>;
 }
 
 /// An input to the election task.
 pub(super) enum Event {
     /// A message arrived from a peer.
-    Letter { from: u64, letter: Letter },
+    Message { from: u64, message: PeerMessage },
     /// The connection to a peer failed or closed.
-    Gone { member: u64 },
+    Disconnected { member: u64 },
     /// A peer rejected this member, for the given reason.
     Refused { by: u64, cause: String },
     /// The local broker started, stopped or changed its state.
     Changed,
     /// The local broker wants to start leading the term for which it was elected.
-    Begin { done: oneshot::Sender<Option<u64>> },
+    BeginLeading { done: oneshot::Sender<Option<u64>> },
     /// The local broker has caught up and has every acknowledged message.
     Complete,
     /// An operator requested a leadership transfer to this member.
-    Wish(u64),
+    TransferTo(u64),
     /// An operator requested a membership change.
     Change(Change),
     /// An operator accepted the loss of the quorum, so this member continues with the log that it
     /// has.
-    StartOver { done: oneshot::Sender<Result<(), String>> },
+    AcceptLoss { done: oneshot::Sender<Result<(), String>> },
     /// The election is shutting down.
     Close { clean: bool, done: oneshot::Sender<()> },
 }
@@ -151,7 +151,7 @@ impl Election {
     /// broker must then restart as the leader.
     pub fn is_chosen(&self) -> bool {
         let state = self.state();
-        state.decision.leader == Some(self.0.config.id) && state.decision.round > state.led
+        state.decision.leader == Some(self.0.config.id) && state.decision.term > state.led
     }
 
     /// Returns the id of this member.
@@ -222,18 +222,18 @@ impl Election {
     ///
     /// # Errors
     /// Returns a message for the operator if a quorum is available or this member's disk is new.
-    pub async fn start_over(&self) -> Result<(), String> {
-        let (done, noted) = oneshot::channel();
+    pub async fn accept_loss(&self) -> Result<(), String> {
+        let (done, result) = oneshot::channel();
         let ends = |_| "the broker ends".to_owned();
-        self.0.events.send(Event::StartOver { done }).map_err(|_| ends(()))?;
-        noted.await.map_err(|_| ends(()))?
+        self.0.events.send(Event::AcceptLoss { done }).map_err(|_| ends(()))?;
+        result.await.map_err(|_| ends(()))?
     }
 
     /// Requests a leadership transfer to `member`. The transfer succeeds only if the member's log
     /// is sufficiently up to date.
-    pub fn wish(&self, member: u64) {
+    pub fn transfer_to(&self, member: u64) {
         // After shutdown the request is dropped.
-        let _ = self.0.events.send(Event::Wish(member));
+        let _ = self.0.events.send(Event::TransferTo(member));
     }
 
     /// Records that this member starts to lead the term for which it was elected, and returns the
@@ -242,13 +242,13 @@ impl Election {
     /// A member never leads a term twice. Otherwise records that it appended and then lost would
     /// share an epoch with the records that it appends next.
     pub(crate) async fn begin_to_lead(&self) -> Option<u64> {
-        let (done, noted) = oneshot::channel();
-        self.0.events.send(Event::Begin { done }).ok()?;
-        noted.await.ok().flatten()
+        let (done, result) = oneshot::channel();
+        self.0.events.send(Event::BeginLeading { done }).ok()?;
+        result.await.ok().flatten()
     }
 
     /// Records that this member has every message acknowledged so far.
-    pub(crate) fn is_complete(&self) {
+    pub(crate) fn mark_complete(&self) {
         let _ = self.0.events.send(Event::Complete);
     }
 
@@ -261,9 +261,9 @@ impl Election {
     /// Returns the current term, and the id and address of its leader if one is elected.
     pub(crate) fn leader(&self) -> (u64, Option<(u64, String)>) {
         let state = self.state();
-        let Decision { round, leader, members, .. } = &state.decision;
+        let Decision { term, leader, members, .. } = &state.decision;
         let address = |id: u64| Some((id, members.all.get(&id)?.address.clone()));
-        (*round, leader.and_then(address))
+        (*term, leader.and_then(address))
     }
 
     /// Returns the number of decisions so far; see [`Election::wait_for_decision`].
@@ -272,13 +272,13 @@ impl Election {
     }
 
     /// Waits until there have been more than `count` decisions.
-    pub(crate) async fn decided(&self, count: u64) {
+    pub(crate) async fn wait_for_decision(&self, count: u64) {
         let _ = self.0.decisions.wait(count + 1).await;
     }
 
     /// Waits until a different member becomes the leader. If there is no leader now, the next
     /// elected leader is the baseline, because the previous leader may be re-elected.
-    pub async fn is_replaced(&self) {
+    pub async fn leader_changed(&self) {
         let mut first = None;
         loop {
             let count = self.decisions();
@@ -287,18 +287,18 @@ impl Election {
             {
                 return;
             }
-            self.decided(count).await;
+            self.wait_for_decision(count).await;
         }
     }
 
     /// Waits until this member has moved to a term after `term`.
-    pub(crate) async fn is_over(&self, round: u64) {
+    pub(crate) async fn wait_for_term_end(&self, term: u64) {
         loop {
             let count = self.decisions();
-            if self.leader().0 > round {
+            if self.leader().0 > term {
                 return;
             }
-            self.decided(count).await;
+            self.wait_for_decision(count).await;
         }
     }
 

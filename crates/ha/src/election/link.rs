@@ -13,15 +13,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::handle::{Election, Event};
-use super::letter::Letter;
+use super::peer_message::PeerMessage;
 use crate::frame::{self, Frame, Refused};
 
 /// The timeout for connecting to a peer, and for transferring one message.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+const IO_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff before reconnecting to an unreachable peer.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 /// The backoff before reconnecting to a peer that rejected this member.
-const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
+const BACKOFF_AFTER_REFUSAL: Duration = Duration::from_secs(1);
 /// The minimum interval between two keepalives on a link, in ticks.
 const KEEPALIVE_TICKS: u32 = 3;
 /// The writer reconnects after this many ticks without a keepalive. Members write at least every ten ticks.
@@ -44,25 +44,25 @@ impl Election {
     /// Sends queued messages to a peer, reconnecting as needed, until the peer leaves the group.
     /// Messages that cannot be delivered immediately are dropped, because they would be stale
     /// later.
-    pub(super) async fn keep_writing(
+    pub(super) async fn run_writer(
         self,
         (to, address): (u64, String),
-        mut letters: UnboundedReceiver<Letter>,
+        mut queue: UnboundedReceiver<PeerMessage>,
     ) {
         let clock = self.0.handles.clock.clone();
-        while !letters.is_closed() {
-            let ended = self.write_to((to, &address), &mut letters).await;
+        while !queue.is_closed() {
+            let ended = self.write_to((to, &address), &mut queue).await;
             let pause = match ended {
                 Ok(LinkEnd::Silent) => {
                     runtime::sometimes!("ha: a silent election link was replaced");
                     continue;
                 }
-                Ok(LinkEnd::Refused) => PAUSE_AFTER_REFUSAL,
-                Ok(LinkEnd::Closed) | Err(_) => PAUSE,
+                Ok(LinkEnd::Refused) => BACKOFF_AFTER_REFUSAL,
+                Ok(LinkEnd::Closed) | Err(_) => BACKOFF,
             };
             tracing::debug!(address, error = ?ended.err(), "no connection to another member");
-            let _ = self.0.events.send(Event::Gone { member: to });
-            while letters.try_recv().is_ok() {}
+            let _ = self.0.events.send(Event::Disconnected { member: to });
+            while queue.try_recv().is_ok() {}
             clock.sleep(pause).await;
         }
     }
@@ -71,38 +71,41 @@ impl Election {
     async fn write_to(
         &self,
         (member, address): (u64, &str),
-        letters: &mut UnboundedReceiver<Letter>,
+        queue: &mut UnboundedReceiver<PeerMessage>,
     ) -> io::Result<LinkEnd> {
         let handles = &self.0.handles;
-        let stream = handles.net.connect(address, WAIT_MAX).await?;
+        let stream = handles.net.connect(address, IO_TIMEOUT).await?;
         let (mut from, mut to) = split(stream);
-        while letters.try_recv().is_ok() {}
-        let (mut next, mut introduced) = (None, None);
-        let patience = self.0.config.tick * RECONNECT_TICKS;
-        let mut deadline = handles.clock.monotonic() + patience;
+        while queue.try_recv().is_ok() {}
+        let (mut next, mut handshake_since) = (None, None);
+        let keepalive_timeout = self.0.config.tick * RECONNECT_TICKS;
+        let mut deadline = handles.clock.monotonic() + keepalive_timeout;
         loop {
             // Send the handshake first, and again after every membership change.
             let since = self.state().decision.members.since;
-            let introduction =
-                (introduced.replace(since) != Some(since)).then(|| self.introduction());
-            for letter in introduction.into_iter().chain(next.take()) {
-                let frame = Frame::Letter(serde_json::to_vec(&letter)?.into());
-                let written = handles.clock.timeout(WAIT_MAX, frame::write(&mut to, &frame)).await;
+            let handshake =
+                (handshake_since.replace(since) != Some(since)).then(|| self.handshake());
+            for message in handshake.into_iter().chain(next.take()) {
+                let frame = Frame::Election(serde_json::to_vec(&message)?.into());
+                let written =
+                    handles.clock.timeout(IO_TIMEOUT, frame::write(&mut to, &frame)).await;
                 written.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
             }
             // The peer writes only keepalives and refusals. An idle link needs no timer, because the
             // deadline is checked whenever there is a message to send.
-            match race(from.read_u8(), letters.recv()).await {
-                Either::Left(Ok(KEEPALIVE)) => deadline = handles.clock.monotonic() + patience,
+            match race(from.read_u8(), queue.recv()).await {
+                Either::Left(Ok(KEEPALIVE)) => {
+                    deadline = handles.clock.monotonic() + keepalive_timeout
+                }
                 Either::Right(Some(_)) if handles.clock.monotonic() > deadline => {
                     return Ok(LinkEnd::Silent);
                 }
-                Either::Right(Some(letter)) => next = Some(letter),
+                Either::Right(Some(message)) => next = Some(message),
                 Either::Right(None) => return Ok(LinkEnd::Closed),
                 Either::Left(first) => {
                     let first = [first?];
-                    let mut answer = (&first[..]).chain(from);
-                    let read = handles.clock.timeout(WAIT_MAX, frame::read(&mut answer)).await;
+                    let mut response = (&first[..]).chain(from);
+                    let read = handles.clock.timeout(IO_TIMEOUT, frame::read(&mut response)).await;
                     if let Ok(Ok(Frame::Refused(Refused { cause, .. }))) = read {
                         let _ = self.0.events.send(Event::Refused { by: member, cause });
                         return Ok(LinkEnd::Refused);
@@ -114,9 +117,9 @@ impl Election {
     }
 
     /// Builds the handshake that identifies this member.
-    fn introduction(&self) -> Letter {
+    fn handshake(&self) -> PeerMessage {
         let (config, members) = (&self.0.config, self.state().decision.members.clone());
-        Letter::From {
+        PeerMessage::Handshake {
             cluster: config.cluster.clone(),
             name: config.name.clone(),
             id: config.id,
@@ -130,7 +133,7 @@ impl Election {
 
     /// Accepts peer connections. Election messages go to the election task, and all other traffic
     /// goes to the broker.
-    pub(super) async fn keep_listening(self, listener: Listener) {
+    pub(super) async fn accept_loop(self, listener: Listener) {
         loop {
             match listener.accept().await {
                 Ok(stream) => {
@@ -141,37 +144,39 @@ impl Election {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "no connection of another member can be taken");
-                    self.0.handles.clock.sleep(PAUSE).await;
+                    self.0.handles.clock.sleep(BACKOFF).await;
                 }
             }
         }
     }
 
     async fn read(&self, mut stream: runtime::Stream) {
-        let first = self.0.handles.clock.timeout(WAIT_MAX, frame::read(&mut stream)).await;
+        let first = self.0.handles.clock.timeout(IO_TIMEOUT, frame::read(&mut stream)).await;
         let Ok(Ok(first)) = first else { return };
-        let Frame::Letter(text) = first else {
+        let Frame::Election(text) = first else {
             let candidate = self.state().candidate.clone();
             if let Some(candidate) = candidate {
-                candidate.meet(first, stream).await;
+                candidate.serve_peer(first, stream).await;
             }
             return;
         };
         let from = stream.peer_addr();
-        if let (Ok(id), Ok(letter @ Letter::From { is_given: true, .. })) =
-            (self.sender(&text), serde_json::from_slice(&text))
+        if let (Ok(id), Ok(message @ PeerMessage::Handshake { is_given: true, .. })) =
+            (self.validate_handshake(&text), serde_json::from_slice(&text))
         {
             // After shutdown the address is no longer needed.
-            let _ = self.0.events.send(Event::Letter { from: id, letter });
+            let _ = self.0.events.send(Event::Message { from: id, message });
         }
-        let wants_keepalive =
-            matches!(serde_json::from_slice(&text), Ok(Letter::From { wants_keepalive: true, .. }));
+        let wants_keepalive = matches!(
+            serde_json::from_slice(&text),
+            Ok(PeerMessage::Handshake { wants_keepalive: true, .. })
+        );
         let (clock, tick) = (&self.0.handles.clock, self.0.config.tick);
         let mut keepalive_at = clock.monotonic();
         let refused = loop {
             // Validate the handshake before each message, because the peer may have been removed
             // since.
-            let id = match self.sender(&text) {
+            let id = match self.validate_handshake(&text) {
                 Ok(id) => id,
                 Err(cause) => break cause,
             };
@@ -183,11 +188,11 @@ impl Election {
                 }
                 frame::read(&mut stream).await
             };
-            let Ok(Ok(Frame::Letter(text))) = clock.timeout(tick * IDLE_TICKS, next).await else {
+            let Ok(Ok(Frame::Election(text))) = clock.timeout(tick * IDLE_TICKS, next).await else {
                 return;
             };
-            let Ok(letter) = serde_json::from_slice(&text) else { return };
-            if self.0.events.send(Event::Letter { from: id, letter }).is_err() {
+            let Ok(message) = serde_json::from_slice(&text) else { return };
+            if self.0.events.send(Event::Message { from: id, message }).is_err() {
                 return;
             }
         };
@@ -198,14 +203,14 @@ impl Election {
         let refused = Frame::Refused(Refused { cause: refused, cut: None, begin_at: None });
         // The write is best effort. A peer that misses the rejection reconnects and receives it
         // again.
-        let _ = self.0.handles.clock.timeout(WAIT_MAX, frame::write(&mut stream, &refused)).await;
+        let _ = self.0.handles.clock.timeout(IO_TIMEOUT, frame::write(&mut stream, &refused)).await;
     }
 
     /// Validates a connection's handshake. Returns the sender's id, or the reason for rejecting the
     /// sender.
-    fn sender(&self, text: &[u8]) -> Result<u64, String> {
+    fn validate_handshake(&self, text: &[u8]) -> Result<u64, String> {
         let config = &self.0.config;
-        let Ok(Letter::From { cluster, name, id, members, since, address, .. }) =
+        let Ok(PeerMessage::Handshake { cluster, name, id, members, since, address, .. }) =
             serde_json::from_slice(text)
         else {
             return Err("it does not say who it is".into());

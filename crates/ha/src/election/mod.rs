@@ -24,10 +24,10 @@
 mod decision;
 mod driver;
 mod handle;
-mod ledger;
-mod letter;
 mod link;
 mod members;
+mod peer_message;
+mod raft_storage;
 #[cfg(test)]
 mod tests;
 mod waiting;
@@ -91,7 +91,7 @@ impl Election {
         }));
         let driver = Driver::open(election.clone(), boot_id).await.map_err(ElectionError::File)?;
         election.spawn("ha.election", driver.run(inbox));
-        election.spawn("ha.election.listen", election.clone().keep_listening(listener));
+        election.spawn("ha.election.listen", election.clone().accept_loop(listener));
         Ok(election)
     }
 }

@@ -15,19 +15,19 @@ use crate::handles::Handles;
 const NAMES: [&str; 4] = ["one", "two", "three", "four"];
 
 /// A fake broker that reports a fixed log end and the term that the test sets.
-struct Pretender {
+struct FakeBroker {
     end: u64,
     leads: AtomicU64,
     is_stuck: AtomicBool,
 }
 
-impl Candidate for Pretender {
+impl Candidate for FakeBroker {
     fn position(&self) -> LogPosition {
         LogPosition { epoch: 1, end: self.end }
     }
 
     fn leads(&self) -> Option<u64> {
-        Some(self.leads.load(Ordering::Relaxed)).filter(|round| *round > 0)
+        Some(self.leads.load(Ordering::Relaxed)).filter(|term| *term > 0)
     }
 
     fn is_settled(&self) -> bool {
@@ -38,18 +38,18 @@ impl Candidate for Pretender {
         self.is_stuck.load(Ordering::Relaxed)
     }
 
-    fn is_alone(&self) -> bool {
+    fn lacks_quorum(&self) -> bool {
         false
     }
 
-    fn meet(&self, _: Frame, _: Stream) -> Boxed<'static, ()> {
+    fn serve_peer(&self, _: Frame, _: Stream) -> Boxed<'static, ()> {
         Box::pin(async {})
     }
 }
 
 struct Member {
     election: Election,
-    pretender: Arc<Pretender>,
+    broker: Arc<FakeBroker>,
 }
 
 impl Member {
@@ -86,24 +86,27 @@ impl Member {
             path: "election.json".into(),
         };
         let election = Election::start(handles, config).await.unwrap();
-        let pretender =
-            Arc::new(Pretender { end, leads: AtomicU64::new(0), is_stuck: AtomicBool::new(false) });
-        election.set_candidate(Some(pretender.clone()));
-        Self { election, pretender }
+        let broker = Arc::new(FakeBroker {
+            end,
+            leads: AtomicU64::new(0),
+            is_stuck: AtomicBool::new(false),
+        });
+        election.set_candidate(Some(broker.clone()));
+        Self { election, broker }
     }
 
     /// Spawns a task that leads whenever this member is elected, and always reports it as caught
     /// up.
     fn keep_up(&self, world: &World, node: &Node) {
-        let (election, pretender) = (self.election.clone(), self.pretender.clone());
+        let (election, broker) = (self.election.clone(), self.broker.clone());
         world.control().spawn_on(node, async move {
             loop {
                 let count = election.decisions();
-                if let Some(round) = election.begin_to_lead().await {
-                    pretender.leads.store(round, Ordering::Relaxed);
+                if let Some(term) = election.begin_to_lead().await {
+                    broker.leads.store(term, Ordering::Relaxed);
                 }
-                election.is_complete();
-                election.decided(count).await;
+                election.mark_complete();
+                election.wait_for_decision(count).await;
             }
         });
     }
@@ -116,16 +119,16 @@ impl Member {
 
     /// Starts leading if this member was elected, and returns the term.
     async fn lead(&self) -> Option<u64> {
-        let round = self.election.begin_to_lead().await?;
-        self.pretender.leads.store(round, Ordering::Relaxed);
-        Some(round)
+        let term = self.election.begin_to_lead().await?;
+        self.broker.leads.store(term, Ordering::Relaxed);
+        Some(term)
     }
 
     /// Waits for the first leader of a term after `term`, and returns its term and id.
-    async fn leader_after(&self, world: &World, round: u64) -> (u64, u64) {
+    async fn leader_after(&self, world: &World, term: u64) -> (u64, u64) {
         for _ in 0..1_000 {
             if let (now, Some((leader, _))) = self.election.leader()
-                && now > round
+                && now > term
             {
                 return (now, leader);
             }
@@ -136,29 +139,29 @@ impl Member {
 }
 
 /// Starts three members whose logs end at 10, 30 and 20, and makes the second the leader.
-async fn led_by_the_second(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
+async fn start_led_by_second(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
     let mut members = Vec::new();
     for (node, end) in nodes.iter().take(3).zip([10, 30, 20]) {
         members.push(Member::start(world, node, end).await);
     }
-    let (round, leader) = members[0].leader_after(world, 0).await;
+    let (term, leader) = members[0].leader_after(world, 0).await;
     // Any two members that report first form a quorum.
     assert!(leader > 1, "the first one's log is the shortest");
     if leader != 2 {
-        members[0].election.wish(2);
-        let (round, leader) = members[0].leader_after(world, round).await;
+        members[0].election.transfer_to(2);
+        let (term, leader) = members[0].leader_after(world, term).await;
         assert_eq!(leader, 2);
-        return (members, round);
+        return (members, term);
     }
-    (members, round)
+    (members, term)
 }
 
 /// Starts a group as `start_led_by_second` does, in which each member leads whenever it is elected.
-async fn that_keep_up(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
-    let (members, round) = led_by_the_second(world, nodes).await;
+async fn start_caught_up(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
+    let (members, term) = start_led_by_second(world, nodes).await;
     members.iter().zip(nodes).for_each(|(member, node)| member.keep_up(world, node));
     world.sleep(Duration::from_secs(3)).await;
-    (members, round)
+    (members, term)
 }
 
 fn run<F: Future<Output = ()>>(scenario: impl Fn(Rc<World>, Vec<Node>) -> F) {
@@ -172,31 +175,31 @@ fn run<F: Future<Output = ()>>(scenario: impl Fn(Rc<World>, Vec<Node>) -> F) {
 #[test]
 fn the_longest_remaining_log_wins_when_the_leader_dies() {
     run(|world, nodes| async move {
-        let (members, round) = led_by_the_second(&world, &nodes).await;
+        let (members, term) = start_led_by_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
-        assert_eq!(members[1].lead().await, Some(round));
+        assert_eq!(members[1].lead().await, Some(term));
         assert_eq!(members[1].lead().await, None, "no round twice");
         // Mark the followers as caught up. Until then, an election needs all three members.
-        members.iter().for_each(|member| member.election.is_complete());
+        members.iter().for_each(|member| member.election.mark_complete());
         world.sleep(Duration::from_secs(20)).await;
-        assert_eq!(members[0].election.leader().0, round, "nobody looks for another one");
+        assert_eq!(members[0].election.leader().0, term, "nobody looks for another one");
         world.control().kill(&nodes[1]);
-        let (next, leader) = members[0].leader_after(&world, round).await;
-        assert_eq!((next > round, leader), (true, 3));
+        let (next, leader) = members[0].leader_after(&world, term).await;
+        assert_eq!((next > term, leader), (true, 3));
     });
 }
 
 #[test]
 fn a_member_that_restarts_after_its_election_declines_the_term() {
     run(|world, nodes| async move {
-        let (members, round) = led_by_the_second(&world, &nodes).await;
+        let (members, term) = start_led_by_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
         assert!(members[1].election.is_chosen());
         // A power loss truncated the member's log.
         world.restart(&nodes[1]);
         let again = Member::start(&world, &nodes[1], 5).await;
         assert_eq!(again.lead().await, None);
-        let (_, leader) = members[0].leader_after(&world, round).await;
+        let (_, leader) = members[0].leader_after(&world, term).await;
         assert_eq!(leader, 3);
     });
 }
@@ -204,15 +207,15 @@ fn a_member_that_restarts_after_its_election_declines_the_term() {
 #[test]
 fn a_leader_whose_disk_was_replaced_loses_leadership() {
     run(|world, nodes| async move {
-        let (members, round) = led_by_the_second(&world, &nodes).await;
+        let (members, term) = start_led_by_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
-        assert_eq!(members[1].lead().await, Some(round));
+        assert_eq!(members[1].lead().await, Some(term));
         world.restart(&nodes[1]);
         world.runtime(&nodes[1]).disk.remove_file("election.json").await.unwrap();
         let again = Member::start(&world, &nodes[1], 0).await;
-        let (next, leader) = members[0].leader_after(&world, round).await;
+        let (next, leader) = members[0].leader_after(&world, term).await;
         assert_eq!(leader, 3);
-        assert_eq!(again.leader_after(&world, round).await, (next, 3));
+        assert_eq!(again.leader_after(&world, term).await, (next, 3));
         assert!(!again.election.is_chosen());
     });
 }
@@ -220,28 +223,28 @@ fn a_leader_whose_disk_was_replaced_loses_leadership() {
 #[test]
 fn an_elected_member_is_replaced_only_when_its_recovery_stops_making_progress() {
     run(|world, nodes| async move {
-        let (members, round) = led_by_the_second(&world, &nodes).await;
+        let (members, term) = start_led_by_second(&world, &nodes).await;
         members[1].election.set_candidate(None);
         let disk = members[1].election.0.handles.disk.clone();
         for file in 0..40 {
             disk.create_sparse(&format!("queue-{file}"), 20).await.unwrap();
             world.sleep(Duration::from_secs(1)).await;
         }
-        assert_eq!(members[0].election.leader().0, round, "it was replaced during its recovery");
-        until(&world, "another round begins", || members[0].election.leader().0 > round).await;
+        assert_eq!(members[0].election.leader().0, term, "it was replaced during its recovery");
+        until(&world, "another round begins", || members[0].election.leader().0 > term).await;
     });
 }
 
 #[test]
 fn a_transfer_elects_its_target() {
     run(|world, nodes| async move {
-        let (members, mut round) = that_keep_up(&world, &nodes).await;
+        let (members, mut term) = start_caught_up(&world, &nodes).await;
         // The first member is not eligible, because its log is the shortest.
-        for wish in [3, 2, 3, 2] {
-            members[0].election.wish(wish);
-            let next = members[0].leader_after(&world, round).await;
-            assert_eq!(next.1, wish);
-            round = next.0;
+        for target in [3, 2, 3, 2] {
+            members[0].election.transfer_to(target);
+            let next = members[0].leader_after(&world, term).await;
+            assert_eq!(next.1, target);
+            term = next.0;
             world.sleep(Duration::from_secs(1)).await;
         }
     });
@@ -250,25 +253,25 @@ fn a_transfer_elects_its_target() {
 #[test]
 fn a_leader_with_a_stalled_disk_is_replaced() {
     run(|world, nodes| async move {
-        let (members, _) = that_keep_up(&world, &nodes).await;
+        let (members, _) = start_caught_up(&world, &nodes).await;
         let leader = || members[0].election.leader().1.map(|(id, _)| id);
         let first = leader().expect("somebody leads");
-        let pretender = &members[first as usize - 1].pretender;
-        pretender.is_stuck.store(true, Ordering::Relaxed);
+        let broker = &members[first as usize - 1].broker;
+        broker.is_stuck.store(true, Ordering::Relaxed);
         until(&world, "another one leads", || leader().is_some_and(|id| id != first)).await;
         // When all disks stall, no member is a better leader, so no election starts.
-        members.iter().for_each(|it| it.pretender.is_stuck.store(true, Ordering::Relaxed));
+        members.iter().for_each(|it| it.broker.is_stuck.store(true, Ordering::Relaxed));
         world.sleep(Duration::from_secs(1)).await;
-        let round = members[0].election.leader().0;
+        let term = members[0].election.leader().0;
         world.sleep(Duration::from_secs(20)).await;
-        assert_eq!(members[0].election.leader().0, round);
+        assert_eq!(members[0].election.leader().0, term);
     });
 }
 
 /// Waits up to 30 s for `condition` to become true.
-async fn until(world: &World, what: &str, is_so: impl Fn() -> bool) {
+async fn until(world: &World, what: &str, condition: impl Fn() -> bool) {
     for _ in 0..1_500 {
-        if is_so() {
+        if condition() {
             return;
         }
         world.sleep(Duration::from_millis(20)).await;
@@ -279,7 +282,7 @@ async fn until(world: &World, what: &str, is_so: impl Fn() -> bool) {
 #[test]
 fn members_are_added_and_removed_online() {
     run(|world, nodes| async move {
-        let (mut members, _) = that_keep_up(&world, &nodes).await;
+        let (mut members, _) = start_caught_up(&world, &nodes).await;
         members.push(Member::start(&world, &nodes[3], 30).await);
         members[3].keep_up(&world, &nodes[3]);
         world.sleep(Duration::from_secs(3)).await;
@@ -313,15 +316,15 @@ fn members_are_added_and_removed_online() {
 #[test]
 fn one_member_leads_alone_only_after_accept_loss() {
     run(|world, nodes| async move {
-        let (members, round) = that_keep_up(&world, &nodes).await;
-        assert!(members[0].election.start_over().await.unwrap_err().contains("follows it"));
+        let (members, term) = start_caught_up(&world, &nodes).await;
+        assert!(members[0].election.accept_loss().await.unwrap_err().contains("follows it"));
         // Two machines are lost.
         for node in &nodes[1..3] {
             world.control().kill(node);
         }
         world.sleep(Duration::from_secs(10)).await;
-        assert!(members[0].election.leader().0 >= round);
-        members[0].election.start_over().await.unwrap();
+        assert!(members[0].election.leader().0 >= term);
+        members[0].election.accept_loss().await.unwrap();
         let leads = || members[0].election.leader().1.is_some_and(|(id, _)| id == 1);
         until(&world, "it leads", leads).await;
         assert_eq!(members[0].election.majority(), 1);
@@ -345,7 +348,7 @@ fn one_member_leads_alone_only_after_accept_loss() {
 #[test]
 fn a_member_on_a_new_disk_is_still_new_after_a_failed_startup() {
     run(|world, nodes| async move {
-        let (members, round) = that_keep_up(&world, &nodes).await;
+        let (members, term) = start_caught_up(&world, &nodes).await;
         let control = world.control();
         control.power_fail(&nodes[0]);
         sim::fault::wiped_disk::wipe(&control, &nodes[0]);
@@ -354,7 +357,7 @@ fn a_member_on_a_new_disk_is_still_new_after_a_failed_startup() {
         control.restart(&nodes[0]);
         let again = Member::start(&world, &nodes[0], 0).await;
         world.sleep(Duration::from_secs(10)).await;
-        assert!(members[1].election.leader().0 >= round);
+        assert!(members[1].election.leader().0 >= term);
         assert_eq!(again.election.leader(), members[1].election.leader());
     });
 }
@@ -362,7 +365,7 @@ fn a_member_on_a_new_disk_is_still_new_after_a_failed_startup() {
 #[test]
 fn a_returning_member_follows_a_member_added_in_its_absence() {
     run(|world, nodes| async move {
-        let (members, _) = that_keep_up(&world, &nodes).await;
+        let (members, _) = start_caught_up(&world, &nodes).await;
         let control = world.control();
         control.kill(&nodes[0]);
         world.sleep(Duration::from_secs(5)).await;
@@ -390,7 +393,7 @@ fn a_returning_member_follows_a_member_added_in_its_absence() {
 #[test]
 fn a_partitioned_follower_causes_no_election() {
     run(|world, nodes| async move {
-        let (members, _) = that_keep_up(&world, &nodes).await;
+        let (members, _) = start_caught_up(&world, &nodes).await;
         sim::fault::partition::split(&world.control(), &nodes[..1]);
         world.sleep(Duration::from_secs(20)).await;
         let before = members[1].election.leader();
@@ -423,14 +426,14 @@ fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
         world.restart(&nodes[0]);
         let preferred = start(&nodes[0], 30).await;
         until(&world, "it leads", || leader() == Some(1)).await;
-        other.election.wish(2);
+        other.election.transfer_to(2);
         stays("an operator wants another one").await;
 
-        other.election.wish(1);
+        other.election.transfer_to(1);
         until(&world, "it leads again", || leader() == Some(1)).await;
-        preferred.pretender.is_stuck.store(true, Ordering::Relaxed);
+        preferred.broker.is_stuck.store(true, Ordering::Relaxed);
         until(&world, "it hands over", || leader().is_some_and(|id| id != 1)).await;
-        preferred.pretender.is_stuck.store(false, Ordering::Relaxed);
+        preferred.broker.is_stuck.store(false, Ordering::Relaxed);
         stays("its disk stood still").await;
     });
 }
@@ -446,13 +449,13 @@ fn each_member_can_lead_in_turn() {
             members.push(Member::start(&world, node, 10).await);
         }
         members.iter().zip(&nodes).for_each(|(member, node)| member.keep_up(&world, node));
-        let (mut round, _) = members[0].leader_after(&world, 0).await;
-        for wished in [1, 2, 3, 1] {
+        let (mut term, _) = members[0].leader_after(&world, 0).await;
+        for target in [1, 2, 3, 1] {
             world.sleep(Duration::from_secs(1)).await;
-            members[0].election.wish(wished);
+            members[0].election.transfer_to(target);
             let leader;
-            (round, leader) = members[0].leader_after(&world, round).await;
-            assert_eq!(leader, wished);
+            (term, leader) = members[0].leader_after(&world, term).await;
+            assert_eq!(leader, target);
         }
     });
 }
@@ -460,12 +463,12 @@ fn each_member_can_lead_in_turn() {
 #[test]
 fn a_transfer_to_a_partitioned_member_leaves_a_leader() {
     run(|world, nodes| async move {
-        let (members, _) = that_keep_up(&world, &nodes).await;
+        let (members, _) = start_caught_up(&world, &nodes).await;
         sim::fault::partition::split(&world.control(), &nodes[2..3]);
         world.sleep(Duration::from_secs(10)).await;
-        let (round, _) = members[0].election.leader();
-        members[0].election.wish(3);
-        assert_eq!(members[0].leader_after(&world, round).await.1, 2);
+        let (term, _) = members[0].election.leader();
+        members[0].election.transfer_to(3);
+        assert_eq!(members[0].leader_after(&world, term).await.1, 2);
     });
 }
 
@@ -473,7 +476,7 @@ fn a_transfer_to_a_partitioned_member_leaves_a_leader() {
 fn leadership_stabilizes_under_a_partial_partition() {
     for (one, other) in [(0, 1), (1, 2), (0, 2)] {
         run(|world, nodes| async move {
-            let (members, _) = that_keep_up(&world, &nodes).await;
+            let (members, _) = start_caught_up(&world, &nodes).await;
             sim::fault::partition::both_ways(&world.control(), &nodes[one], &nodes[other]);
             let third = &members[3 - one - other].election;
             world.sleep(Duration::from_secs(10)).await;

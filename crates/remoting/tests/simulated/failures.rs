@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::ground::{ADDRESS, ECHO, FOR_EVER, Ground, NEVER, SLICES, ground, request};
+use crate::fixture::{ADDRESS, ECHO, FOREVER, Fixture, NEVER, SLICES, fixture, request};
 use bytes::BytesMut;
 use remoting::{RemotingError, ServerConfig};
 use sim::fault;
@@ -10,37 +10,40 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Sends fifty requests that get no response, and injects `fault` while they wait. Returns the time
 /// at which all of them had failed.
-async fn fail_pending_with(ground: &Ground, fault: impl Future<Output = ()> + Send + 'static) -> Duration {
-    let client = ground.client();
-    let control = ground.world.control();
-    ground.world.spawn_on(&ground.world.node("bystander"), async move {
+async fn fail_pending_with(
+    fixture: &Fixture,
+    fault: impl Future<Output = ()> + Send + 'static,
+) -> Duration {
+    let client = fixture.client();
+    let control = fixture.world.control();
+    fixture.world.spawn_on(&fixture.world.node("bystander"), async move {
         control.sleep(Duration::from_secs(5)).await;
         fault.await;
     });
     let requests = (0..50).map(|_| request(NEVER, "?")).collect();
-    let outcomes = ground.all_at_once(&client, requests).await;
+    let outcomes = fixture.all_at_once(&client, requests).await;
     for outcome in outcomes {
         let error = outcome.unwrap_err();
         let closed = matches!(error, RemotingError::Closed { sent: true, .. });
         assert!(closed && error.is_unknown(), "{error}");
     }
-    ground.world.elapsed()
+    fixture.world.elapsed()
 }
 
 #[test]
 fn a_reset_fails_every_pending_request_and_the_next_gets_a_new_connection() {
     for seed in 0..20 {
-        let ground = ground(seed);
-        ground.world.block_on(async {
-            let _server = ground.server(ServerConfig::default()).await;
-            let control = ground.world.control();
-            let (one, other) = (ground.client_node.clone(), ground.server_node.clone());
-            let took = fail_pending_with(&ground, async move {
+        let fixture = fixture(seed);
+        fixture.world.block_on(async {
+            let _server = fixture.server(ServerConfig::default()).await;
+            let control = fixture.world.control();
+            let (one, other) = (fixture.client_node.clone(), fixture.server_node.clone());
+            let took = fail_pending_with(&fixture, async move {
                 fault::reset::between(&control, &one, &other);
             });
             assert!(took.await < Duration::from_secs(60));
-            let client = ground.client();
-            client.request(ADDRESS, request(ECHO, "again"), FOR_EVER).await.unwrap();
+            let client = fixture.client();
+            client.request(ADDRESS, request(ECHO, "again"), FOREVER).await.unwrap();
         });
     }
 }
@@ -48,11 +51,11 @@ fn a_reset_fails_every_pending_request_and_the_next_gets_a_new_connection() {
 #[test]
 fn the_death_of_the_server_process_fails_every_pending_request() {
     for seed in 0..20 {
-        let ground = ground(seed);
-        ground.world.block_on(async {
-            let _server = ground.server(ServerConfig::default()).await;
-            let (control, server) = (ground.world.control(), ground.server_node.clone());
-            let took = fail_pending_with(&ground, async move { control.kill(&server) });
+        let fixture = fixture(seed);
+        fixture.world.block_on(async {
+            let _server = fixture.server(ServerConfig::default()).await;
+            let (control, server) = (fixture.world.control(), fixture.server_node.clone());
+            let took = fail_pending_with(&fixture, async move { control.kill(&server) });
             assert!(took.await < Duration::from_secs(60));
         });
     }
@@ -60,23 +63,23 @@ fn the_death_of_the_server_process_fails_every_pending_request() {
 
 #[test]
 fn a_peer_that_lost_power_is_noticed_by_the_idle_limit_at_the_latest() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let (control, server) = (ground.world.control(), ground.server_node.clone());
-        let took = fail_pending_with(&ground, async move { control.power_fail(&server) });
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let (control, server) = (fixture.world.control(), fixture.server_node.clone());
+        let took = fail_pending_with(&fixture, async move { control.power_fail(&server) });
         assert!(took.await < Duration::from_secs(130));
     });
 }
 
 #[test]
 fn a_silent_peer_costs_one_timeout_and_not_one_per_request() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let client = ground.client();
-        client.request(ADDRESS, request(ECHO, "hello"), FOR_EVER).await.unwrap();
-        ground.world.power_fail(&ground.server_node);
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let client = fixture.client();
+        client.request(ADDRESS, request(ECHO, "hello"), FOREVER).await.unwrap();
+        fixture.world.power_fail(&fixture.server_node);
         let timeout = Duration::from_secs(3);
         let error = client.request(ADDRESS, request(ECHO, "?"), timeout).await.unwrap_err();
         assert!(error.is_unknown(), "{error}");
@@ -89,18 +92,18 @@ fn a_silent_peer_costs_one_timeout_and_not_one_per_request() {
 
 #[test]
 fn a_connect_error_names_the_address() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let client = ground.client();
-        let error = client.request(ADDRESS, request(ECHO, "?"), FOR_EVER).await.unwrap_err();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let client = fixture.client();
+        let error = client.request(ADDRESS, request(ECHO, "?"), FOREVER).await.unwrap_err();
         assert!(error.to_string().contains(ADDRESS), "{error}");
         assert!(!error.is_unknown());
     });
 }
 
 /// Sends raw bytes, and returns everything received until the server closes the connection.
-async fn send_raw(ground: &Ground, bytes: &[u8]) -> Vec<u8> {
-    let net = ground.client_runtime().net;
+async fn send_raw(fixture: &Fixture, bytes: &[u8]) -> Vec<u8> {
+    let net = fixture.client_runtime().net;
     let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut back = Vec::new();
@@ -126,42 +129,42 @@ fn invalid_data_closes_only_its_own_connection() {
         &unknown_type,
         &broken_header,
     ];
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let server = ground.server(ServerConfig::default()).await;
-        let client = ground.client();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let server = fixture.server(ServerConfig::default()).await;
+        let client = fixture.client();
         let connection = client.connection(ADDRESS).await.unwrap();
         for bytes in cases {
-            let begun = ground.world.elapsed();
-            assert_eq!(send_raw(&ground, bytes).await, b"", "{bytes:?}");
-            let took = ground.world.elapsed() - begun;
+            let begun = fixture.world.elapsed();
+            assert_eq!(send_raw(&fixture, bytes).await, b"", "{bytes:?}");
+            let took = fixture.world.elapsed() - begun;
             assert!(took < Duration::from_secs(60), "closed at once, not when idle: {took:?}");
         }
-        connection.request(request(ECHO, "still"), FOR_EVER).await.unwrap();
+        connection.request(request(ECHO, "still"), FOREVER).await.unwrap();
         assert_eq!(server.connections(), 1);
     });
 }
 
 #[test]
 fn complete_frames_before_invalid_data_are_served() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
         let mut bytes = BytesMut::new();
         request(ECHO, "x").into_oneway().encode(&mut bytes);
         bytes.extend_from_slice(&[0xff; 8]);
-        send_raw(&ground, &bytes).await;
-        ground.world.sleep(Duration::from_secs(1)).await;
-        assert_eq!(ground.service.served.load(std::sync::atomic::Ordering::Relaxed), 1);
+        send_raw(&fixture, &bytes).await;
+        fixture.world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(fixture.service.served.load(std::sync::atomic::Ordering::Relaxed), 1);
     });
 }
 
 #[test]
 fn an_unsolicited_response_is_ignored() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let net = ground.client_runtime().net;
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let net = fixture.client_runtime().net;
         let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
         let mut bytes = BytesMut::new();
         let mut stray = request(ECHO, "stray");
@@ -182,18 +185,18 @@ fn an_unsolicited_response_is_ignored() {
 
 #[test]
 fn an_oversized_command_is_rejected_before_it_is_sent() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let client = ground.client();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let client = fixture.client();
         let large = request(ECHO, vec![0; 16 << 20]);
-        let error = client.request(ADDRESS, large, FOR_EVER).await.unwrap_err();
+        let error = client.request(ADDRESS, large, FOREVER).await.unwrap_err();
         assert!(matches!(error, RemotingError::Protocol { .. }) && !error.is_unknown(), "{error}");
         // An oversized response is replaced by an error response.
-        let answer = client.request(ADDRESS, request(SLICES, "1024"), FOR_EVER).await;
-        let answer = answer.unwrap();
-        assert_eq!(answer.code, 1);
-        assert!(answer.remark.unwrap().contains("exceeds the limit"));
-        client.request(ADDRESS, request(ECHO, "fine"), FOR_EVER).await.unwrap();
+        let response = client.request(ADDRESS, request(SLICES, "1024"), FOREVER).await;
+        let response = response.unwrap();
+        assert_eq!(response.code, 1);
+        assert!(response.remark.unwrap().contains("exceeds the limit"));
+        client.request(ADDRESS, request(ECHO, "fine"), FOREVER).await.unwrap();
     });
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::ground::{ADDRESS, ECHO, FOR_EVER, ground, request};
+use crate::fixture::{ADDRESS, ECHO, FOREVER, fixture, request};
 use bytes::BytesMut;
 use protocol::fast::peek;
 use protocol::frame::{Frame, next_frame};
@@ -33,39 +33,39 @@ struct LogService(Arc<Log>);
 
 impl Service for LogService {
     fn fast_path(&self, _: &Connection) -> Option<Box<dyn FastPath>> {
-        Some(Box::new(Sends { log: self.0.clone(), owed: VecDeque::new() }))
+        Some(Box::new(Sends { log: self.0.clone(), pending: VecDeque::new() }))
     }
 
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
         self.0.ordinary.lock().unwrap().push(request.request_code());
-        let answer = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
-        Box::pin(async move { Some(answer.with_body(request.body).into()) })
+        let response = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
+        Box::pin(async move { Some(response.with_body(request.body).into()) })
     }
 }
 
 struct Sends {
     log: Arc<Log>,
-    owed: VecDeque<(Wait, u64, i32)>,
+    pending: VecDeque<(Wait, u64, i32)>,
 }
 
 impl FastPath for Sends {
     fn serve(&mut self, frames: &mut Vec<Frame>, _: &mut Outbox) {
-        let before = self.owed.len();
+        let before = self.pending.len();
         frames.retain(|frame| {
             let head = peek(frame).unwrap();
             if head.code != FAST.0 {
                 return true;
             }
             let end = self.log.appended.fetch_add(1, Ordering::Relaxed) as u64 + 1;
-            self.owed.push_back((self.log.flushed.wait(end), end, head.opaque));
+            self.pending.push_back((self.log.flushed.wait(end), end, head.opaque));
             false
         });
-        self.log.batches.lock().unwrap().push(self.owed.len() - before);
+        self.log.batches.lock().unwrap().push(self.pending.len() - before);
     }
 
     fn poll_owed(&mut self, context: &mut Context<'_>, out: &mut Outbox) -> Poll<()> {
         let mut any = false;
-        while let Some((wait, end, opaque)) = self.owed.front_mut() {
+        while let Some((wait, end, opaque)) = self.pending.front_mut() {
             if std::pin::Pin::new(wait).poll(context).is_pending() {
                 break;
             }
@@ -73,14 +73,14 @@ impl FastPath for Sends {
             let mut reply = RemotingCommand::response_to(&asked, ResponseCode::SUCCESS);
             reply.opaque = *opaque;
             reply.with_remark(end.to_string()).encode(out.buffer());
-            self.owed.pop_front();
+            self.pending.pop_front();
             any = true;
         }
         if any { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn unanswered(&self) -> usize {
-        self.owed.len()
+        self.pending.len()
     }
 }
 
@@ -109,14 +109,14 @@ fn frames(code: RequestCode, opaques: std::ops::Range<i32>) -> BytesMut {
 #[test]
 fn responses_are_sent_after_the_flush_in_log_order() {
     for seed in 0..20 {
-        let ground = ground(seed);
-        ground.world.block_on(async {
+        let fixture = fixture(seed);
+        fixture.world.block_on(async {
             let log = Arc::new(Log::default());
-            let handles = Handles::from(&ground.server_runtime());
+            let handles = Handles::from(&fixture.server_runtime());
             let service = Arc::new(LogService(log.clone()));
             let config = ServerConfig::default();
             let _server = Server::start(handles, "0.0.0.0:10911", service, config).await.unwrap();
-            let net = ground.client_runtime().net;
+            let net = fixture.client_runtime().net;
             let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
             stream.write_all(&frames(FAST, 0..500)).await.unwrap();
             stream.write_all(&frames(ECHO, 500..501)).await.unwrap();
@@ -132,7 +132,7 @@ fn responses_are_sent_after_the_flush_in_log_order() {
             let opaques: Vec<_> = flushed.iter().map(|reply| reply.opaque).collect();
             assert_eq!(opaques, (0..200).collect::<Vec<_>>());
             let nothing = Duration::from_secs(5);
-            let clock = ground.client_runtime().clock;
+            let clock = fixture.client_runtime().clock;
             assert!(clock.timeout(nothing, replies(&mut stream, 1)).await.is_err());
             log.flushed.raise_to(500);
             let rest = replies(&mut stream, 300).await;
@@ -143,18 +143,18 @@ fn responses_are_sent_after_the_flush_in_log_order() {
 
 #[test]
 fn too_many_pending_responses_pause_reading() {
-    let ground = ground(1);
-    ground.world.block_on(async {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
         let log = Arc::new(Log::default());
-        let handles = Handles::from(&ground.server_runtime());
+        let handles = Handles::from(&fixture.server_runtime());
         let service = Arc::new(LogService(log.clone()));
         let config =
             ServerConfig { unanswered_max: 100, read_bytes_max: 4 << 10, ..Default::default() };
         let _server = Server::start(handles, "0.0.0.0:10911", service, config).await.unwrap();
-        let net = ground.client_runtime().net;
+        let net = fixture.client_runtime().net;
         let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
         let bytes = frames(FAST, 0..10_000);
-        let clock = ground.client_runtime().clock;
+        let clock = fixture.client_runtime().clock;
         let written = clock.timeout(Duration::from_secs(60), stream.write_all(&bytes)).await;
         assert!(written.is_err(), "the windows never filled");
         let appended = log.appended.load(Ordering::Relaxed);
@@ -162,30 +162,30 @@ fn too_many_pending_responses_pause_reading() {
         log.flushed.raise_to(u64::MAX);
         let answered = replies(&mut stream, appended).await;
         assert_eq!(answered.len(), appended);
-        ground.world.sleep(Duration::from_secs(5)).await;
+        fixture.world.sleep(Duration::from_secs(5)).await;
         assert!(log.appended.load(Ordering::Relaxed) > appended, "the reading went on");
     });
 }
 
 #[test]
 fn shutdown_waits_for_pending_fast_path_responses() {
-    let ground = ground(1);
-    ground.world.block_on(async {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
         let log = Arc::new(Log::default());
-        let handles = Handles::from(&ground.server_runtime());
+        let handles = Handles::from(&fixture.server_runtime());
         let service = Arc::new(LogService(log.clone()));
         let server = Server::start(handles, "0.0.0.0:10911", service, ServerConfig::default());
         let server = Arc::new(server.await.unwrap());
-        let client = ground.client();
+        let client = fixture.client();
         let connection = client.connection(ADDRESS).await.unwrap();
         let (sender, answered) = tokio::sync::oneshot::channel();
-        ground.client_runtime().tasks.detach("ask", async move {
-            let _ = sender.send(connection.request(request(FAST, ""), FOR_EVER).await);
+        fixture.client_runtime().tasks.detach("ask", async move {
+            let _ = sender.send(connection.request(request(FAST, ""), FOREVER).await);
         });
-        ground.world.sleep(Duration::from_secs(1)).await;
-        let (stopping, tasks) = (server.clone(), ground.server_runtime().tasks);
+        fixture.world.sleep(Duration::from_secs(1)).await;
+        let (stopping, tasks) = (server.clone(), fixture.server_runtime().tasks);
         let stopped = tasks.spawn("stop", async move { stopping.shutdown().await });
-        ground.world.sleep(Duration::from_secs(1)).await;
+        fixture.world.sleep(Duration::from_secs(1)).await;
         assert!(!stopped.is_done(), "it still owes an answer");
         log.flushed.raise_to(1);
         stopped.join().await;
@@ -243,16 +243,16 @@ impl FastPath for Pipelined {
 #[test]
 fn a_client_pipelines_beside_ordinary_requests_on_one_connection() {
     for seed in 0..10 {
-        let ground = ground(seed);
-        ground.world.block_on(async {
-            let _server = ground.server(ServerConfig::default()).await;
+        let fixture = fixture(seed);
+        fixture.world.block_on(async {
+            let _server = fixture.server(ServerConfig::default()).await;
             let answered: Arc<Mutex<Vec<i32>>> = Arc::default();
             let service: Arc<dyn Service> = Arc::new(PipelinedService(answered.clone()));
-            let handles = Handles::from(&ground.client_runtime());
+            let handles = Handles::from(&fixture.client_runtime());
             let client = remoting::Client::new(handles, Some(service), Default::default());
-            let answer = client.request(ADDRESS, request(ECHO, "mine"), FOR_EVER).await.unwrap();
-            assert_eq!(answer.body, "mine");
-            ground.world.sleep(Duration::from_secs(30)).await;
+            let response = client.request(ADDRESS, request(ECHO, "mine"), FOREVER).await.unwrap();
+            assert_eq!(response.body, "mine");
+            fixture.world.sleep(Duration::from_secs(30)).await;
             let mut answered = answered.lock().unwrap().clone();
             answered.sort_unstable();
             assert_eq!(answered, (-1_000..0).collect::<Vec<_>>(), "seed {seed}");

@@ -3,12 +3,14 @@
 //! Channels and semaphores come from `tokio::sync`, which needs no runtime. This module adds the
 //! primitives that it lacks.
 
-mod give_way;
+mod compat;
 mod race;
 mod stop;
 mod watermark;
+mod yield_now;
 
-pub use give_way::give_way;
+pub use compat::*;
 pub use race::{Either, race};
 pub use stop::Stop;
 pub use watermark::{Closed, Wait, Watermark};
+pub use yield_now::yield_now;

@@ -19,7 +19,7 @@ pub(super) async fn suite(disk: &Disk) {
 }
 
 /// Returns the kind of the expected error, and panics if `result` is a success.
-pub(super) fn refused<T: Debug>(result: io::Result<T>, what: &str) -> ErrorKind {
+pub(super) fn error_kind<T: Debug>(result: io::Result<T>, what: &str) -> ErrorKind {
     match result {
         Ok(value) => panic!("{what}: went well with {value:?}"),
         Err(error) => error.kind(),
@@ -64,14 +64,14 @@ async fn names(disk: &Disk) {
 
     disk.rename("names/a", "names/c").await.expect("rename");
     assert_eq!(disk.read("names/c").await.expect("read the new name"), "names/a");
-    assert_eq!(refused(disk.read("names/a").await, "the old name"), ErrorKind::NotFound);
+    assert_eq!(error_kind(disk.read("names/a").await, "the old name"), ErrorKind::NotFound);
     disk.rename("names/c", "names/b").await.expect("rename onto another");
     assert_eq!(disk.read("names/b").await.expect("read"), "names/a", "the old content stayed");
 
     disk.remove_file("names/b").await.expect("remove");
-    assert_eq!(refused(disk.read("names/b").await, "what was removed"), ErrorKind::NotFound);
+    assert_eq!(error_kind(disk.read("names/b").await, "what was removed"), ErrorKind::NotFound);
     let again = disk.remove_file("names/b").await;
-    assert_eq!(refused(again, "remove it again"), ErrorKind::NotFound);
+    assert_eq!(error_kind(again, "remove it again"), ErrorKind::NotFound);
 }
 
 async fn directories(disk: &Disk) {
@@ -83,7 +83,7 @@ async fn directories(disk: &Disk) {
     assert_eq!(disk.list("nowhere").await.expect("list what is not there"), []);
 
     let full = disk.remove_dir("deep/er").await;
-    assert_eq!(refused(full, "remove a full directory"), ErrorKind::DirectoryNotEmpty);
+    assert_eq!(error_kind(full, "remove a full directory"), ErrorKind::DirectoryNotEmpty);
     disk.remove_file("deep/er/file").await.expect("remove");
     disk.remove_dir("deep/er/est").await.expect("remove an empty directory");
     disk.remove_dir("deep/er").await.expect("remove the one above");
@@ -91,18 +91,18 @@ async fn directories(disk: &Disk) {
 }
 
 async fn missing_paths_return_not_found(disk: &Disk) {
-    assert_eq!(refused(disk.read("no").await, "read"), ErrorKind::NotFound);
-    assert_eq!(refused(disk.sync_file("no").await, "sync"), ErrorKind::NotFound);
-    assert_eq!(refused(disk.rename("no", "nor").await, "rename"), ErrorKind::NotFound);
-    assert_eq!(refused(disk.remove_dir("no").await, "remove_dir"), ErrorKind::NotFound);
+    assert_eq!(error_kind(disk.read("no").await, "read"), ErrorKind::NotFound);
+    assert_eq!(error_kind(disk.sync_file("no").await, "sync"), ErrorKind::NotFound);
+    assert_eq!(error_kind(disk.rename("no", "nor").await, "rename"), ErrorKind::NotFound);
+    assert_eq!(error_kind(disk.remove_dir("no").await, "remove_dir"), ErrorKind::NotFound);
     let nowhere = disk.write("no/file", b"x").await;
-    assert_eq!(refused(nowhere, "write into no directory"), ErrorKind::NotFound);
+    assert_eq!(error_kind(nowhere, "write into no directory"), ErrorKind::NotFound);
 }
 
 async fn only_paths_below_the_root(disk: &Disk) {
     for path in ["../out", "/out", "small/../../out"] {
         let result = disk.write(path, b"x").await;
-        assert_eq!(refused(result, path), ErrorKind::InvalidInput, "{path}");
+        assert_eq!(error_kind(result, path), ErrorKind::InvalidInput, "{path}");
     }
 }
 
@@ -113,14 +113,14 @@ async fn one_lock_at_a_time(disk: &Disk) {
     let holder = disk.lock_holder("lock").await.expect("ask for a lock that is held");
     assert!(holder.is_some_and(|holder| !holder.is_empty()));
     let second = disk.lock("lock").await.map(|_| "a second lock");
-    assert_eq!(refused(second, "lock it again"), ErrorKind::WouldBlock);
+    assert_eq!(error_kind(second, "lock it again"), ErrorKind::WouldBlock);
     drop(held);
     drop(disk.lock("lock").await.expect("take the lock that was given back"));
 
     disk.create_dir("locked").await.expect("create a directory");
     let held = disk.lock("locked").await.expect("take the lock of a directory");
     let second = disk.lock("locked").await.map(|_| "a second lock");
-    assert_eq!(refused(second, "lock the directory again"), ErrorKind::WouldBlock);
+    assert_eq!(error_kind(second, "lock the directory again"), ErrorKind::WouldBlock);
     drop(held);
     drop(disk.lock("locked").await.expect("take the directory's lock that was given back"));
 }

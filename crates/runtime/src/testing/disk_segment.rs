@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use super::disk::refused;
+use super::disk::error_kind;
 use crate::{Disk, SegmentFile};
 
 const LEN: u64 = 64 * 1024;
@@ -28,16 +28,16 @@ pub(super) async fn suite(disk: &Disk) {
 
 async fn creation(disk: &Disk) {
     let nowhere = disk.create_segment("no/segment", LEN).await.map(|_| "a segment");
-    assert_eq!(refused(nowhere, "create in no directory"), ErrorKind::NotFound);
+    assert_eq!(error_kind(nowhere, "create in no directory"), ErrorKind::NotFound);
     let missing = disk.open_segment("segments/none").await.map(|_| "a segment");
-    assert_eq!(refused(missing, "open what is not there"), ErrorKind::NotFound);
+    assert_eq!(error_kind(missing, "open what is not there"), ErrorKind::NotFound);
 
     let segment = disk.create_segment("segments/new", LEN).await.expect("create a segment");
     assert_eq!(segment.len(), LEN);
     let zeroes = segment.slice(0, LEN).expect("read all of it");
     assert!(zeroes.iter().all(|byte| *byte == 0), "a new segment is not zero");
     let again = disk.create_segment("segments/new", LEN).await.map(|_| "a segment");
-    assert_eq!(refused(again, "create it again"), ErrorKind::AlreadyExists);
+    assert_eq!(error_kind(again, "create it again"), ErrorKind::AlreadyExists);
     assert_eq!(disk.list("segments").await.expect("list")[0].len, LEN);
     disk.sync_dir("segments").await.expect("sync the directory");
     disk.remove_file("segments/new").await.expect("remove");
@@ -57,15 +57,15 @@ fn parts_are_written_contiguously(segment: &SegmentFile) {
 async fn access_past_the_end_is_rejected(segment: &SegmentFile) {
     segment.write_at(LEN - 4, &[b"last"]).expect("write up to the end");
     let over = segment.write_at(LEN - 4, &[b"LAS", b"T!"]);
-    assert_eq!(refused(over, "write past the end"), ErrorKind::InvalidInput);
+    assert_eq!(error_kind(over, "write past the end"), ErrorKind::InvalidInput);
     assert_eq!(segment.slice(LEN - 4, 4).expect("read"), "last", "a refused write left a part");
     for (offset, len) in [(LEN - 4, 5), (LEN + 1, 0), (u64::MAX, 1), (0, u64::MAX)] {
         let result = segment.slice(offset, len);
-        assert_eq!(refused(result, "read past the end"), ErrorKind::InvalidInput);
+        assert_eq!(error_kind(result, "read past the end"), ErrorKind::InvalidInput);
     }
     assert_eq!(segment.slice(LEN, 0).expect("read nothing at the end"), "");
     let over = segment.sync(0..LEN + 1).await;
-    assert_eq!(refused(over, "sync past the end"), ErrorKind::InvalidInput);
+    assert_eq!(error_kind(over, "sync past the end"), ErrorKind::InvalidInput);
 }
 
 async fn ranges_sync(segment: &SegmentFile) {
@@ -93,7 +93,7 @@ async fn slices_outlive_the_file(disk: &Disk, segment: SegmentFile) {
     assert_eq!(slice, "one two three");
     assert_eq!(disk.list("segments").await.expect("list"), []);
     let gone = disk.open_segment("segments/two").await.map(|_| "a segment");
-    assert_eq!(refused(gone, "open what was removed"), ErrorKind::NotFound);
+    assert_eq!(error_kind(gone, "open what was removed"), ErrorKind::NotFound);
 }
 
 async fn advice_changes_nothing(disk: &Disk) {
@@ -124,7 +124,7 @@ async fn a_growing_segment_is_writable_only_where_allocated(disk: &Disk) {
     assert!(((1 << 20)..1 << 30).contains(&from), "blocks up to {from}");
     growing.write_at(from - 3, &[b"end"]).expect("write up to the last block");
     let over = growing.write_at(from - 1, &[b"no"]);
-    assert_eq!(refused(over, "write where there are no blocks"), ErrorKind::StorageFull);
+    assert_eq!(error_kind(over, "write where there are no blocks"), ErrorKind::StorageFull);
     assert_eq!(growing.slice(from - 3, 4).expect("read")[..], *b"end\0", "a part was written");
     growing.allocate(from + 5).await.expect("give it blocks");
     growing.allocate(10).await.expect("what it has");
@@ -150,11 +150,11 @@ async fn holes_stay_holes(disk: &Disk) {
     let second = disk.open_sparse("segments/sparse").await.expect("open");
     assert_eq!(second.slice(100, 5).expect("read"), "again");
     let over = second.write_at((1 << 30) - 1, &[b"no"]);
-    assert_eq!(refused(over, "write past the end"), ErrorKind::InvalidInput);
+    assert_eq!(error_kind(over, "write past the end"), ErrorKind::InvalidInput);
     let end = second.data_end().expect("where the data ends");
     assert!((200..1 << 29).contains(&end), "data ends at {end}");
     let twice = disk.create_sparse("segments/sparse", 1).await.map(|_| "a segment");
-    assert_eq!(refused(twice, "create it again"), ErrorKind::AlreadyExists);
+    assert_eq!(error_kind(twice, "create it again"), ErrorKind::AlreadyExists);
     disk.sync_all().await.expect("sync everything");
     disk.remove_file("segments/sparse").await.expect("remove");
 }
@@ -203,7 +203,7 @@ async fn appends_read_the_same_with_a_ring_and_without(disk: &Disk, ring_len: u6
     segment.load(0..LEN).await;
     assert!(segment.slice(0, synced).expect("read") == log);
     drop(ring);
-    assert_eq!(refused(disk.read("ring").await, "read a closed ring"), ErrorKind::NotFound);
+    assert_eq!(error_kind(disk.read("ring").await, "read a closed ring"), ErrorKind::NotFound);
     disk.remove_file("log/0").await.expect("remove");
 }
 

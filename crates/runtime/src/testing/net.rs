@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::disk::refused;
+use super::disk::error_kind;
 use crate::{Clock, Listener, Net, Runtime, Stream};
 
 /// A timeout that is long enough for a busy machine. A passing test never waits for it.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// A write that takes longer than this is considered blocked by back-pressure.
-const HELD_BACK: Duration = Duration::from_millis(200);
+const BLOCKED_AFTER: Duration = Duration::from_millis(200);
 /// More bytes than any kernel buffers for a peer that does not read.
 const BUFFERED_MAX: usize = 256 << 20;
 
@@ -34,7 +34,7 @@ pub(super) async fn listen(net: &Net) -> Listener {
 pub(super) async fn pair(net: &Net) -> (Stream, Stream) {
     let listener = listen(net).await;
     let address = listener.local_addr().to_string();
-    let (connected, accepted) = tokio::join!(net.connect(&address, PATIENCE), listener.accept());
+    let (connected, accepted) = tokio::join!(net.connect(&address, TIMEOUT), listener.accept());
     (connected.expect("connect"), accepted.expect("accept"))
 }
 
@@ -42,7 +42,7 @@ async fn addresses_agree(net: &Net) {
     let listener = listen(net).await;
     let address = listener.local_addr();
     assert_ne!(address.port(), 0, "a listener without a port");
-    let connect = async { net.connect(&address.to_string(), PATIENCE).await };
+    let connect = async { net.connect(&address.to_string(), TIMEOUT).await };
     let (connected, accepted) = tokio::join!(connect, listener.accept());
     let (connected, accepted) = (connected.expect("connect"), accepted.expect("accept"));
     assert_eq!(connected.peer_addr(), address);
@@ -69,14 +69,14 @@ async fn a_port_is_taken_once(net: &Net) {
     drop(listener);
     drop(net.listen(&address).await.expect("listen where nobody does any more"));
     let nonsense = net.listen("no port").await.map(|_| "a listener");
-    refused(nonsense, "listen on nonsense");
+    error_kind(nonsense, "listen on nonsense");
 }
 
 async fn connecting_to_a_closed_port_is_refused(net: &Net) {
     let listener = listen(net).await;
     let address = listener.local_addr().to_string();
     drop(listener);
-    let error = net.connect(&address, PATIENCE).await.map(|_| "a stream").unwrap_err();
+    let error = net.connect(&address, TIMEOUT).await.map(|_| "a stream").unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
     assert!(error.to_string().contains(&address), "does not name {address}: {error}");
 }
@@ -86,7 +86,7 @@ async fn accept_can_be_cancelled(net: &Net, clock: &Clock) {
     let cancelled = clock.timeout(Duration::from_millis(5), listener.accept()).await;
     assert!(cancelled.is_err(), "somebody connected");
     let address = listener.local_addr().to_string();
-    let (connected, accepted) = tokio::join!(net.connect(&address, PATIENCE), listener.accept());
+    let (connected, accepted) = tokio::join!(net.connect(&address, TIMEOUT), listener.accept());
     connected.expect("connect");
     accepted.expect("accept after a cancelled accept");
 }
@@ -137,7 +137,7 @@ async fn a_peer_that_does_not_read_blocks_the_writer(net: &Net, clock: &Clock) {
     let (mut near, mut far) = pair(net).await;
     let chunk = vec![7; 64 * 1024];
     let mut written = 0;
-    while let Ok(count) = clock.timeout(HELD_BACK, near.write(&chunk)).await {
+    while let Ok(count) = clock.timeout(BLOCKED_AFTER, near.write(&chunk)).await {
         written += count.expect("write");
         assert!(written < BUFFERED_MAX, "{written} bytes went to a peer that reads none");
     }

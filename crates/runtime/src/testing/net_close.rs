@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::net::{PATIENCE, listen, pair};
+use super::net::{TIMEOUT, listen, pair};
 use crate::{Clock, Net, Runtime};
 
 pub(super) async fn suite(runtime: &Runtime) {
@@ -61,11 +61,11 @@ async fn writing_to_a_peer_that_is_gone_fails(net: &Net, clock: &Clock) {
 async fn a_closed_listener_leaves_its_connections(net: &Net) {
     let listener = listen(net).await;
     let address = listener.local_addr().to_string();
-    let (connected, accepted) = tokio::join!(net.connect(&address, PATIENCE), listener.accept());
+    let (connected, accepted) = tokio::join!(net.connect(&address, TIMEOUT), listener.accept());
     let (mut near, mut far) = (connected.expect("connect"), accepted.expect("accept"));
     drop(listener);
     near.write_all(b"still").await.expect("write");
-    let mut heard = [0; 5];
-    far.read_exact(&mut heard).await.expect("read");
-    assert_eq!(&heard, b"still");
+    let mut received = [0; 5];
+    far.read_exact(&mut received).await.expect("read");
+    assert_eq!(&received, b"still");
 }

@@ -59,14 +59,14 @@ async fn a_cancelled_task_is_dropped(tasks: &Tasks, clock: &Clock) {
 }
 
 async fn dropping_a_task_handle_does_not_cancel_the_task(tasks: &Tasks) {
-    let (say, heard) = tokio::sync::oneshot::channel();
+    let (sender, received) = tokio::sync::oneshot::channel();
     drop(tasks.spawn("suite-on-its-own", async move {
-        let _ = say.send(());
+        let _ = sender.send(());
     }));
-    heard.await.expect("a task whose handle was dropped must run");
-    let (say, heard) = tokio::sync::oneshot::channel();
+    received.await.expect("a task whose handle was dropped must run");
+    let (sender, received) = tokio::sync::oneshot::channel();
     tasks.detach("suite-detached", async move {
-        let _ = say.send(());
+        let _ = sender.send(());
     });
-    heard.await.expect("a detached task must run");
+    received.await.expect("a detached task must run");
 }

@@ -5,7 +5,7 @@
 
 use protocol::{RemotingCommand, ResponseCode};
 
-use crate::refusal::Refusal;
+use crate::request_error::RequestError;
 use crate::state::State;
 
 /// The key-value namespace that stores changed settings.
@@ -13,7 +13,7 @@ const NAMESPACE: &str = "NAMESRV_SETTINGS";
 /// The only setting that can be changed at runtime.
 const ORDER_MESSAGE_ENABLE: &str = "orderMessageEnable";
 /// The settings that RocketMQ forbids changing remotely.
-const CLOSED: [&str; 3] = ["configBlackList", "configStorePath", "kvConfigPath"];
+const FORBIDDEN: [&str; 3] = ["configBlackList", "configStorePath", "kvConfigPath"];
 
 /// Returns true if routes include the queue configuration of ordered topics.
 pub(crate) fn order_message_enable(state: &State) -> bool {
@@ -35,8 +35,8 @@ pub(crate) fn get(state: &State, request: &RemotingCommand) -> RemotingCommand {
 pub(crate) async fn update(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
-    let error = |remark: String| Refusal::new(ResponseCode::SYSTEM_ERROR, remark);
+) -> Result<RemotingCommand, RequestError> {
+    let error = |remark: String| RequestError::new(ResponseCode::SYSTEM_ERROR, remark);
     let text = String::from_utf8_lossy(&request.body);
     let mut wanted = None;
     for line in
@@ -50,9 +50,9 @@ pub(crate) async fn update(
             (ORDER_MESSAGE_ENABLE, _) => {
                 return Err(error(format!("{name}={value}: send true or false")));
             }
-            _ if CLOSED.contains(&name) => {
+            _ if FORBIDDEN.contains(&name) => {
                 let remark = "Can not update config in black list.";
-                return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
+                return Err(RequestError::new(ResponseCode::NO_PERMISSION, remark));
             }
             _ if state.properties.iter().any(|(known, _)| known == name) => {
                 return Err(error(format!(

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::file::THROUGH_LEN;
+use crate::file::PREZERO_LEN;
 use crate::memory::HUGE_PAGE;
 
 /// A log gets huge pages if it fills one within this time, which is 40 MiB/s. Slower logs do not,
@@ -17,15 +17,15 @@ const PAGES_AHEAD: u64 = 2;
 const SHORT_SYNCS_MIN: u32 = 8;
 /// The number of consecutive fsyncs, each covering one small append, that indicates a single
 /// sender.
-const LONE_SYNCS_MIN: u32 = 4;
-const LONE_LEN_MAX: u64 = 16 << 10;
+const SINGLE_SENDER_SYNCS_MIN: u32 = 4;
+const SINGLE_SENDER_LEN_MAX: u64 = 16 << 10;
 /// The maximum fsync latency for the single-sender optimization. On a slower device, a thread
 /// handover is negligible compared to the fsync.
-const LONE_SYNC_MAX: Duration = Duration::from_millis(1);
+const SINGLE_SENDER_SYNC_MAX: Duration = Duration::from_millis(1);
 
 /// Statistics on a segment's recent appends and fsyncs.
 #[derive(Default)]
-pub(crate) struct Pace {
+pub(crate) struct WritePattern {
     last_append: Range<u64>,
     /// When writing to the current huge page started.
     page_begun: Option<Instant>,
@@ -33,30 +33,30 @@ pub(crate) struct Pace {
     prepared_to: u64,
     /// The number of fsyncs since the last multiple of [`PREZERO_LEN`].
     syncs: u32,
-    lone_syncs: u32,
+    single_sender_syncs: u32,
 }
 
 /// A preparation that makes upcoming appends cheaper.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Ahead {
+pub(crate) enum Preparation {
     HugePages(Range<u64>),
-    WriteThrough,
+    Prezero,
 }
 
-impl Pace {
+impl WritePattern {
     /// Records an append, and returns the preparation to perform, if any.
     pub(crate) fn appended(
         &mut self,
         range: Range<u64>,
         now: impl Fn() -> Instant,
-    ) -> Option<Ahead> {
+    ) -> Option<Preparation> {
         const PAGE: u64 = HUGE_PAGE as u64;
         self.last_append = range.clone();
-        if range.start / THROUGH_LEN as u64 == range.end / THROUGH_LEN as u64 {
+        if range.start / PREZERO_LEN as u64 == range.end / PREZERO_LEN as u64 {
             return None;
         }
         if std::mem::take(&mut self.syncs) >= SHORT_SYNCS_MIN {
-            return Some(Ahead::WriteThrough);
+            return Some(Preparation::Prezero);
         }
         let page = range.end / PAGE;
         if range.start / PAGE == page {
@@ -66,23 +66,24 @@ impl Pace {
         self.page_begun.replace(now).filter(|begun| now - *begun <= FILLED_WITHIN)?;
         let from = self.prepared_to.max((page + 1) * PAGE);
         self.prepared_to = (page + 1 + PAGES_AHEAD) * PAGE;
-        Some(Ahead::HugePages(from..self.prepared_to))
+        Some(Preparation::HugePages(from..self.prepared_to))
     }
 
     /// Returns true if an fsync of `range` is expected to be fast, with no concurrent appends.
-    pub(crate) fn is_lone(&self, range: &Range<u64>) -> bool {
-        self.lone_syncs >= LONE_SYNCS_MIN && self.is_one_short_append(range)
+    pub(crate) fn is_single_sender(&self, range: &Range<u64>) -> bool {
+        self.single_sender_syncs >= SINGLE_SENDER_SYNCS_MIN && self.is_one_short_append(range)
     }
 
     /// Records an fsync and its duration.
     pub(crate) fn synced(&mut self, range: &Range<u64>, took: Duration) {
         self.syncs = self.syncs.saturating_add(1);
-        let was_lone = self.is_one_short_append(range) && took <= LONE_SYNC_MAX;
-        self.lone_syncs = if was_lone { self.lone_syncs.saturating_add(1) } else { 0 };
+        let was_single_sender = self.is_one_short_append(range) && took <= SINGLE_SENDER_SYNC_MAX;
+        self.single_sender_syncs =
+            if was_single_sender { self.single_sender_syncs.saturating_add(1) } else { 0 };
     }
 
     fn is_one_short_append(&self, range: &Range<u64>) -> bool {
-        *range == self.last_append && range.end - range.start <= LONE_LEN_MAX
+        *range == self.last_append && range.end - range.start <= SINGLE_SENDER_LEN_MAX
     }
 }
 
@@ -94,42 +95,43 @@ mod tests {
 
     /// Returns the preparations requested while writing 7 MiB in appends of `len` bytes, one per
     /// `interval`, each followed by an fsync.
-    fn asked(len: u64, interval: Duration) -> Vec<Ahead> {
-        let (mut pace, mut now, mut asked) = (Pace::default(), Instant::now(), Vec::new());
+    fn asked(len: u64, interval: Duration) -> Vec<Preparation> {
+        let (mut pattern, mut now, mut asked) =
+            (WritePattern::default(), Instant::now(), Vec::new());
         for range in (0..7 * MIB / len).map(|number| number * len..(number + 1) * len) {
             now += interval;
-            asked.extend(pace.appended(range.clone(), || now));
-            pace.synced(&range, interval);
+            asked.extend(pattern.appended(range.clone(), || now));
+            pattern.synced(&range, interval);
         }
         asked
     }
 
     #[test]
     fn only_a_fast_log_with_long_syncs_gets_huge_pages() {
-        let pages = [6 * MIB..10 * MIB, 10 * MIB..12 * MIB].map(Ahead::HugePages);
+        let pages = [6 * MIB..10 * MIB, 10 * MIB..12 * MIB].map(Preparation::HugePages);
         assert_eq!(asked(500_000, Duration::from_millis(1)), pages);
         assert_eq!(asked(500_000, Duration::from_secs(1)), []);
-        assert_eq!(asked(1000, Duration::ZERO), [const { Ahead::WriteThrough }; 27]);
+        assert_eq!(asked(1000, Duration::ZERO), [const { Preparation::Prezero }; 27]);
     }
 
     #[test]
     fn a_second_sender_or_a_slow_fsync_ends_single_sender_mode() {
         let lone = || {
-            let mut pace = Pace::default();
+            let mut pattern = WritePattern::default();
             for at in 0..4 {
-                pace.appended(at..at + 1, Instant::now);
-                assert!(!pace.is_lone(&(at..at + 1)));
-                pace.synced(&(at..at + 1), Duration::ZERO);
+                pattern.appended(at..at + 1, Instant::now);
+                assert!(!pattern.is_single_sender(&(at..at + 1)));
+                pattern.synced(&(at..at + 1), Duration::ZERO);
             }
-            pace.appended(4..5, Instant::now);
-            assert!(pace.is_lone(&(4..5)));
-            pace
+            pattern.appended(4..5, Instant::now);
+            assert!(pattern.is_single_sender(&(4..5)));
+            pattern
         };
         let (mut joined, mut slow) = (lone(), lone());
         joined.appended(5..6, Instant::now);
-        assert!(!joined.is_lone(&(4..5)) && !joined.is_lone(&(4..6)));
-        slow.synced(&(4..5), 2 * LONE_SYNC_MAX);
+        assert!(!joined.is_single_sender(&(4..5)) && !joined.is_single_sender(&(4..6)));
+        slow.synced(&(4..5), 2 * SINGLE_SENDER_SYNC_MAX);
         slow.appended(5..6, Instant::now);
-        assert!(!slow.is_lone(&(5..6)));
+        assert!(!slow.is_single_sender(&(5..6)));
     }
 }

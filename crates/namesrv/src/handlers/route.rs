@@ -8,11 +8,11 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, ResponseCode};
 
-use crate::answer_config::order_message_enable;
-use crate::change::WritePermission;
+use crate::admin::WritePermission;
 use crate::config::ORDER_TOPIC_CONFIG;
+use crate::handlers::settings::order_message_enable;
 use crate::query::Units;
-use crate::refusal::Refusal;
+use crate::request_error::RequestError;
 use crate::state::State;
 
 fn success(request: &RemotingCommand) -> RemotingCommand {
@@ -21,7 +21,10 @@ fn success(request: &RemotingCommand) -> RemotingCommand {
 
 /// Handles GET_ROUTEINFO_BY_TOPIC (105). JSON map keys are always quoted, which every client
 /// accepts and clients from 4.9.4 onward require.
-pub(crate) fn route(state: &State, request: &RemotingCommand) -> Result<RemotingCommand, Refusal> {
+pub(crate) fn route(
+    state: &State,
+    request: &RemotingCommand,
+) -> Result<RemotingCommand, RequestError> {
     let header: GetRouteInfoRequestHeader = request.header()?;
     let topic = header.topic;
     let order_conf = order_message_enable(state).then(|| {
@@ -39,7 +42,7 @@ pub(crate) fn route(state: &State, request: &RemotingCommand) -> Result<Remoting
             "No topic route info in name server for the topic: {topic}\nNo live broker has \
              registered it here; create it, or wait up to 30 s for its broker to register"
         );
-        return Err(Refusal::new(ResponseCode::TOPIC_NOT_EXIST, remark));
+        return Err(RequestError::new(ResponseCode::TOPIC_NOT_EXIST, remark));
     };
     route.order_topic_conf = order_conf;
     Ok(success(request).with_body(route.encode()))
@@ -64,7 +67,7 @@ pub(crate) fn system_topics(state: &State, request: &RemotingCommand) -> Remotin
 pub(crate) fn topics_by_cluster(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let header: GetTopicsByClusterRequestHeader = request.header()?;
     Ok(listed(request, &state.table().topics_of_cluster(&header.cluster)))
 }
@@ -82,7 +85,7 @@ pub(crate) fn topics_of_units(
 pub(crate) fn wipe_write_permission(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let WipeWritePermRequestHeader { broker_name } = request.header()?;
     let wipe_topic_count =
         state.table().change_write_permission(&broker_name, WritePermission::Wipe);
@@ -93,7 +96,7 @@ pub(crate) fn wipe_write_permission(
 pub(crate) fn add_write_permission(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let WipeWritePermRequestHeader { broker_name } = request.header()?;
     let add_topic_count = state.table().change_write_permission(&broker_name, WritePermission::Add);
     Ok(success(request).with_header(&AddWritePermResponseHeader { add_topic_count }))
@@ -103,7 +106,7 @@ pub(crate) fn add_write_permission(
 pub(crate) fn delete_topic(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let header: DeleteTopicInNamesrvRequestHeader = request.header()?;
     let cluster = header.cluster_name.as_deref().filter(|name| !name.is_empty());
     state.table().delete_topic(&header.topic, cluster);

@@ -25,10 +25,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// How long a frame may take in total while other connections wait for budget.
 const FRAME_TIME_MAX: Duration = Duration::from_secs(60);
 /// The interval at which a waiting connection retries and checks for reservations to evict.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The budget shared by all connections of a server or client.
-pub(crate) struct FrameRoom {
+pub(crate) struct FrameBudget {
     bytes_max: usize,
     state: Mutex<State>,
 }
@@ -37,12 +37,12 @@ pub(crate) struct FrameRoom {
 struct State {
     bytes: usize,
     /// The reservations, by connection id.
-    begun: BTreeMap<u64, Begun>,
+    reservations: BTreeMap<u64, Reservation>,
     waiting: BTreeMap<u64, Waker>,
 }
 
 /// The reservation for one partial frame.
-struct Begun {
+struct Reservation {
     bytes: usize,
     since: Monotonic,
     shared: Arc<Shared>,
@@ -53,36 +53,38 @@ pub(crate) fn is_large(frame_bytes: usize) -> bool {
     frame_bytes > FREE_BYTES_MAX
 }
 
-impl FrameRoom {
+impl FrameBudget {
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self { bytes_max, state: Mutex::default() }
     }
 
     /// Reserves `bytes` for a frame. Returns false if the budget is exhausted; `waker` is then
     /// woken when budget is released.
-    pub(crate) fn enter(&self, shared: &Arc<Shared>, bytes: usize, waker: &Waker) -> bool {
+    pub(crate) fn reserve(&self, shared: &Arc<Shared>, bytes: usize, waker: &Waker) -> bool {
         let mut state = self.state();
         let now = shared.clock.monotonic();
         // A single frame is always admitted, even if it exceeds the budget.
         if state.bytes > 0 && state.bytes + bytes > self.bytes_max {
             runtime::sometimes!("remoting: a frame waited for room");
             state.waiting.insert(shared.id, waker.clone());
-            state.give_way(now);
+            state.evict_stalled(now);
             return false;
         }
         state.waiting.remove(&shared.id);
         state.bytes += bytes;
-        state.begun.insert(shared.id, Begun { bytes, since: now, shared: shared.clone() });
+        state
+            .reservations
+            .insert(shared.id, Reservation { bytes, since: now, shared: shared.clone() });
         true
     }
 
     /// Releases a connection's reservation after its frame is complete or the connection has
     /// closed.
-    pub(crate) fn leave(&self, connection: u64) {
+    pub(crate) fn release(&self, connection: u64) {
         let mut state = self.state();
         state.waiting.remove(&connection);
-        let Some(begun) = state.begun.remove(&connection) else { return };
-        state.bytes -= begun.bytes;
+        let Some(reservation) = state.reservations.remove(&connection) else { return };
+        state.bytes -= reservation.bytes;
         std::mem::take(&mut state.waiting).into_values().for_each(Waker::wake);
     }
 
@@ -93,18 +95,21 @@ impl FrameRoom {
 
 impl State {
     /// Closes the connections whose frames have taken too long.
-    fn give_way(&self, now: Monotonic) {
-        for begun in self.begun.values() {
-            let silent = now.since(begun.shared.read_at());
-            let took = now.since(begun.since);
-            if (silent >= SILENCE_MAX || took >= FRAME_TIME_MAX) && !begun.shared.is_closed() {
+    fn evict_stalled(&self, now: Monotonic) {
+        for reservation in self.reservations.values() {
+            let silent = now.since(reservation.shared.read_at());
+            let took = now.since(reservation.since);
+            if (silent >= SILENCE_MAX || took >= FRAME_TIME_MAX) && !reservation.shared.is_closed()
+            {
                 tracing::warn!(
-                    peer = %begun.shared.peer,
-                    frame_bytes = begun.bytes,
+                    peer = %reservation.shared.peer,
+                    frame_bytes = reservation.bytes,
                     ?took,
                     "connection closed: its frame is not whole, and others wait for the room"
                 );
-                begun.shared.close("its frame took too long while others waited for the room");
+                reservation
+                    .shared
+                    .close("its frame took too long while others waited for the room");
             }
         }
     }

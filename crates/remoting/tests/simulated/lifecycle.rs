@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::ground::{ADDRESS, ECHO, FOR_EVER, GATED, NEVER, ground, request};
+use crate::fixture::{ADDRESS, ECHO, FOREVER, GATED, NEVER, fixture, request};
 use remoting::{Handles, RemotingError, Server, ServerConfig};
 use runtime::{Boxed, Listener, ListenerBackend, Net, NetBackend, Stream};
 use sim::fault;
@@ -14,27 +14,27 @@ use sim::fault;
 #[test]
 fn shutdown_completes_in_flight_requests_and_refuses_new_connections() {
     for seed in 0..10 {
-        let ground = ground(seed);
-        ground.world.block_on(async {
-            let server = Arc::new(ground.server(ServerConfig::default()).await);
-            let client = ground.client();
+        let fixture = fixture(seed);
+        fixture.world.block_on(async {
+            let server = Arc::new(fixture.server(ServerConfig::default()).await);
+            let client = fixture.client();
             let connection = client.connection(ADDRESS).await.unwrap();
             let (sender, answered) = tokio::sync::oneshot::channel();
-            ground.client_runtime().tasks.detach("ask", async move {
-                let _ = sender.send(connection.request(request(GATED, "x"), FOR_EVER).await);
+            fixture.client_runtime().tasks.detach("ask", async move {
+                let _ = sender.send(connection.request(request(GATED, "x"), FOREVER).await);
             });
-            ground.world.sleep(Duration::from_secs(2)).await;
+            fixture.world.sleep(Duration::from_secs(2)).await;
             let stopping = server.clone();
-            let tasks = ground.server_runtime().tasks;
+            let tasks = fixture.server_runtime().tasks;
             let stopped = tasks.spawn("stop", async move { stopping.shutdown().await });
-            ground.world.sleep(Duration::from_secs(1)).await;
+            fixture.world.sleep(Duration::from_secs(1)).await;
             assert!(!stopped.is_done());
-            ground.service.gate.stop();
+            fixture.service.gate.stop();
             stopped.join().await;
             assert_eq!(server.connections(), 0);
             assert_eq!(answered.await.unwrap().unwrap().body, "x", "seed {seed}");
-            let late = ground.client();
-            let error = late.request(ADDRESS, request(ECHO, "x"), FOR_EVER).await.unwrap_err();
+            let late = fixture.client();
+            let error = late.request(ADDRESS, request(ECHO, "x"), FOREVER).await.unwrap_err();
             assert!(matches!(error, RemotingError::Connect { .. }), "{error}");
         });
     }
@@ -42,59 +42,59 @@ fn shutdown_completes_in_flight_requests_and_refuses_new_connections() {
 
 #[test]
 fn shutdown_times_out_on_a_request_that_hangs() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let server = ground.server(ServerConfig::default()).await;
-        let client = ground.client();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let server = fixture.server(ServerConfig::default()).await;
+        let client = fixture.client();
         client.oneway(ADDRESS, request(NEVER, "")).await.unwrap();
-        ground.world.sleep(Duration::from_secs(1)).await;
-        let begun = ground.world.elapsed();
+        fixture.world.sleep(Duration::from_secs(1)).await;
+        let begun = fixture.world.elapsed();
         server.shutdown().await;
-        let took = ground.world.elapsed() - begun;
+        let took = fixture.world.elapsed() - begun;
         assert!(took >= Duration::from_secs(3) && took < Duration::from_secs(4), "{took:?}");
-        assert_eq!(ground.service.closed.load(Ordering::Relaxed), 1);
+        assert_eq!(fixture.service.closed.load(Ordering::Relaxed), 1);
     });
 }
 
 #[test]
 fn shutdown_continues_as_soon_as_the_last_oneway_request_ends() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let server = Arc::new(ground.server(ServerConfig::default()).await);
-        let client = ground.client();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let server = Arc::new(fixture.server(ServerConfig::default()).await);
+        let client = fixture.client();
         client.oneway(ADDRESS, request(GATED, "")).await.unwrap();
-        ground.world.sleep(Duration::from_secs(1)).await;
+        fixture.world.sleep(Duration::from_secs(1)).await;
         let stopping = server.clone();
-        let tasks = ground.server_runtime().tasks;
+        let tasks = fixture.server_runtime().tasks;
         let stopped = tasks.spawn("stop", async move { stopping.shutdown().await });
-        ground.world.sleep(Duration::from_secs(1)).await;
-        let begun = ground.world.elapsed();
-        ground.service.gate.stop();
+        fixture.world.sleep(Duration::from_secs(1)).await;
+        let begun = fixture.world.elapsed();
+        fixture.service.gate.stop();
         stopped.join().await;
-        let took = ground.world.elapsed() - begun;
+        let took = fixture.world.elapsed() - begun;
         assert!(took < Duration::from_secs(1), "{took:?} after the request had ended");
     });
 }
 
 #[test]
 fn concurrent_callers_share_one_connection_attempt() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let client = ground.client();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let client = fixture.client();
         let requests = |count: usize| (0..count).map(|_| request(ECHO, "x")).collect();
-        fault::partition::both_ways(&ground.world, &ground.client_node, &ground.server_node);
-        let begun = ground.world.elapsed();
-        let outcomes = ground.all_at_once(&client, requests(20)).await;
+        fault::partition::both_ways(&fixture.world, &fixture.client_node, &fixture.server_node);
+        let begun = fixture.world.elapsed();
+        let outcomes = fixture.all_at_once(&client, requests(20)).await;
         assert!(
             outcomes
                 .iter()
                 .all(|outcome| { matches!(outcome, Err(RemotingError::Connect { .. })) })
         );
-        let took = ground.world.elapsed() - begun;
+        let took = fixture.world.elapsed() - begun;
         assert!(took < Duration::from_secs(4), "twenty attempts, one after the other? {took:?}");
-        fault::partition::heal_all(&ground.world);
-        let server = ground.server(ServerConfig::default()).await;
-        let outcomes = ground.all_at_once(&client, requests(20)).await;
+        fault::partition::heal_all(&fixture.world);
+        let server = fixture.server(ServerConfig::default()).await;
+        let outcomes = fixture.all_at_once(&client, requests(20)).await;
         assert!(outcomes.iter().all(Result::is_ok));
         assert_eq!(server.connections(), 1);
     });
@@ -102,49 +102,49 @@ fn concurrent_callers_share_one_connection_attempt() {
 
 #[test]
 fn a_cancelled_caller_does_not_abort_the_connection_attempt() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
         let slow = Duration::from_millis(500);
-        fault::clog::both_ways(&ground.world, &ground.client_node, &ground.server_node, slow);
-        let client = ground.client();
-        let clock = ground.client_runtime().clock;
+        fault::clog::both_ways(&fixture.world, &fixture.client_node, &fixture.server_node, slow);
+        let client = fixture.client();
+        let clock = fixture.client_runtime().clock;
         let impatient = clock.timeout(Duration::from_millis(1), client.connection(ADDRESS));
         assert!(impatient.await.is_err());
         client.connection(ADDRESS).await.unwrap();
-        ground.world.sleep(Duration::from_secs(2)).await;
-        assert_eq!(ground.service.connections.lock().unwrap().len(), 1);
+        fixture.world.sleep(Duration::from_secs(2)).await;
+        assert_eq!(fixture.service.connections.lock().unwrap().len(), 1);
     });
 }
 
 #[test]
 fn a_restarted_server_is_reached_by_a_new_connection() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let client = ground.client();
-        client.request(ADDRESS, request(ECHO, "x"), FOR_EVER).await.unwrap();
-        ground.world.restart(&ground.server_node);
-        let _server = ground.server(ServerConfig::default()).await;
-        ground.world.sleep(Duration::from_secs(1)).await;
-        client.request(ADDRESS, request(ECHO, "x"), FOR_EVER).await.unwrap();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let client = fixture.client();
+        client.request(ADDRESS, request(ECHO, "x"), FOREVER).await.unwrap();
+        fixture.world.restart(&fixture.server_node);
+        let _server = fixture.server(ServerConfig::default()).await;
+        fixture.world.sleep(Duration::from_secs(1)).await;
+        client.request(ADDRESS, request(ECHO, "x"), FOREVER).await.unwrap();
         assert_eq!(client.connections().len(), 1);
     });
 }
 
 #[test]
 fn a_client_that_is_dropped_or_shut_down_leaves_no_connection() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let server = ground.server(ServerConfig::default()).await;
-        let (dropped, shut) = (ground.client(), ground.client());
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let server = fixture.server(ServerConfig::default()).await;
+        let (dropped, shut) = (fixture.client(), fixture.client());
         for client in [&dropped, &shut] {
-            client.request(ADDRESS, request(ECHO, "x"), FOR_EVER).await.unwrap();
+            client.request(ADDRESS, request(ECHO, "x"), FOREVER).await.unwrap();
         }
         assert_eq!(server.connections(), 2);
         drop(dropped);
         shut.shutdown().await;
-        ground.world.sleep(Duration::from_secs(1)).await;
+        fixture.world.sleep(Duration::from_secs(1)).await;
         assert_eq!(server.connections(), 0);
         let error = shut.connection(ADDRESS).await.unwrap_err();
         assert!(error.to_string().contains("shut down"), "{error}");
@@ -185,17 +185,17 @@ impl ListenerBackend for ExhaustedListener {
 
 #[test]
 fn the_accept_loop_survives_errors() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let runtime = ground.server_runtime();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let runtime = fixture.server_runtime();
         let handles =
             Handles { net: Net::new(Exhausted(runtime.net.clone())), ..(&runtime).into() };
-        let service = ground.service.clone();
+        let service = fixture.service.clone();
         let config = ServerConfig::default();
         let server = Server::start(handles, "0.0.0.0:10911", service, config).await.unwrap();
         for _ in 0..5 {
-            let client = ground.client();
-            client.request(ADDRESS, request(ECHO, "x"), FOR_EVER).await.unwrap();
+            let client = fixture.client();
+            client.request(ADDRESS, request(ECHO, "x"), FOREVER).await.unwrap();
         }
         server.shutdown().await;
     });

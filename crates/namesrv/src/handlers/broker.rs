@@ -9,8 +9,8 @@ use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
 
 use crate::config::ORDER_TOPIC_CONFIG;
-use crate::refusal::Refusal;
 use crate::register::Registration;
+use crate::request_error::RequestError;
 use crate::state::State;
 use crate::table::MASTER_ID;
 
@@ -26,7 +26,7 @@ pub(crate) fn register(
     state: &State,
     connection: &Connection,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let header: RegisterBrokerRequestHeader = request.header()?;
     let topics = topics_of(&header, request)?;
     let claimed = format!("{} (brokerId {})", header.broker_name, header.broker_id);
@@ -49,7 +49,7 @@ pub(crate) fn register(
     let registered = state.table().register(registration, state.clock.monotonic());
     if let Some(leader) = registered.led_by {
         let remark = format!("{leader} leads {claimed} by now, in a later epoch");
-        return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
+        return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     if header.broker_id == MASTER_ID {
         let silent = request.ext_fields.get("silentIds").unwrap_or_default().split(',');
@@ -85,12 +85,12 @@ pub(crate) fn register(
 fn topics_of(
     header: &RegisterBrokerRequestHeader,
     request: &RemotingCommand,
-) -> Result<TopicConfigSerializeWrapper, Refusal> {
+) -> Result<TopicConfigSerializeWrapper, RequestError> {
     let crc32 = RegisterBrokerBody::crc32(&request.body);
     if header.body_crc32 != 0 && header.body_crc32 != crc32 {
         let remark =
             format!("crc32 not match: the header says {}, the body {crc32}", header.body_crc32);
-        return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
+        return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     if request.body.is_empty() {
         return Ok(TopicConfigSerializeWrapper::default());
@@ -109,7 +109,7 @@ fn topics_of(
 pub(crate) fn unregister(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let header: UnregisterBrokerRequestHeader = request.header()?;
     state.table().unregister(&header.broker_name, header.broker_id, &header.broker_addr);
     Ok(RemotingCommand::response_to(request, ResponseCode::SUCCESS))
@@ -119,7 +119,7 @@ pub(crate) fn unregister(
 pub(crate) fn query_data_version(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let header: QueryDataVersionRequestHeader = request.header()?;
     let version = DataVersion::decode(&request.body)?;
     let now = state.clock.monotonic();

@@ -9,35 +9,35 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use runtime::Monotonic;
-use runtime::sync::{Either, give_way, race};
+use runtime::sync::{Either, race, yield_now};
 use store::{AppendError, CopyError, Part};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, split};
 
 use crate::epochs::Epochs;
 use crate::frame::{self, Frame, Hello, Refused, Welcome};
-use crate::node::{ANSWER_WAIT_MAX, Foreign, Ha, Table};
+use crate::node::{Foreign, HANDSHAKE_TIMEOUT, Ha, Table};
 
 /// The backoff before a slave looks for its master again.
-const PAUSE: Duration = Duration::from_millis(500);
+const BACKOFF: Duration = Duration::from_millis(500);
 /// The backoff before a follower reconnects. It is short because a newly elected leader is about to
 /// start.
-const PAUSE_FOR_LEADER: Duration = Duration::from_millis(10);
+const BACKOFF_FOR_LEADER: Duration = Duration::from_millis(10);
 /// The backoff before an append is retried on a full or overloaded disk.
-const PAUSE_WHILE_BUSY: Duration = Duration::from_millis(100);
+const BACKOFF_WHILE_BUSY: Duration = Duration::from_millis(100);
 /// How long a starting master waits for its slaves without receiving any missing log data.
-const TAKE_BACK_MAX: Duration = Duration::from_secs(5);
+const TAIL_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The term in which a follower replicates, and its catch-up target.
 #[derive(Clone, Copy)]
 struct Following {
-    round: u64,
+    term: u64,
     /// The follower has caught up once the leader's commit point and its own log reach this offset.
     target: u64,
 }
 
 /// The reason why replication from a master stopped or could not start.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Trouble {
+pub(crate) enum FollowError {
     #[error("the connection to the master ended: {0}")]
     Broken(#[from] io::Error),
     #[error("the master refuses this slave: {0}")]
@@ -56,11 +56,11 @@ pub(crate) enum Trouble {
 impl Ha {
     /// Replicates from the current master or leader, reconnecting as needed, until shutdown or a
     /// role change.
-    pub(crate) async fn keep_following(self) {
+    pub(crate) async fn run_follower(self) {
         let Self(shared) = &self;
         loop {
             let following = async {
-                let round = shared.election.as_ref().map_or(0, |election| election.leader().0);
+                let term = shared.election.as_ref().map_or(0, |election| election.leader().0);
                 let foreign = match shared.election {
                     None => shared.tables.foreign_master().await,
                     Some(_) => Foreign::No,
@@ -68,17 +68,17 @@ impl Ha {
                 let known = self.master().address.clone();
                 let (master, ended) = if let (Foreign::Yes(range), Some(master)) = (&foreign, known)
                 {
-                    let ended = self.follow_foreign(&master, range.clone()).await;
-                    (master, ended.map_err(Trouble::Foreign))
+                    let ended = self.follow_rocketmq(&master, range.clone()).await;
+                    (master, ended.map_err(FollowError::Foreign))
                 } else {
                     let Some(master) = self.find_master(foreign == Foreign::No).await else {
                         return;
                     };
-                    let ended = self.follow_in(round, &master).await;
+                    let ended = self.follow_in_term(term, &master).await;
                     (master, ended)
                 };
                 self.master().is_connected = false;
-                if let Err(Trouble::Changed) = ended {
+                if let Err(FollowError::Changed) = ended {
                     shared.changed.stop();
                     return;
                 }
@@ -95,15 +95,15 @@ impl Ha {
             if shared.ended.is_stopped() || shared.changed.is_stopped() {
                 return;
             }
-            let pause = if shared.election.is_some() { PAUSE_FOR_LEADER } else { PAUSE };
+            let pause = if shared.election.is_some() { BACKOFF_FOR_LEADER } else { BACKOFF };
             race(shared.ended.stopped(), shared.handles.clock.sleep(pause)).await;
         }
     }
 
     /// Replicates from `master`. In a replica group, returns when `term` ends.
-    async fn follow_in(&self, round: u64, master: &str) -> Result<(), Trouble> {
+    async fn follow_in_term(&self, term: u64, master: &str) -> Result<(), FollowError> {
         let Some(election) = &self.0.election else { return self.follow(master, None).await };
-        match race(election.is_over(round), self.follow(master, Some(round))).await {
+        match race(election.wait_for_term_end(term), self.follow(master, Some(term))).await {
             Either::Left(()) => Ok(()),
             Either::Right(ended) => ended,
         }
@@ -126,13 +126,13 @@ impl Ha {
         }
         let known = self.master().address.clone().filter(|_| is_ours);
         let mut candidates: Vec<String> = known.into_iter().collect();
-        candidates.extend(self.memory().peers.iter().cloned());
+        candidates.extend(self.state().peers.iter().cloned());
         candidates.dedup();
         let (mut found, mut trouble) = (None, "no master is known; set haMasterAddress".to_owned());
         for candidate in candidates.iter().filter(|it| **it != self.0.config.ha_address) {
-            match self.ask(candidate).await {
-                Ok(who) if who.leads => {
-                    let rank = who.epoch.map(|epoch| epoch.rank());
+            match self.probe(candidate).await {
+                Ok(info) if info.leads => {
+                    let rank = info.epoch.map(|epoch| epoch.rank());
                     if found.as_ref().is_none_or(|(best, _)| rank > *best) {
                         found = Some((rank, candidate.clone()));
                     }
@@ -151,54 +151,54 @@ impl Ha {
     }
 
     /// Connects to `address` and performs the replication handshake.
-    async fn greet_master(
+    async fn handshake(
         &self,
         address: &str,
         hello: Hello,
-    ) -> Result<(runtime::Stream, Result<Welcome, Refused>), Trouble> {
-        let mut stream = self.0.handles.net.connect(address, ANSWER_WAIT_MAX).await?;
-        let greeting = async {
+    ) -> Result<(runtime::Stream, Result<Welcome, Refused>), FollowError> {
+        let mut stream = self.0.handles.net.connect(address, HANDSHAKE_TIMEOUT).await?;
+        let exchange = async {
             frame::write(&mut stream, &Frame::Hello(hello)).await?;
             frame::read(&mut stream).await
         };
-        let answer = self.0.handles.clock.timeout(self.0.config.silence_max, greeting).await;
-        match answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
+        let response = self.0.handles.clock.timeout(self.0.config.silence_max, exchange).await;
+        match response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
             Frame::Welcome(welcome) => Ok((stream, Ok(welcome))),
             Frame::Refused(refused) => Ok((stream, Err(refused))),
-            _ => Err(Trouble::Broken(io::ErrorKind::InvalidData.into())),
+            _ => Err(FollowError::Broken(io::ErrorKind::InvalidData.into())),
         }
     }
 
     /// Replicates from `master` over one connection. In a replica group, `term` is the term in
     /// which the master was elected.
-    async fn follow(&self, master: &str, round: Option<u64>) -> Result<(), Trouble> {
+    async fn follow(&self, master: &str, term: Option<u64>) -> Result<(), FollowError> {
         let Self(shared) = self;
         let hello = self.hello(false);
-        let (stream, answer) = self.greet_master(master, hello.clone()).await?;
-        let welcome = match answer {
+        let (stream, response) = self.handshake(master, hello.clone()).await?;
+        let welcome = match response {
             Ok(welcome) => welcome,
-            Err(refused) => return self.begin_anew(&hello, refused).await,
+            Err(refused) => return self.handle_refusal(&hello, refused).await,
         };
         let is_older =
             welcome.epochs.last().map(|it| it.rank()) < hello.epochs.last().map(|it| it.rank());
         if is_older {
             let cause = "its log is older than this one; promote a slave, or start the last master";
-            return Err(Trouble::Refused(cause.into()));
+            return Err(FollowError::Refused(cause.into()));
         }
         let number = welcome.epochs.last().map_or(0, |epoch| epoch.number);
-        if round.is_some_and(|round| number != Epochs::of_round(round)) {
-            return Err(Trouble::Refused("it has not begun to lead".into()));
+        if term.is_some_and(|term| number != Epochs::of_term(term)) {
+            return Err(FollowError::Refused("it has not begun to lead".into()));
         }
         self.check_writer(&hello, &welcome.epochs)?;
-        let noted = self.change(|memory| {
-            (memory.epochs, memory.sync) = (welcome.epochs.clone(), welcome.sync);
+        let saved = self.update_state(|state| {
+            (state.epochs, state.sync) = (welcome.epochs.clone(), welcome.sync);
             for peer in welcome.peers.iter().filter(|peer| **peer != shared.config.ha_address) {
-                memory.meet(peer);
+                state.add_peer(peer);
             }
         });
         // Persist the epochs before appending any data, because a log without its epochs has an
         // unknown history.
-        noted.await.map_err(|error| Trouble::Broken(io::Error::other(error)))?;
+        saved.await.map_err(|error| FollowError::Broken(io::Error::other(error)))?;
         {
             let mut known = self.master();
             (known.address, known.is_connected, known.trouble) = (Some(master.into()), true, None);
@@ -207,42 +207,44 @@ impl Ha {
         runtime::sometimes!("ha: a follower saved its leader's epochs");
         tracing::info!(master, from = hello.end, "following the master");
         let (mut from, mut to) = split(stream);
-        let agreed = AtomicU64::new(0);
-        let following = round.map(|round| Following { round, target: catch_up_target(&welcome) });
-        let report = self.report(&mut to, &agreed, following);
-        match race(self.take(&mut from, &agreed, None), report).await {
+        let commit_point = AtomicU64::new(0);
+        let following = term.map(|term| Following { term, target: catch_up_target(&welcome) });
+        let acks = self.send_acks(&mut to, &commit_point, following);
+        match race(self.receive(&mut from, &commit_point, None), acks).await {
             Either::Left(ended) => ended,
             Either::Right(ended) => Ok(ended?),
         }
     }
 
     /// Rejects an elected leader that reuses the number of an epoch that another process wrote.
-    fn check_writer(&self, own: &Hello, leader: &Epochs) -> Result<(), Trouble> {
+    fn check_writer(&self, own: &Hello, leader: &Epochs) -> Result<(), FollowError> {
         if self.0.election.is_some() && own.epochs.conflicts_with(leader) {
             let cause = "its epoch already has another writer; its store may be an old backup";
-            return Err(Trouble::Refused(cause.into()));
+            return Err(FollowError::Refused(cause.into()));
         }
         Ok(())
     }
 
     /// Handles a rejected handshake. If the logs are incompatible, schedules a truncation or a new
     /// start offset for the next time the store opens.
-    async fn begin_anew(&self, hello: &Hello, refused: Refused) -> Result<(), Trouble> {
+    async fn handle_refusal(&self, hello: &Hello, refused: Refused) -> Result<(), FollowError> {
         let store = &self.0.store;
         if let Some(at) = refused.begin_at {
             store.begin_at_next_open(at).await?;
-            return Err(Trouble::Changed);
+            return Err(FollowError::Changed);
         }
-        let Some((epochs, end)) = refused.cut else { return Err(Trouble::Refused(refused.cause)) };
+        let Some((epochs, end)) = refused.cut else {
+            return Err(FollowError::Refused(refused.cause));
+        };
         if epochs.last().map(|it| it.rank()) < hello.epochs.last().map(|it| it.rank()) {
             let cause = "its log is older than this one; promote a slave, or start the last master";
-            return Err(Trouble::Refused(cause.into()));
+            return Err(FollowError::Refused(cause.into()));
         }
         self.check_writer(hello, &epochs)?;
         // Compute the truncation point locally instead of trusting the master.
         let common =
             hello.epochs.common(hello.end, &epochs, end).filter(|common| *common < hello.end);
-        let Some(common) = common else { return Err(Trouble::Refused(refused.cause)) };
+        let Some(common) = common else { return Err(FollowError::Refused(refused.cause)) };
         tracing::warn!(
             from = common,
             to = hello.end,
@@ -251,61 +253,62 @@ impl Ha {
         );
         runtime::sometimes!("ha: a slave's log was cut");
         store.cut_at_next_open(common).await?;
-        Err(Trouble::Changed)
+        Err(FollowError::Changed)
     }
 
     /// Applies incoming frames until the connection ends. If `to` is set, also returns once the log
     /// reaches `to` or the sender's log end.
-    async fn take(
+    async fn receive(
         &self,
         from: &mut (impl AsyncRead + Unpin),
-        agreed: &AtomicU64,
+        commit_point: &AtomicU64,
         to: Option<u64>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), FollowError> {
         let Self(shared) = self;
         let (store, clock) = (&shared.store, &shared.handles.clock);
         let from = &mut BufReader::new(from);
         while to.is_none_or(|to| store.copied_to() < to) {
-            let heard = clock.timeout(shared.config.silence_max, frame::read(from)).await;
-            let now_agreed = match heard.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
-                Frame::Data { from, next, agreed, bytes } => {
-                    self.append(Part::Records { from, bytes, next }).await?;
-                    agreed
-                }
-                Frame::Damaged { from, to } => {
-                    self.append(Part::Damaged { from, to }).await?;
-                    continue;
-                }
-                Frame::Beat { agreed, end } => {
-                    if to.is_some() && store.copied_to() >= end {
-                        return Ok(());
+            let received = clock.timeout(shared.config.silence_max, frame::read(from)).await;
+            let latest_commit_point =
+                match received.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
+                    Frame::Data { from, next, commit_point, bytes } => {
+                        self.append(Part::Records { from, bytes, next }).await?;
+                        commit_point
                     }
-                    agreed
-                }
-                Frame::Table { table, text } if to.is_none() => {
-                    self.take_table(table, text).await?;
-                    runtime::sometimes!("ha: a slave saved a table");
-                    continue;
-                }
-                Frame::Table { .. } => continue,
-                _ => return Err(Trouble::Broken(io::ErrorKind::InvalidData.into())),
-            };
-            agreed.fetch_max(now_agreed, Ordering::AcqRel);
-            store.agree(now_agreed);
+                    Frame::Damaged { from, to } => {
+                        self.append(Part::Damaged { from, to }).await?;
+                        continue;
+                    }
+                    Frame::Heartbeat { commit_point, end } => {
+                        if to.is_some() && store.copied_to() >= end {
+                            return Ok(());
+                        }
+                        commit_point
+                    }
+                    Frame::Table { table, text } if to.is_none() => {
+                        self.apply_table(table, text).await?;
+                        runtime::sometimes!("ha: a slave saved a table");
+                        continue;
+                    }
+                    Frame::Table { .. } => continue,
+                    _ => return Err(FollowError::Broken(io::ErrorKind::InvalidData.into())),
+                };
+            commit_point.fetch_max(latest_commit_point, Ordering::AcqRel);
+            store.agree(latest_commit_point);
             // This task also sends the acknowledgements, so yield even while more data is
             // available.
-            give_way().await;
+            yield_now().await;
         }
         Ok(())
     }
 
-    pub(crate) async fn append(&self, mut part: Part) -> Result<(), Trouble> {
+    pub(crate) async fn append(&self, mut part: Part) -> Result<(), FollowError> {
         let store = &self.0.store;
         loop {
             match store.append_copied(&part).await {
                 Err(CopyError::Append(AppendError::Busy { why, .. })) => {
                     tracing::warn!(why, "the copy waits");
-                    self.0.handles.clock.sleep(PAUSE_WHILE_BUSY).await;
+                    self.0.handles.clock.sleep(BACKOFF_WHILE_BUSY).await;
                     part = part.behind(store.copied_to());
                 }
                 done => return Ok(done?),
@@ -313,19 +316,19 @@ impl Ha {
         }
     }
 
-    async fn take_table(&self, table: u8, text: Bytes) -> Result<(), Trouble> {
+    async fn apply_table(&self, table: u8, text: Bytes) -> Result<(), FollowError> {
         let Some(table) = Table::ALL.into_iter().find(|it| *it as u8 == table) else {
             return Ok(());
         };
-        self.0.tables.take(table, text).await.map_err(Trouble::Table)
+        self.0.tables.take(table, text).await.map_err(FollowError::Table)
     }
 
     /// Sends an acknowledgement whenever the log advances, and at least once per heartbeat
     /// interval.
-    async fn report(
+    async fn send_acks(
         &self,
         to: &mut (impl AsyncWrite + Unpin),
-        agreed: &AtomicU64,
+        commit_point: &AtomicU64,
         following: Option<Following>,
     ) -> io::Result<()> {
         let Self(shared) = self;
@@ -337,20 +340,20 @@ impl Ha {
             let held = store.held().reached();
             // Read `appended` after `held`, so that `held <= appended`.
             let appended = store.appended().reached();
-            let agreed = agreed.load(Ordering::Acquire);
-            store.agree(agreed);
-            if let (Some(election), Some(Following { round, target })) =
+            let commit_point = commit_point.load(Ordering::Acquire);
+            store.agree(commit_point);
+            if let (Some(election), Some(Following { term, target })) =
                 (&shared.election, following)
             {
                 // Check the term after reading the offsets. Everything acknowledged here is then
                 // included in the position that this member reports for the next term.
-                if election.leader().0 != round {
+                if election.leader().0 != term {
                     return Ok(());
                 }
-                if !is_complete && agreed >= target && held >= agreed {
+                if !is_complete && commit_point >= target && held >= commit_point {
                     is_complete = true;
                     runtime::sometimes!("ha: a follower caught up");
-                    election.is_complete();
+                    election.mark_complete();
                 }
             }
             runtime::always!(held <= appended, "a slave confirms {held} but appended {appended}");
@@ -370,20 +373,20 @@ impl Ha {
 
     /// Fetches from the slaves any data beyond the end of this master's log, because it may have
     /// been acknowledged before a power loss. The caller must prevent appends until this returns.
-    pub(crate) async fn take_back(&self) {
+    pub(crate) async fn recover_tail(&self) {
         let Self(shared) = self;
-        let peers = self.memory().peers.clone();
+        let peers = self.state().peers.clone();
         let clock = &shared.handles.clock;
-        let mut end = clock.monotonic() + TAKE_BACK_MAX;
+        let mut end = clock.monotonic() + TAIL_RECOVERY_TIMEOUT;
         // An asynchronous master does not wait for unreachable slaves. Neither does a promoted slave,
         // which was chosen because its log is the longest.
-        let waits = shared.config.copies.is_some() && !self.memory().promoting;
+        let waits = shared.config.copies.is_some() && !self.state().promoting;
         let mut left = peers;
         while !left.is_empty() && clock.monotonic() < end && !shared.changed.is_stopped() {
-            let mut silent = Vec::new();
+            let mut unreachable = Vec::new();
             for peer in left {
                 let before = shared.store.copied_to();
-                match race(self.take_back_from(&peer), self.stalled(&mut end)).await {
+                match race(self.recover_tail_from(&peer), self.wait_for_stall(&mut end)).await {
                     Either::Left(Ok(())) => {
                         let after = shared.store.copied_to();
                         runtime::sometimes!(
@@ -399,7 +402,7 @@ impl Ha {
                             );
                         }
                     }
-                    Either::Left(Err(Trouble::Broken(_))) => silent.push(peer),
+                    Either::Left(Err(FollowError::Broken(_))) => unreachable.push(peer),
                     Either::Left(Err(trouble)) => {
                         tracing::info!(peer, %trouble, "no log tail to recover")
                     }
@@ -409,42 +412,42 @@ impl Ha {
                     ),
                 }
             }
-            left = silent;
+            left = unreachable;
             if !waits || left.is_empty() {
                 break;
             }
-            clock.sleep(PAUSE).await;
+            clock.sleep(BACKOFF).await;
         }
     }
 
     /// Returns at `deadline`, which is extended for as long as the log grows.
-    async fn stalled(&self, deadline: &mut Monotonic) {
+    async fn wait_for_stall(&self, deadline: &mut Monotonic) {
         let (store, clock) = (&self.0.store, &self.0.handles.clock);
         loop {
             let more = store.appended().wait(store.appended().reached() + 1);
             let Ok(Ok(())) = clock.timeout_at(*deadline, more).await else { return };
-            *deadline = clock.monotonic() + TAKE_BACK_MAX;
+            *deadline = clock.monotonic() + TAIL_RECOVERY_TIMEOUT;
         }
     }
 
-    async fn take_back_from(&self, peer: &str) -> Result<(), Trouble> {
-        let who = self.ask(peer).await?;
-        if who.leads {
-            self.judge(&who).await;
+    async fn recover_tail_from(&self, peer: &str) -> Result<(), FollowError> {
+        let info = self.probe(peer).await?;
+        if info.leads {
+            self.step_down_if_replaced(&info).await;
             return match self.0.changed.is_stopped() {
-                true => Err(Trouble::Changed),
-                false => Err(Trouble::Refused("it leads, too, and is older".into())),
+                true => Err(FollowError::Changed),
+                false => Err(FollowError::Refused("it leads, too, and is older".into())),
             };
         }
-        let (stream, answer) = self.greet_master(peer, self.hello(true)).await?;
-        let welcome = answer.map_err(|refused| Trouble::Refused(refused.cause))?;
-        let noted = self.change(|memory| memory.epochs.adopt(&welcome.epochs));
-        noted.await.map_err(io::Error::other)?;
+        let (stream, response) = self.handshake(peer, self.hello(true)).await?;
+        let welcome = response.map_err(|refused| FollowError::Refused(refused.cause))?;
+        let saved = self.update_state(|state| state.epochs.adopt(&welcome.epochs));
+        saved.await.map_err(io::Error::other)?;
         let (mut from, mut to) = split(stream);
-        let agreed = AtomicU64::new(0);
+        let commit_point = AtomicU64::new(0);
         match race(
-            self.take(&mut from, &agreed, Some(u64::MAX)),
-            self.report(&mut to, &agreed, None),
+            self.receive(&mut from, &commit_point, Some(u64::MAX)),
+            self.send_acks(&mut to, &commit_point, None),
         )
         .await
         {

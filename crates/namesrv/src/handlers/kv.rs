@@ -8,25 +8,25 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, ResponseCode};
 
-use crate::refusal::Refusal;
+use crate::request_error::RequestError;
 use crate::state::State;
 
 fn success(request: &RemotingCommand) -> RemotingCommand {
     RemotingCommand::response_to(request, ResponseCode::SUCCESS)
 }
 
-fn disk_refusal(error: io::Error) -> Refusal {
+fn disk_error(error: io::Error) -> RequestError {
     let remark = format!("the key could not be made durable: {error}; repair the disk and retry");
-    Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
+    RequestError::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 
 /// Handles PUT_KV_CONFIG (100).
 pub(crate) async fn put(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let PutKvConfigRequestHeader { namespace, key, value } = request.header()?;
-    state.kv.change(|kv| kv.put(namespace, key, value)).await.map_err(disk_refusal)?;
+    state.kv.change(|kv| kv.put(namespace, key, value)).await.map_err(disk_error)?;
     Ok(success(request))
 }
 
@@ -34,31 +34,37 @@ pub(crate) async fn put(
 pub(crate) async fn delete(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let DeleteKvConfigRequestHeader { namespace, key } = request.header()?;
     if state.kv.current().get(&namespace, &key).is_some() {
-        state.kv.change(|kv| kv.delete(&namespace, &key)).await.map_err(disk_refusal)?;
+        state.kv.change(|kv| kv.delete(&namespace, &key)).await.map_err(disk_error)?;
     }
     Ok(success(request))
 }
 
 /// Handles GET_KV_CONFIG (101).
-pub(crate) fn get(state: &State, request: &RemotingCommand) -> Result<RemotingCommand, Refusal> {
+pub(crate) fn get(
+    state: &State,
+    request: &RemotingCommand,
+) -> Result<RemotingCommand, RequestError> {
     let GetKvConfigRequestHeader { namespace, key } = request.header()?;
     let kv = state.kv.current();
     let Some(value) = kv.get(&namespace, &key) else {
         let remark = format!("No config item, Namespace: {namespace} Key: {key}");
-        return Err(Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark));
+        return Err(RequestError::new(ResponseCode::QUERY_NOT_FOUND, remark));
     };
     Ok(success(request).with_header(&GetKvConfigResponseHeader { value: Some(value.to_owned()) }))
 }
 
 /// Handles GET_KVLIST_BY_NAMESPACE (219).
-pub(crate) fn list(state: &State, request: &RemotingCommand) -> Result<RemotingCommand, Refusal> {
+pub(crate) fn list(
+    state: &State,
+    request: &RemotingCommand,
+) -> Result<RemotingCommand, RequestError> {
     let GetKvListByNamespaceRequestHeader { namespace } = request.header()?;
     let Some(table) = state.kv.current().namespace(&namespace) else {
         let remark = format!("No config item, Namespace: {namespace}");
-        return Err(Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark));
+        return Err(RequestError::new(ResponseCode::QUERY_NOT_FOUND, remark));
     };
     Ok(success(request).with_body(table.encode()))
 }

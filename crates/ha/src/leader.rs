@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use runtime::sync::{Either, Watermark, give_way, race};
+use runtime::sync::{Either, Watermark, race, yield_now};
 use runtime::{Listener, Stream};
 use store::Part;
 use tokio::io::{AsyncWrite, BufReader, split};
@@ -14,7 +14,7 @@ use tokio::io::{AsyncWrite, BufReader, split};
 use crate::election::Election;
 use crate::epochs::Epochs;
 use crate::frame::{self, Frame, Hello, Refused, VERSION, Welcome};
-use crate::node::{ANSWER_WAIT_MAX, Ha, Table, peer};
+use crate::node::{HANDSHAKE_TIMEOUT, Ha, Table, peer_addr};
 
 /// The maximum number of unacknowledged bytes in flight to a slave.
 const WINDOW_LEN: u64 = 32 << 20;
@@ -30,15 +30,15 @@ const CREDIT_MAX: Duration = Duration::from_millis(2);
 const OFFSETS_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the master waits for new records to carry an advanced commit point before it sends a
 /// heartbeat instead.
-const AGREED_DELAY: Duration = Duration::from_millis(5);
+const COMMIT_POINT_DELAY: Duration = Duration::from_millis(5);
 /// The backoff after a failure to accept a connection.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 static CONNECTIONS: AtomicU64 = AtomicU64::new(1);
 
 impl Ha {
     /// Accepts connections until shutdown.
-    pub(crate) async fn keep_serving(self, listener: Listener) {
+    pub(crate) async fn accept_loop(self, listener: Listener) {
         let Self(shared) = &self;
         loop {
             match race(shared.ended.stopped(), listener.accept()).await {
@@ -46,12 +46,12 @@ impl Ha {
                 Either::Right(Ok(stream)) => {
                     let ha = self.clone();
                     shared.handles.tasks.detach("ha.serve", async move {
-                        ha.serve_until_the_end(None, stream).await;
+                        ha.serve_connection(None, stream).await;
                     });
                 }
                 Either::Right(Err(error)) => {
                     tracing::warn!(%error, "no connection of another member can be taken");
-                    shared.handles.clock.sleep(PAUSE_AFTER_FAILURE).await;
+                    shared.handles.clock.sleep(BACKOFF_AFTER_FAILURE).await;
                 }
             }
         }
@@ -59,8 +59,8 @@ impl Ha {
 
     /// Serves a connection until it closes or this replica shuts down. `first` is a frame that was
     /// already read from it.
-    pub(crate) async fn serve_until_the_end(&self, first: Option<Frame>, stream: Stream) {
-        let from = peer(&stream);
+    pub(crate) async fn serve_connection(&self, first: Option<Frame>, stream: Stream) {
+        let from = peer_addr(&stream);
         let served = race(self.0.ended.stopped(), self.serve(first, stream)).await;
         if let Either::Right(Err(error)) = served {
             tracing::info!(from, %error, "a connection of another member ended");
@@ -71,20 +71,20 @@ impl Ha {
         let clock = &self.0.handles.clock;
         let first = match first {
             Some(first) => Ok(Ok(first)),
-            None => clock.timeout(ANSWER_WAIT_MAX, frame::read(&mut stream)).await,
+            None => clock.timeout(HANDSHAKE_TIMEOUT, frame::read(&mut stream)).await,
         };
         match first.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
-            Frame::Who(who) => {
-                frame::write(&mut stream, &Frame::Who(self.who())).await?;
-                self.judge(&who).await;
+            Frame::NodeInfo(info) => {
+                frame::write(&mut stream, &Frame::NodeInfo(self.node_info())).await?;
+                self.step_down_if_replaced(&info).await;
                 Ok(())
             }
             Frame::Fetch(fetch) => self.send_range(&mut stream, fetch).await,
-            Frame::Hello(hello) => match self.greet(&hello).await? {
+            Frame::Hello(hello) => match self.validate_hello(&hello).await? {
                 Ok(welcome) => {
                     let epoch = welcome.epochs.last().map_or(0, |epoch| epoch.number);
                     frame::write(&mut stream, &Frame::Welcome(welcome)).await?;
-                    self.feed(stream, &hello, epoch).await
+                    self.replicate_to(stream, &hello, epoch).await
                 }
                 Err(refused) => {
                     // Log at debug level in a replica group, because followers retry until the
@@ -107,7 +107,7 @@ impl Ha {
     }
 
     /// Validates a slave's handshake and returns the response.
-    async fn greet(&self, hello: &Hello) -> io::Result<Result<Welcome, Refused>> {
+    async fn validate_hello(&self, hello: &Hello) -> io::Result<Result<Welcome, Refused>> {
         let config = &self.0.config;
         let refuse = |cause: String| Ok(Err(Refused { cause, cut: None, begin_at: None }));
         if hello.version != VERSION {
@@ -127,10 +127,10 @@ impl Ha {
                 hello.segment_size, config.segment_size
             ));
         }
-        if config.leads == hello.takes_back || self.0.changed.is_stopped() {
+        if config.leads == hello.recovers_tail || self.0.changed.is_stopped() {
             return refuse("this broker is not the master".into());
         }
-        if !hello.takes_back && !self.0.begun.is_stopped() {
+        if !hello.recovers_tail && !self.0.begun.is_stopped() {
             return refuse("this broker is starting".into());
         }
         let is_known = |election: &Election| election.knows(hello.id as u64);
@@ -140,16 +140,16 @@ impl Ha {
         if config.leads && self.0.replicas.is_deposed() {
             return refuse("this broker leads no more".into());
         }
-        if config.leads && self.memory().epochs.is_empty() {
+        if config.leads && self.state().epochs.is_empty() {
             self.begin_epoch().await.map_err(io::Error::other)?;
         }
         if !hello.ha_address.is_empty() {
-            let met = self.change(|memory| {
-                memory.meet(&hello.ha_address);
+            let saved = self.update_state(|state| {
+                state.add_peer(&hello.ha_address);
             });
-            met.await.map_err(io::Error::other)?;
+            saved.await.map_err(io::Error::other)?;
         }
-        let epochs = self.memory().epochs.clone();
+        let epochs = self.state().epochs.clone();
         let (first, end) = (self.0.store.min_offset().0, self.0.store.copied_to());
         if hello.first == hello.end {
             if hello.end == first {
@@ -178,7 +178,7 @@ impl Ha {
 
     fn welcome(&self, epochs: Epochs) -> Welcome {
         let config = &self.0.config;
-        let mut peers = self.memory().peers.clone();
+        let mut peers = self.state().peers.clone();
         peers.push(config.ha_address.clone());
         let (sync, address) = (config.copies.is_some(), config.address.clone());
         Welcome { epochs, sync, address, peers, end: Some(self.0.store.copied_to()) }
@@ -186,24 +186,25 @@ impl Ha {
 
     /// Streams the log to a slave and processes its acknowledgements until the connection ends.
     /// `epoch` is the last epoch that the slave received in the handshake.
-    async fn feed(&self, stream: Stream, hello: &Hello, epoch: u64) -> io::Result<()> {
+    async fn replicate_to(&self, stream: Stream, hello: &Hello, epoch: u64) -> io::Result<()> {
         let replicas = &self.0.replicas;
         let connection = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
         let (from, mut to) = split(stream);
         let mut from = BufReader::new(from);
         let acked = Watermark::new(hello.end);
-        if !hello.takes_back {
+        if !hello.recovers_tail {
             replicas.join(connection, hello.id, &hello.address, hello.end);
             tracing::info!(slave = hello.address, from = hello.end, "a slave follows");
         }
-        let listening = async {
+        let receiving = async {
             loop {
                 let silence_max = self.0.config.silence_max;
-                let heard = self.0.handles.clock.timeout(silence_max, frame::read(&mut from)).await;
-                match heard.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
+                let received =
+                    self.0.handles.clock.timeout(silence_max, frame::read(&mut from)).await;
+                match received.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
                     Frame::Ack { appended, held } => {
                         acked.raise_to(appended);
-                        if !hello.takes_back && !replicas.ack(connection, (appended, held)) {
+                        if !hello.recovers_tail && !replicas.ack(connection, (appended, held)) {
                             let cause =
                                 "it says that it holds what it was not sent, or has come again";
                             return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
@@ -214,10 +215,11 @@ impl Ha {
                 }
             }
         };
-        let ended = match race(listening, self.send(&mut to, (epoch, hello.end), &acked)).await {
-            Either::Left(ended) | Either::Right(ended) => ended,
-        };
-        if !hello.takes_back {
+        let ended =
+            match race(receiving, self.stream_log(&mut to, (epoch, hello.end), &acked)).await {
+                Either::Left(ended) | Either::Right(ended) => ended,
+            };
+        if !hello.recovers_tail {
             replicas.leave(connection);
             tracing::warn!(slave = hello.address, "a slave is gone");
         }
@@ -226,7 +228,7 @@ impl Ha {
 
     /// Sends the log from offset `from` onward, together with the metadata tables. Returns when the
     /// connection fails.
-    async fn send(
+    async fn stream_log(
         &self,
         to: &mut (impl AsyncWrite + Unpin),
         (epoch, from): (u64, u64),
@@ -234,16 +236,17 @@ impl Ha {
     ) -> io::Result<()> {
         let Self(shared) = self;
         let (store, clock) = (&shared.store, &shared.handles.clock);
-        let (mut at, mut told_agreed, mut told) = (from, None, [None; Table::ALL.len()]);
+        let (mut at, mut sent_commit_point, mut sent_versions) =
+            (from, None, [None; Table::ALL.len()]);
         // Tables that must be sent after the messages they refer to, each with the end offset of
         // those messages.
-        let mut later: Vec<(u64, Table, Bytes)> = Vec::new();
-        let (mut later_at, mut beat_at) = (clock.monotonic(), clock.monotonic());
-        let (mut began, lacked) =
+        let mut deferred: Vec<(u64, Table, Bytes)> = Vec::new();
+        let (mut tables_at, mut heartbeat_at) = (clock.monotonic(), clock.monotonic());
+        let (mut began, initial_lag) =
             (clock.monotonic(), store.readable().reached().saturating_sub(from));
         loop {
             let readable = store.readable().reached();
-            let is_paced = shared.config.catch_up_rate.is_some() && at < from + lacked;
+            let is_paced = shared.config.catch_up_rate.is_some() && at < from + initial_lag;
             let len = if is_paced { PACED_PART_LEN } else { PART_LEN };
             // A slave that received a corrupt record reconnects and requests that record first, so
             // the first batch is verified.
@@ -253,8 +256,8 @@ impl Ha {
             };
             // Check the term after the read. A re-elected leader writes in a new epoch, which the
             // slave must learn before it receives the records.
-            let is_over = |election: &Election| Epochs::of_round(election.leader().0) != epoch;
-            if shared.election.as_ref().is_some_and(is_over) {
+            let is_stale = |election: &Election| Epochs::of_term(election.leader().0) != epoch;
+            if shared.election.as_ref().is_some_and(is_stale) {
                 return Err(io::Error::other("another round has begun"));
             }
             let is_last = part.is_none();
@@ -262,18 +265,18 @@ impl Ha {
             // is stored.
             for table in [Table::Topics, Table::Groups] {
                 let version = shared.tables.version(table);
-                if told[table as usize] != Some(version) {
+                if sent_versions[table as usize] != Some(version) {
                     let text = shared.tables.text(table);
                     frame::write(to, &Frame::Table { table: table as u8, text }).await?;
-                    told[table as usize] = Some(version);
+                    sent_versions[table as usize] = Some(version);
                 }
             }
-            let agreed = store.visible().reached();
+            let commit_point = store.visible().reached();
             match part {
                 Some(Part::Records { from, bytes, next }) => {
                     if !bytes.is_empty() {
-                        frame::write(to, &Frame::Data { from, next, agreed, bytes }).await?;
-                        told_agreed = Some(agreed);
+                        frame::write(to, &Frame::Data { from, next, commit_point, bytes }).await?;
+                        sent_commit_point = Some(commit_point);
                     }
                     at = next;
                 }
@@ -284,18 +287,18 @@ impl Ha {
                 None => {}
             }
             let now = clock.monotonic();
-            if later.is_empty() && now >= later_at {
+            if deferred.is_empty() && now >= tables_at {
                 for table in [Table::Offsets, Table::Delays, Table::Checks, Table::Deletions] {
                     let version = shared.tables.version(table);
-                    if told[table as usize] != Some(version) {
+                    if sent_versions[table as usize] != Some(version) {
                         let text = shared.tables.text(table);
-                        later.push((store.appended().reached(), table, text));
-                        told[table as usize] = Some(version);
+                        deferred.push((store.appended().reached(), table, text));
+                        sent_versions[table as usize] = Some(version);
                     }
                 }
-                later_at = now + OFFSETS_INTERVAL;
+                tables_at = now + OFFSETS_INTERVAL;
             }
-            while let Some((_, table, text)) = later.pop_if(|(end, ..)| at >= *end) {
+            while let Some((_, table, text)) = deferred.pop_if(|(end, ..)| at >= *end) {
                 frame::write(to, &Frame::Table { table: table as u8, text }).await?;
             }
             if !is_last {
@@ -303,11 +306,11 @@ impl Ha {
                 let _ = acked.wait(at.saturating_sub(WINDOW_LEN)).await;
                 // Yield, because this task also reads the slave's acknowledgements, and sends wait
                 // for them.
-                give_way().await;
+                yield_now().await;
                 if let Some(rate) = shared.config.catch_up_rate {
                     // New messages do not count against the rate limit, so the slave catches up
                     // under any load and is not throttled afterwards.
-                    let gained = lacked.saturating_sub(readable.saturating_sub(at));
+                    let gained = initial_lag.saturating_sub(readable.saturating_sub(at));
                     let due =
                         began + Duration::from_millis(gained.saturating_mul(1_000) / rate.max(1));
                     if due > now {
@@ -318,13 +321,18 @@ impl Ha {
                 }
                 continue;
             }
-            if told_agreed != Some(agreed) || now >= beat_at {
-                frame::write(to, &Frame::Beat { agreed, end: store.appended().reached() }).await?;
-                (told_agreed, beat_at) = (Some(agreed), now + shared.config.heartbeat);
+            if sent_commit_point != Some(commit_point) || now >= heartbeat_at {
+                frame::write(
+                    to,
+                    &Frame::Heartbeat { commit_point, end: store.appended().reached() },
+                )
+                .await?;
+                (sent_commit_point, heartbeat_at) =
+                    (Some(commit_point), now + shared.config.heartbeat);
             }
             let seen = async {
-                let _ = store.visible().wait(agreed + 1).await;
-                clock.sleep(AGREED_DELAY).await;
+                let _ = store.visible().wait(commit_point + 1).await;
+                clock.sleep(COMMIT_POINT_DELAY).await;
             };
             let pause = race(seen, clock.sleep(OFFSETS_INTERVAL));
             if let Either::Left(Err(closed)) =

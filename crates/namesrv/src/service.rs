@@ -6,17 +6,15 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
 use runtime::Boxed;
 
+use crate::handlers::{broker, kv, route, settings};
 use crate::query::Units;
-use crate::refusal::Refusal;
+use crate::request_error::RequestError;
 use crate::state::State;
-use crate::{
-    answer_broker as broker, answer_config as config, answer_kv as kv, answer_route as route,
-};
 
 /// The name server's remoting service.
-pub(crate) struct Answers(pub(crate) Arc<State>);
+pub(crate) struct NamesrvService(pub(crate) Arc<State>);
 
-impl Service for Answers {
+impl Service for NamesrvService {
     fn serve(
         &self,
         connection: Connection,
@@ -24,10 +22,10 @@ impl Service for Answers {
     ) -> Boxed<'static, Option<Reply>> {
         let state = self.0.clone();
         Box::pin(async move {
-            let answer = answer(&state, &connection, &request).await.unwrap_or_else(|refusal| {
-                RemotingCommand::response_to(&request, refusal.code).with_remark(refusal.remark)
+            let response = dispatch(&state, &connection, &request).await.unwrap_or_else(|error| {
+                RemotingCommand::response_to(&request, error.code).with_remark(error.remark)
             });
-            Some(answer.into())
+            Some(response.into())
         })
     }
 
@@ -40,11 +38,11 @@ impl Service for Answers {
     }
 }
 
-async fn answer(
+async fn dispatch(
     state: &State,
     connection: &Connection,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     match request.request_code() {
         RequestCode::PUT_KV_CONFIG => kv::put(state, request).await,
         RequestCode::GET_KV_CONFIG => kv::get(state, request),
@@ -68,11 +66,11 @@ async fn answer(
         RequestCode::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST => {
             Ok(route::topics_of_units(state, request, Units::SubscribedOfNone))
         }
-        RequestCode::UPDATE_NAMESRV_CONFIG => config::update(state, request).await,
-        RequestCode::GET_NAMESRV_CONFIG => Ok(config::get(state, request)),
+        RequestCode::UPDATE_NAMESRV_CONFIG => settings::update(state, request).await,
+        RequestCode::GET_NAMESRV_CONFIG => Ok(settings::get(state, request)),
         RequestCode(code) => {
             let remark = format!(" request type {code} not supported");
-            Err(Refusal::new(ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark))
+            Err(RequestError::new(ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark))
         }
     }
 }

@@ -21,14 +21,14 @@ const SMALL_READS_MAX: u8 = 16;
 const AHEAD_BYTES_MAX: usize = 1 << 20;
 
 /// Received bytes that have not been split into frames yet.
-pub(crate) struct Intake {
+pub(crate) struct ReadBuffer {
     buffer: BytesMut,
     read_bytes: usize,
     read_bytes_max: usize,
     small_reads: u8,
 }
 
-impl Intake {
+impl ReadBuffer {
     /// Creates an empty buffer whose reads grow up to `read_bytes_max`.
     pub(crate) fn new(read_bytes_max: usize) -> Self {
         let read_bytes = READ_BYTES_MIN.min(read_bytes_max).max(64);
@@ -41,7 +41,7 @@ impl Intake {
         stream: &mut Stream,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        self.make_room();
+        self.reserve();
         let room = self.buffer.capacity() - self.buffer.len();
         // `read_buf` keeps no state between polls, so it is safe to create a new future each time.
         let read = pin!(stream.read_buf(&mut self.buffer)).poll(context);
@@ -57,7 +57,7 @@ impl Intake {
     }
 
     /// Returns the declared length of the partial frame, if its length prefix has arrived.
-    pub(crate) fn begun_frame(&self) -> Option<usize> {
+    pub(crate) fn partial_frame_len(&self) -> Option<usize> {
         frame_size(&self.buffer).ok().flatten()
     }
 
@@ -66,7 +66,7 @@ impl Intake {
         self.buffer.len()
     }
 
-    fn make_room(&mut self) {
+    fn reserve(&mut self) {
         let room = self.buffer.capacity() - self.buffer.len();
         let missing = self.missing().min(AHEAD_BYTES_MAX);
         if room < missing.max(self.read_bytes / 2) {
@@ -77,7 +77,7 @@ impl Intake {
     /// Returns the number of bytes still missing from the partial frame, or 0 if its length is
     /// unknown.
     fn missing(&self) -> usize {
-        self.begun_frame().unwrap_or(0).saturating_sub(self.buffer.len())
+        self.partial_frame_len().unwrap_or(0).saturating_sub(self.buffer.len())
     }
 
     fn adapt(&mut self, len: usize, room: usize) {

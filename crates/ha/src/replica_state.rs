@@ -13,7 +13,7 @@ use crate::epochs::Epochs;
 /// A role that overrides the configured one after a promotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Seat {
+pub enum AssignedRole {
     /// This broker was promoted to master.
     Master,
     /// Another broker was promoted, and this broker is its slave.
@@ -28,11 +28,11 @@ pub enum Seat {
 /// The contents of the replication state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Memory {
+pub struct ReplicaState {
     /// The epochs of the log.
     pub epochs: Epochs,
     /// The role that overrides the configured one, if any.
-    pub seat: Option<Seat>,
+    pub seat: Option<AssignedRole>,
     /// True if this broker was promoted and has not started its epoch yet.
     pub promoting: bool,
     /// True if this slave's master reported that it replicates synchronously.
@@ -43,7 +43,7 @@ pub struct Memory {
 
 /// A failure to load or save the [`ReplicaState`].
 #[derive(Debug, thiserror::Error)]
-pub enum MemoryError {
+pub enum ReplicaStateError {
     /// An I/O operation failed.
     #[error("{path}: {source}")]
     Disk {
@@ -65,39 +65,40 @@ pub enum MemoryError {
     },
 }
 
-impl Memory {
+impl ReplicaState {
     /// Loads the state from `path`. Returns `None` if the file does not exist.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read or parsed.
-    pub async fn load(disk: &Disk, path: &str) -> Result<Option<Self>, MemoryError> {
+    pub async fn load(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
         let text = match disk.read(path).await {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(source) => return Err(MemoryError::Disk { path: path.into(), source }),
+            Err(source) => return Err(ReplicaStateError::Disk { path: path.into(), source }),
         };
-        let memory = serde_json::from_slice(&text);
-        memory
-            .map(Some)
-            .map_err(|error| MemoryError::Damaged { path: path.into(), cause: error.to_string() })
+        let state = serde_json::from_slice(&text);
+        state.map(Some).map_err(|error| ReplicaStateError::Damaged {
+            path: path.into(),
+            cause: error.to_string(),
+        })
     }
 
     /// Replaces the file at `path`. The state is durable on return.
     ///
     /// # Errors
     /// Returns an error if the file cannot be written.
-    pub async fn save(&self, disk: &Disk, path: &str) -> Result<(), MemoryError> {
-        let damaged = |error: serde_json::Error| MemoryError::Damaged {
+    pub async fn save(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
+        let corrupt = |error: serde_json::Error| ReplicaStateError::Damaged {
             path: path.into(),
             cause: error.to_string(),
         };
-        let text = serde_json::to_vec(self).map_err(damaged)?;
+        let text = serde_json::to_vec(self).map_err(corrupt)?;
         let saved = disk.replace(path, &text).await;
-        saved.map_err(|source| MemoryError::Disk { path: path.into(), source })
+        saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
     }
 
     /// Records a peer's replication address. Returns true if the address is new.
-    pub(crate) fn meet(&mut self, peer: &str) -> bool {
+    pub(crate) fn add_peer(&mut self, peer: &str) -> bool {
         let is_new = !peer.is_empty() && !self.peers.iter().any(|known| known == peer);
         if is_new {
             self.peers.push(peer.to_owned());

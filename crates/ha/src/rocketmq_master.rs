@@ -22,7 +22,7 @@ use runtime::sync::{Either, race};
 use store::Part;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 
-use crate::node::{ANSWER_WAIT_MAX, Ha};
+use crate::node::{HANDSHAKE_TIMEOUT, Ha};
 
 /// The maximum interval between two offset reports to the master.
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ impl Ha {
     ///
     /// # Errors
     /// Returns a description of the failure that ended replication.
-    pub(crate) async fn follow_foreign(
+    pub(crate) async fn follow_rocketmq(
         &self,
         master: &str,
         range: Range<u64>,
@@ -52,7 +52,7 @@ impl Ha {
             self.0.changed.stop();
             return Ok(());
         }
-        if end > range.end || !self.memory().epochs.is_empty() {
+        if end > range.end || !self.state().epochs.is_empty() {
             return Err(format!(
                 "this log ends at {end} and the master's at {}: it is no copy of that. Move the store aside \
                  and start with an empty one",
@@ -66,14 +66,15 @@ impl Ha {
             ));
         }
         self.0.tables.fetch().await?;
-        let stream = self.0.handles.net.connect(master, ANSWER_WAIT_MAX).await;
+        let stream = self.0.handles.net.connect(master, HANDSHAKE_TIMEOUT).await;
         let (mut from, mut to) = split(stream.map_err(|error| error.to_string())?);
         {
             let mut known = self.master();
             (known.address, known.is_connected, known.trouble) = (Some(master.into()), true, None);
         }
         tracing::info!(master, from = end, "following a master of RocketMQ");
-        let copying = race(self.take_foreign(&mut from, end), self.report_foreign(&mut to, end));
+        let copying =
+            race(self.receive_from_rocketmq(&mut from, end), self.report_to_rocketmq(&mut to, end));
         let fetching = async {
             loop {
                 self.0.handles.clock.sleep(TABLES_INTERVAL).await;
@@ -90,7 +91,7 @@ impl Ha {
     }
 
     /// Reports the replicated offset to the master whenever it advances.
-    async fn report_foreign(
+    async fn report_to_rocketmq(
         &self,
         to: &mut WriteHalf<runtime::Stream>,
         end: u64,
@@ -112,7 +113,7 @@ impl Ha {
         }
     }
 
-    async fn take_foreign(
+    async fn receive_from_rocketmq(
         &self,
         from: &mut ReadHalf<runtime::Stream>,
         end: u64,
@@ -120,11 +121,11 @@ impl Ha {
         let failed = |error: io::Error| format!("the connection to the master ended: {error}");
         let clock = &self.0.handles.clock;
         // Received bytes that do not form a complete record yet. They start at log offset `at`.
-        let (mut held, mut at) = (BytesMut::new(), end);
+        let (mut buffered, mut at) = (BytesMut::new(), end);
         if end == 0 {
             // The first byte cannot be requested. It is the high byte of a record length, which is
             // always 0.
-            held.extend_from_slice(&[0]);
+            buffered.extend_from_slice(&[0]);
         }
         let segment_size = self.0.config.segment_size;
         loop {
@@ -136,21 +137,21 @@ impl Ha {
             if len == 0 {
                 continue;
             }
-            let expected = at + held.len() as u64;
+            let expected = at + buffered.len() as u64;
             if offset != expected {
                 return Err(format!(
                     "the master sends from {offset} on, and {expected} comes next"
                 ));
             }
-            let before = held.len();
-            held.resize(before + len as usize, 0);
-            from.read_exact(&mut held[before..]).await.map_err(failed)?;
-            while let Some((taken, skipped)) = whole_records(&held, at, segment_size)? {
-                let bytes = held.split_to(taken).freeze();
+            let before = buffered.len();
+            buffered.resize(before + len as usize, 0);
+            from.read_exact(&mut buffered[before..]).await.map_err(failed)?;
+            while let Some((taken, skipped)) = whole_records(&buffered, at, segment_size)? {
+                let bytes = buffered.split_to(taken).freeze();
                 let next = at + (taken + skipped) as u64;
                 let part = Part::Records { from: at, bytes, next };
                 self.append(part).await.map_err(|trouble| trouble.to_string())?;
-                held.advance(skipped);
+                buffered.advance(skipped);
                 at = next;
             }
         }
@@ -160,32 +161,32 @@ impl Ha {
 /// Scans `buffered`, which starts at log offset `at`. Returns the length of the complete records
 /// and the length of the padding after them, or `None` if no record is complete yet.
 fn whole_records(
-    held: &[u8],
+    buffered: &[u8],
     at: u64,
     segment_size: u64,
 ) -> Result<Option<(usize, usize)>, String> {
     let mut end = 0;
-    while let Some(head) = held.get(end..end + BLANK_HEAD_LEN) {
+    while let Some(head) = buffered.get(end..end + BLANK_HEAD_LEN) {
         let number =
             |at: usize| u32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let (len, magic) = (number(0) as usize, number(4));
         let left = (segment_size - (at + end as u64) % segment_size) as usize;
         if magic == BLANK && len == left {
             // Consume a blank record only once all of its padding has arrived.
-            return Ok(match held.len() >= end + len {
+            return Ok(match buffered.len() >= end + len {
                 true => Some((end + BLANK_HEAD_LEN, len - BLANK_HEAD_LEN)),
                 false if end > 0 => Some((end, 0)),
                 false => None,
             });
         }
         if !(BLANK_HEAD_LEN..=RECORD_LEN_MAX.min(left)).contains(&len) {
-            let stands = at + end as u64;
+            let offset = at + end as u64;
             return Err(format!(
-                "what the master sent for offset {stands} is no record; is its mappedFileSizeCommitLog \
+                "what the master sent for offset {offset} is no record; is its mappedFileSizeCommitLog \
                  {segment_size}, too?"
             ));
         }
-        if held.len() < end + len {
+        if buffered.len() < end + len {
             break;
         }
         end += len;

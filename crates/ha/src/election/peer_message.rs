@@ -7,15 +7,16 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use serde::{Deserialize, Serialize};
 
 use super::decision::{Decision, Report};
-use super::ledger::{Note, entry, note};
 use super::members::{Change, Members};
+use super::raft_storage::{StoredEntry, to_entry, to_stored};
 
 /// An election message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Letter {
+pub(crate) enum PeerMessage {
     /// The first message on a connection, which identifies the sender.
-    From {
+    #[serde(rename = "from")]
+    Handshake {
         cluster: String,
         name: String,
         id: u64,
@@ -39,22 +40,24 @@ pub(crate) enum Letter {
     /// The sender's term, log position and health.
     Report(Report),
     /// Asks the Raft leader to transfer leadership to this member.
-    Wish(u64),
+    #[serde(rename = "wish")]
+    TransferTo(u64),
     /// Asks the Raft leader to change the membership.
     Change(Change),
     /// A message of the Raft protocol.
-    Vote(Vote),
+    #[serde(rename = "vote")]
+    Raft(RaftMessage),
 }
 
 /// The serialized form of a `raft` crate message, without the unused fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Vote {
+pub(crate) struct RaftMessage {
     kind: i32,
     term: u64,
     log_term: u64,
     index: u64,
-    entries: Vec<Note>,
+    entries: Vec<StoredEntry>,
     commit: u64,
     commit_term: u64,
     reject: bool,
@@ -80,7 +83,7 @@ const KINDS: [MessageType; 11] = [
     MessageType::MsgRequestPreVoteResponse,
 ];
 
-impl Vote {
+impl RaftMessage {
     pub(crate) fn of(message: &Message) -> Self {
         let decided = message.snapshot.as_ref().and_then(|snapshot| {
             let decision = serde_json::from_slice(&snapshot.data).ok()?;
@@ -91,7 +94,7 @@ impl Vote {
             term: message.term,
             log_term: message.log_term,
             index: message.index,
-            entries: message.entries.iter().map(note).collect(),
+            entries: message.entries.iter().map(to_stored).collect(),
             commit: message.commit,
             commit_term: message.commit_term,
             reject: message.reject,
@@ -107,7 +110,7 @@ impl Vote {
     pub(crate) fn message(&self, from: u64, to: u64, members: &Members) -> Option<Message> {
         let kind = KINDS.into_iter().find(|kind| *kind as i32 == self.kind)?;
         let first = self.index + 1;
-        let entries = (first..).zip(&self.entries).map(|(index, note)| entry(index, note));
+        let entries = (first..).zip(&self.entries).map(|(index, stored)| to_entry(index, stored));
         let entries: Vec<Entry> = entries.collect();
         let mut message = Message {
             msg_type: kind,
@@ -128,10 +131,10 @@ impl Vote {
         if let Some((index, term, decision)) = &self.decided {
             let data = serde_json::to_vec(decision).ok()?;
             let mut snapshot = Snapshot { data: data.into(), ..Snapshot::default() };
-            let about = snapshot.mut_metadata();
-            (about.index, about.term) = (*index, *term);
-            let is_told = decision.members.since > 0;
-            about.set_conf_state(if is_told { &decision.members } else { members }.conf());
+            let metadata = snapshot.mut_metadata();
+            (metadata.index, metadata.term) = (*index, *term);
+            let has_members = decision.members.since > 0;
+            metadata.set_conf_state(if has_members { &decision.members } else { members }.conf());
             message.set_snapshot(snapshot);
         }
         Some(message)
@@ -145,8 +148,11 @@ mod tests {
 
     #[test]
     fn a_raft_message_survives_a_round_trip() {
-        let lead = Note { term: 3, step: Some(Step::Lead { round: 8, member: 2, process: 0 }) };
-        let won = Note { term: 3, step: None };
+        let lead = StoredEntry {
+            term: 3,
+            step: Some(Step::ElectLeader { term: 8, member: 2, process: 0 }),
+        };
+        let won = StoredEntry { term: 3, step: None };
         let mut sent = Message {
             msg_type: MessageType::MsgAppend,
             from: 1,
@@ -154,19 +160,21 @@ mod tests {
             term: 3,
             log_term: 2,
             index: 9,
-            entries: vec![entry(10, &won), entry(11, &lead)].into(),
+            entries: vec![to_entry(10, &won), to_entry(11, &lead)].into(),
             commit: 9,
             reject_hint: 4,
             ..Message::default()
         };
         let three = Members::configured(&(1..=3).map(|id| (id, format!("{id}:1"))).collect());
         let arrived = |sent: &Message| {
-            let text = serde_json::to_vec(&Letter::Vote(Vote::of(sent))).unwrap();
-            let Ok(Letter::Vote(vote)) = serde_json::from_slice(&text) else { panic!("{text:?}") };
+            let text = serde_json::to_vec(&PeerMessage::Raft(RaftMessage::of(sent))).unwrap();
+            let Ok(PeerMessage::Raft(vote)) = serde_json::from_slice(&text) else {
+                panic!("{text:?}")
+            };
             vote.message(1, 2, &three).unwrap()
         };
         assert_eq!(arrived(&sent), sent);
-        let decision = Decision { round: 8, leader: Some(2), ..Decision::default() };
+        let decision = Decision { term: 8, leader: Some(2), ..Decision::default() };
         let data = serde_json::to_vec(&decision).unwrap();
         let mut snapshot = Snapshot { data: data.into(), ..Snapshot::default() };
         snapshot.mut_metadata().index = 12;
@@ -174,6 +182,29 @@ mod tests {
         sent.msg_type = MessageType::MsgSnapshot;
         sent.set_snapshot(snapshot);
         assert_eq!(arrived(&sent), sent);
-        assert_eq!(Vote { kind: 99, ..Vote::default() }.message(1, 2, &three), None);
+        assert_eq!(RaftMessage { kind: 99, ..RaftMessage::default() }.message(1, 2, &three), None);
+    }
+
+    #[test]
+    fn the_wire_format_is_stable() {
+        let entries = [
+            r#"{"seek":{"wish":2}}"#,
+            r#"{"lead":{"round":4,"member":2,"process":7}}"#,
+            r#"{"change":{"members":{},"wish":2}}"#,
+        ];
+        for json in entries {
+            let step: Step = serde_json::from_str(json).unwrap();
+            assert_eq!(serde_json::to_string(&step).unwrap(), json);
+        }
+        let decision: Decision = serde_json::from_str(r#"{"round":4,"wish":2}"#).unwrap();
+        assert_eq!((decision.term, decision.transfer_to), (4, Some(2)));
+
+        let parse = |json| serde_json::from_str::<PeerMessage>(json).unwrap();
+        assert_eq!(parse(r#"{"wish":2}"#), PeerMessage::TransferTo(2));
+        assert_eq!(parse(r#"{"vote":{}}"#), PeerMessage::Raft(RaftMessage::default()));
+        let handshake = parse(r#"{"from":{"cluster":"c","name":"b","id":1,"members":[1]}}"#);
+        assert!(matches!(handshake, PeerMessage::Handshake { id: 1, .. }));
+        let report = r#"{"report":{"round":4,"declines":false,"isComplete":true,"isNew":false}}"#;
+        assert!(matches!(parse(report), PeerMessage::Report(Report { term: 4, .. })));
     }
 }

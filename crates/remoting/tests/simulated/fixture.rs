@@ -30,7 +30,7 @@ pub(crate) const HELD: RequestCode = RequestCode(9006);
 pub(crate) const IMPATIENT: RequestCode = RequestCode(9007);
 
 /// A timeout so long that reaching it means that the test hangs.
-pub(crate) const FOR_EVER: Duration = Duration::from_secs(100_000);
+pub(crate) const FOREVER: Duration = Duration::from_secs(100_000);
 
 pub(crate) const SLICE: usize = 16 << 10;
 
@@ -40,14 +40,14 @@ pub(crate) fn request(code: RequestCode, body: impl Into<Bytes>) -> RemotingComm
 
 /// The service under test, whose behavior depends on the request code.
 #[derive(Default)]
-pub(crate) struct Tricks {
+pub(crate) struct TestService {
     pub(crate) gate: Stop,
     pub(crate) served: AtomicUsize,
     pub(crate) closed: AtomicUsize,
     pub(crate) connections: Mutex<Vec<Connection>>,
 }
 
-impl Service for Tricks {
+impl Service for TestService {
     fn opened(&self, connection: &Connection) {
         self.connections.lock().unwrap().push(connection.clone());
     }
@@ -55,7 +55,7 @@ impl Service for Tricks {
     fn serve(&self, on: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
         self.served.fetch_add(1, Ordering::Relaxed);
         let gate = self.gate.clone();
-        let answer = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
+        let response = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
         Box::pin(async move {
             match request.request_code() {
                 NEVER => std::future::pending().await,
@@ -66,19 +66,19 @@ impl Service for Tricks {
                 }
                 BACK => {
                     let back = self::request(ECHO, request.body.clone());
-                    let answer = on.request(back, FOR_EVER).await.expect("the asker is there");
-                    return Some(answer.into());
+                    let response = on.request(back, FOREVER).await.expect("the asker is there");
+                    return Some(response.into());
                 }
                 SLICES => {
                     let count = std::str::from_utf8(&request.body).unwrap().parse().unwrap();
                     let slices = vec![Bytes::from(vec![5; SLICE]); count];
-                    return Some(Reply::with_slices(answer, slices));
+                    return Some(Reply::with_slices(response, slices));
                 }
                 _ => {}
             }
-            let mut answer = answer.with_body(request.body.clone());
-            answer.ext_fields = request.ext_fields;
-            Some(answer.into())
+            let mut response = response.with_body(request.body.clone());
+            response.ext_fields = request.ext_fields;
+            Some(response.into())
         })
     }
 
@@ -96,20 +96,20 @@ impl Service for Tricks {
 }
 
 /// A simulated world with a server node and a client node.
-pub(crate) struct Ground {
+pub(crate) struct Fixture {
     pub(crate) world: World,
     pub(crate) server_node: Node,
     pub(crate) client_node: Node,
-    pub(crate) service: Arc<Tricks>,
+    pub(crate) service: Arc<TestService>,
 }
 
-pub(crate) fn ground(seed: u64) -> Ground {
+pub(crate) fn fixture(seed: u64) -> Fixture {
     let world = World::new(seed);
     let (server_node, client_node) = (world.node("server"), world.node("client"));
-    Ground { world, server_node, client_node, service: Arc::default() }
+    Fixture { world, server_node, client_node, service: Arc::default() }
 }
 
-impl Ground {
+impl Fixture {
     pub(crate) fn server_runtime(&self) -> Runtime {
         self.world.runtime(&self.server_node)
     }
@@ -124,7 +124,7 @@ impl Ground {
     }
 
     pub(crate) fn client(&self) -> Client {
-        let answers: Arc<dyn Service> = Arc::new(Tricks::default());
+        let answers: Arc<dyn Service> = Arc::new(TestService::default());
         let handles = Handles::from(&self.client_runtime());
         Client::new(handles, Some(answers), ClientConfig::default())
     }
@@ -142,7 +142,7 @@ impl Ground {
                 let (sender, receiver) = tokio::sync::oneshot::channel();
                 let client = client.clone();
                 tasks.detach("ask", async move {
-                    let _ = sender.send(client.request(ADDRESS, request, FOR_EVER).await);
+                    let _ = sender.send(client.request(ADDRESS, request, FOREVER).await);
                 });
                 receiver
             })

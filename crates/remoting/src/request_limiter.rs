@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Counts the in-flight requests of all connections of a server or client.
-pub(crate) struct Gate {
+pub(crate) struct RequestLimiter {
     in_flight: AtomicUsize,
     in_flight_max: usize,
     /// The number of suspended requests, which do not count as in flight.
@@ -13,7 +13,7 @@ pub(crate) struct Gate {
     refused: AtomicUsize,
 }
 
-impl Gate {
+impl RequestLimiter {
     pub(crate) fn new(in_flight_max: usize, suspended_max: usize) -> Self {
         let (in_flight, suspended) = (AtomicUsize::new(0), AtomicUsize::new(0));
         let refused = AtomicUsize::new(0);
