@@ -1,4 +1,4 @@
-//! One member of a broker name: what it is, and the tasks that make it so.
+//! One replica: its configuration, its role, and its background tasks.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,30 +11,30 @@ use store::Store;
 
 use crate::election::{Candidate, Election, LogPosition};
 use crate::epochs::Epoch;
-use crate::frame::{self, Frame, Hello, VERSION, Who};
+use crate::frame::{self, Frame, Hello, NodeInfo, VERSION};
 use crate::handles::Handles;
-use crate::memory::{Memory, MemoryError, Seat};
+use crate::replica_state::{AssignedRole, ReplicaState, ReplicaStateError};
 use crate::replicas::{Replicas, Status};
 
-/// For a connection to another member, and its first answer.
-pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How often a master asks those that do not follow it whether somebody else leads.
-const ASK_INTERVAL: Duration = Duration::from_secs(2);
+/// The timeout for connecting to another replica and for the first frame.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval at which a master probes its known peers for a newer master.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A table of the broker that its slaves need.
+/// A broker metadata table that is replicated to slaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Table {
-    /// Before the first message of a topic.
+    /// Topic configurations. They are sent before the first message of a topic.
     Topics,
-    /// Before the first message of a group's retries.
+    /// Consumer group configurations. They are sent before a group's first retry message.
     Groups,
-    /// Behind the messages that the offsets are about.
+    /// Consumer offsets. They are sent after the messages that they refer to.
     Offsets,
-    /// How far delayed messages are delivered: behind those that were.
+    /// The delivery progress of delayed messages. It is sent after the delivered messages.
     Delays,
-    /// How often producers were asked about their half messages.
+    /// The number of transaction checks for each half message.
     Checks,
-    /// What was deleted with its topic: behind it.
+    /// Topic deletions. They are sent after the messages that they delete.
     Deletions,
 }
 
@@ -50,72 +50,76 @@ impl Table {
     ];
 }
 
-/// The broker's tables, as texts.
+/// Access to the broker's metadata tables in serialized form.
 pub trait Tables: Send + Sync {
-    /// Another number whenever the table is another one.
+    /// Returns a number that changes whenever `table` changes.
     fn version(&self, table: Table) -> u64;
-    /// The table of now.
+    /// Returns the current contents of `table`.
     fn text(&self, table: Table) -> Bytes;
-    /// Takes the master's over; durable when it returns, but for offsets.
+    /// Replaces `table` with the master's version. Every table except the offsets is durable on
+    /// return.
     fn take<'a>(&'a self, table: Table, text: Bytes) -> Boxed<'a, Result<(), String>>;
-    /// At a slave: the offsets that were committed here and the master was not told of; with `again`,
-    /// also those that it was told of and does not have yet.
+    /// On a slave, returns the locally committed offsets that have not been sent to the master. If
+    /// `again` is true, also returns offsets that were sent but that the master does not have yet.
     fn commits(&self, again: bool) -> Option<Bytes>;
-    /// At a master: offsets that were committed at a slave.
+    /// On a master, merges offsets that were committed on a slave.
     fn take_commits(&self, text: &Bytes);
-    /// At a slave: what the master is that the name servers know.
+    /// On a slave, determines whether the master registered with the name servers is a RocketMQ
+    /// broker.
     fn foreign_master(&self) -> Boxed<'_, Foreign>;
-    /// At a slave of RocketMQ: asks the master for its tables, and takes them over.
+    /// On a slave of a RocketMQ master, fetches and applies the master's tables.
     fn fetch(&self) -> Boxed<'_, Result<(), String>>;
 }
 
-/// What the master of a slave is.
+/// Whether a slave's master is a RocketMQ broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Foreign {
-    /// One that speaks this crate's protocol, as far as anybody can tell.
+    /// The master is assumed to speak this crate's protocol.
     No,
-    /// RocketMQ's, and what its log holds.
+    /// The master is a RocketMQ broker whose log covers this offset range.
     Yes(std::ops::Range<u64>),
-    /// It did not say.
+    /// The master could not be identified.
     Unknown,
 }
 
-/// What a member is told.
+/// The replication settings of one broker.
 #[derive(Clone, Debug)]
 pub struct HaConfig {
-    /// The cluster; members of another one are refused.
+    /// The cluster name. Replicas from another cluster are rejected.
     pub cluster: String,
-    /// The broker name; members of another one are refused.
+    /// The broker name. Replicas with another broker name are rejected.
     pub name: String,
-    /// The broker id it registers with.
+    /// The broker id that this broker registers with.
     pub id: i64,
     /// The configured broker id.
     pub configured_id: i64,
-    /// Whether it takes messages.
+    /// True if this broker is the master or leader, and accepts messages.
     pub leads: bool,
-    /// How many copies a message waits for, the master's own among them; `None`: for no other.
+    /// The number of replicas, including the master, that must have a message before it is
+    /// acknowledged. `None` means asynchronous replication.
     pub copies: Option<usize>,
-    /// Where clients reach it.
+    /// This broker's address for clients.
     pub address: String,
-    /// Where other members reach it.
+    /// This broker's address for other replicas.
     pub ha_address: String,
-    /// Where a slave finds its master first.
+    /// The master address that a slave tries first.
     pub master: Option<String>,
-    /// The length of the log's segments, which all members share.
+    /// The CommitLog segment size, which must be equal on all replicas.
     pub segment_size: u64,
-    /// The file of its [`Memory`].
+    /// The path of the [`ReplicaState`] file.
     pub path: String,
-    /// A slave that lacks more bytes does not count.
+    /// The maximum replication lag, in bytes, for a slave to be considered in sync.
     pub behind_max: u64,
-    /// By how many bytes a second a slave that connects may catch up; `None`: as fast as it can.
+    /// The maximum rate at which a connecting slave reduces its lag, in bytes per second. `None`
+    /// means unlimited.
     pub catch_up_rate: Option<u64>,
-    /// How often both sides say that they live.
+    /// The heartbeat interval in both directions.
     pub heartbeat: Duration,
-    /// After so long without a word a connection is given up.
+    /// A connection is closed after this long without a frame.
     pub silence_max: Duration,
 }
 
-/// A running member. Clones are the same one.
+/// A handle to a running replica. Clones share the same replica.
 #[derive(Clone)]
 pub struct Ha(pub(crate) Arc<Shared>);
 
@@ -125,43 +129,43 @@ pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) tables: Arc<dyn Tables>,
     pub(crate) replicas: Replicas,
-    /// Who decides which member leads, if the members do.
+    /// The election, if this broker belongs to a replica group.
     pub(crate) election: Option<Election>,
-    memory: Mutex<Memory>,
-    /// How far the disk was when it was last seen to move, and when that was.
-    pace: Mutex<Option<(u64, Monotonic)>>,
-    /// One save at a time, in the order of the changes.
+    state: Mutex<ReplicaState>,
+    /// The durable offset when the disk last made progress, and the time of that observation.
+    disk_progress: Mutex<Option<(u64, Monotonic)>>,
+    /// Serializes updates of the replica state file.
     saving: tokio::sync::Mutex<()>,
-    /// Of a slave: what it knows of its master.
-    pub(crate) master: Mutex<Master>,
-    /// Raised when slaves may follow: the broker's tables are there.
+    /// On a slave, the state of the connection to its master.
+    pub(crate) master: Mutex<MasterLink>,
+    /// Signaled once the broker's tables are loaded and slaves may connect.
     pub(crate) begun: Stop,
-    /// Raised when this member is something else from now on: the broker starts anew.
+    /// Signaled when the broker must restart, because its role or its log has changed.
     pub(crate) changed: Stop,
     pub(crate) ended: Stop,
     tasks: Mutex<Vec<Task>>,
 }
 
-/// What a slave knows of its master.
+/// A slave's view of its master.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Master {
-    /// Where it listens for slaves.
+pub(crate) struct MasterLink {
+    /// The master's replication address.
     pub(crate) address: Option<String>,
-    /// Where clients reach it, once this one has followed it.
+    /// The master's address for clients, known after the first successful handshake.
     pub(crate) for_clients: String,
     pub(crate) is_connected: bool,
-    /// Why it does not follow.
+    /// The reason why this slave is not replicating.
     pub(crate) trouble: Option<String>,
 }
 
 impl Ha {
-    /// A member on an open store, whose memory was loaded before. It does nothing yet.
+    /// Creates a replica from an open store and its loaded state. No task is started yet.
     pub fn new(
         handles: Handles,
         config: HaConfig,
         store: Store,
         tables: Arc<dyn Tables>,
-        (memory, election): (Memory, Option<Election>),
+        (state, election): (ReplicaState, Option<Election>),
     ) -> Ha {
         let replicas = Replicas::new(
             store.clone(),
@@ -170,7 +174,7 @@ impl Ha {
             (config.behind_max, config.silence_max),
             election.clone().filter(|_| config.leads),
         );
-        let master = Master { address: config.master.clone(), ..Master::default() };
+        let master = MasterLink { address: config.master.clone(), ..MasterLink::default() };
         Ha(Arc::new(Shared {
             handles,
             config,
@@ -178,8 +182,8 @@ impl Ha {
             tables,
             replicas,
             election,
-            memory: Mutex::new(memory),
-            pace: Mutex::default(),
+            state: Mutex::new(state),
+            disk_progress: Mutex::default(),
             saving: tokio::sync::Mutex::default(),
             master: Mutex::new(master),
             begun: Stop::new(),
@@ -189,21 +193,22 @@ impl Ha {
         }))
     }
 
-    /// Before anybody may append to a master that was copied: it takes back what its slaves have and it
-    /// has lost, and begins an epoch. False when it finds another one in its place: the broker must start
-    /// again, and is its slave then.
+    /// Prepares a master or leader to accept messages, and must be called before any append. A
+    /// replicated master recovers its lost log tail from its slaves and starts an epoch. Returns
+    /// false if another broker has taken over, in which case this broker must restart as its slave.
     ///
-    /// It listens by now, so that two that start at once hear of each other.
+    /// Call [`Ha::listen`] first, so that two masters that start at the same time detect each
+    /// other.
     ///
     /// # Errors
-    /// [`MemoryError`]: the epoch could not be noted.
-    pub async fn take_the_lead(&self) -> Result<bool, MemoryError> {
+    /// Returns an error if the new epoch cannot be persisted.
+    pub async fn take_the_lead(&self) -> Result<bool, ReplicaStateError> {
         if let Some(election) = &self.0.election {
-            return if self.0.config.leads { self.lead_round(election).await } else { Ok(true) };
+            return if self.0.config.leads { self.lead_term(election).await } else { Ok(true) };
         }
-        let is_copied = !self.memory().epochs.is_empty();
+        let is_copied = !self.state().epochs.is_empty();
         if self.0.config.leads && is_copied {
-            self.take_back().await;
+            self.recover_tail().await;
             if self.0.changed.is_stopped() {
                 return Ok(false);
             }
@@ -212,32 +217,34 @@ impl Ha {
         Ok(true)
     }
 
-    /// Begins the epoch of the round for which this member was chosen; false when that is over.
-    async fn lead_round(&self, election: &Election) -> Result<bool, MemoryError> {
-        let Some(round) = election.begin_to_lead().await else { return Ok(false) };
+    /// Starts the epoch of the term for which this member was elected. Returns false if that term
+    /// has ended.
+    async fn lead_term(&self, election: &Election) -> Result<bool, ReplicaStateError> {
+        let Some(term) = election.begin_to_lead().await else { return Ok(false) };
         let log = (self.0.store.min_offset().0, self.0.store.copied_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
-        self.change(|memory| memory.epochs.begin_round(round, writer, log)).await?;
+        self.update_state(|state| state.epochs.begin_term(term, writer, log)).await?;
         runtime::sometimes!("ha: a leader began its epoch");
-        self.0.replicas.lead(round, log.1);
-        tracing::info!(round, start = log.1, "this member leads");
+        self.0.replicas.lead(term, log.1);
+        tracing::info!(term, start = log.1, "this member leads");
         Ok(true)
     }
 
-    /// Begins to follow, or to count those that do. The broker's tables are there by now.
+    /// Starts the replication tasks for this broker's role. The broker's tables must already be
+    /// loaded.
     pub fn begin(&self) {
         self.0.begun.stop();
         if let Some(election) = &self.0.election {
-            self.spawn("ha.obey", self.clone().keep_obeying(election.clone()));
+            self.spawn("ha.obey", self.clone().watch_election(election.clone()));
             election.set_candidate(Some(Arc::new(self.clone())));
         }
         if !self.0.config.leads {
-            self.spawn("ha.follow", self.clone().repair_during(self.clone().keep_following()));
+            self.spawn("ha.follow", self.clone().repair_during(self.clone().run_follower()));
             return;
         }
-        self.spawn("ha.agree", self.clone().repair_during(self.clone().keep_agreeing()));
+        self.spawn("ha.agree", self.clone().repair_during(self.clone().track_commit_point()));
         if self.0.election.is_none() {
-            self.spawn("ha.ask", self.clone().keep_asking());
+            self.spawn("ha.ask", self.clone().probe_peers());
         }
     }
 
@@ -246,15 +253,16 @@ impl Ha {
         self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).push(task);
     }
 
-    /// Does what the members decide: the broker starts again when this one is to lead, or leads no more.
-    async fn keep_obeying(self, election: Election) {
+    /// Applies election results. Requests a broker restart when this member gains or loses
+    /// leadership.
+    async fn watch_election(self, election: Election) {
         loop {
             let count = election.decisions();
-            let (round, leader) = election.leader();
+            let (term, leader) = election.leader();
             let leads = self.0.replicas.leads();
             let is_other = leader.is_some_and(|(id, _)| id != election.id());
             let was_removed = election.refusal().is_some();
-            if leads.is_some_and(|own| own < round) && is_other
+            if leads.is_some_and(|own| own < term) && is_other
                 || leads.is_some() && was_removed
                 || leads.is_none() && election.is_chosen()
             {
@@ -262,7 +270,7 @@ impl Ha {
                 return;
             }
             if leads.is_some() && election.is_chosen() {
-                match self.lead_round(&election).await {
+                match self.lead_term(&election).await {
                     Ok(_) => election.set_candidate(Some(Arc::new(self.clone()))),
                     Err(error) => {
                         tracing::error!(%error, "this member cannot go on leading");
@@ -271,14 +279,15 @@ impl Ha {
                     }
                 }
             }
-            race(self.0.ended.stopped(), election.decided(count)).await;
+            race(self.0.ended.stopped(), election.wait_for_decision(count)).await;
             if self.0.ended.is_stopped() {
                 return;
             }
         }
     }
 
-    /// Why no message can be acknowledged at the moment, if so: a majority of the members is not there.
+    /// Returns a description of the unreachable members if this leader has no quorum and cannot
+    /// acknowledge messages.
     pub fn lacks_majority(&self) -> Option<String> {
         let election = self.0.election.as_ref().filter(|_| self.0.config.leads)?;
         if self.0.replicas.has_majority() {
@@ -292,66 +301,71 @@ impl Ha {
         Some(format!("a majority of this broker's members is missing: {}", members.join("; ")))
     }
 
-    /// Of a slave that follows: where clients reach its master.
+    /// Returns the master's address for clients, if this broker is a connected slave.
     pub fn master_for_clients(&self) -> Option<String> {
         let master = self.master();
         master.is_connected.then(|| master.for_clients.clone())
     }
 
-    /// Listens for other members.
+    /// Starts accepting connections from other replicas.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns an error if `address` cannot be bound.
     pub async fn listen(&self, address: &str) -> io::Result<()> {
         if self.0.election.is_some() {
-            // The election listens, and hands connections on.
+            // The election owns the listener and forwards replication connections.
             return Ok(());
         }
         let listener = self.0.handles.net.listen(address).await?;
-        self.spawn("ha.listen", self.clone().keep_serving(listener));
+        self.spawn("ha.listen", self.clone().accept_loop(listener));
         Ok(())
     }
 
-    /// Whether enough copies hold what ends at `end`; always, where a message waits for no other.
-    pub fn hold(&self, end: u64) -> bool {
-        self.0.replicas.hold(end)
+    /// Returns true if enough replicas have the log up to `end`. Always returns true for
+    /// asynchronous replication and in a replica group.
+    pub fn is_replicated(&self, end: u64) -> bool {
+        self.0.replicas.is_replicated(end)
     }
 
-    /// Returns when this member is something else from now on, and the broker must start anew.
+    /// Waits until the broker must restart because its role or its log has changed.
     pub async fn changed(&self) {
         self.0.changed.stopped().await;
     }
 
-    /// Where a name server says that the master listens for slaves, which counts where nothing else is
-    /// known.
-    pub fn hear_of_master(&self, address: &str) {
+    /// Sets the master's replication address as reported by a name server, unless an address is
+    /// already known.
+    pub fn set_master_hint(&self, address: &str) {
         if !address.is_empty() {
             self.master().address.get_or_insert_with(|| address.to_owned());
         }
     }
 
-    /// Makes a slave the master, durably; [`Ha::changed`] returns then.
+    /// Durably promotes this slave to master, which completes [`Ha::changed`]. In a replica group,
+    /// requests a leadership transfer to this member instead.
     ///
     /// # Errors
-    /// [`MemoryError`]: it stays a slave.
-    pub async fn promote(&self) -> Result<(), MemoryError> {
+    /// Returns an error if the new role cannot be persisted. The broker then remains a slave.
+    pub async fn promote(&self) -> Result<(), ReplicaStateError> {
         if let Some(election) = &self.0.election {
-            election.wish(election.id());
+            election.transfer_to(election.id());
             return Ok(());
         }
-        self.change(|memory| (memory.seat, memory.promoting) = (Some(Seat::Master), true)).await?;
+        self.update_state(|state| {
+            (state.seat, state.promoting) = (Some(AssignedRole::Master), true)
+        })
+        .await?;
         self.0.changed.stop();
         Ok(())
     }
 
-    /// Where the members elect their leader: who decides, to ask for other members.
+    /// Returns the election, if this broker belongs to a replica group.
     pub fn election(&self) -> Option<&Election> {
         self.0.election.as_ref()
     }
 
-    /// The number of the last epoch of this log; 0 when it was never copied.
+    /// Returns the number of the log's last epoch, or 0 if the log was never replicated.
     pub fn epoch(&self) -> u64 {
-        self.memory().epochs.last().map_or(0, |epoch| epoch.number)
+        self.state().epochs.last().map_or(0, |epoch| epoch.number)
     }
 
     /// Returns the address on which this broker accepts other replicas.
@@ -359,11 +373,11 @@ impl Ha {
         &self.0.config.ha_address
     }
 
-    /// What this member and those that follow it are.
+    /// Returns the replication status of this broker and its followers.
     pub fn status(&self) -> Status {
         let config = &self.0.config;
         let master = self.master().clone();
-        let epoch = self.memory().epochs.reached(self.0.store.copied_to());
+        let epoch = self.state().epochs.reached(self.0.store.copied_to());
         let waiting = self.0.election.as_ref().and_then(Election::waiting_for);
         let trouble = match (master.trouble.or_else(|| self.lacks_majority()), waiting) {
             (Some(trouble), Some(waiting)) if !config.leads => {
@@ -387,7 +401,7 @@ impl Ha {
         }
     }
 
-    /// Ends all tasks and connections.
+    /// Stops all tasks and closes all connections.
     pub async fn shutdown(&self) {
         if let Some(election) = &self.0.election {
             election.set_candidate(None);
@@ -400,35 +414,39 @@ impl Ha {
         }
     }
 
-    pub(crate) fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.0.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn state(&self) -> MutexGuard<'_, ReplicaState> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn master(&self) -> MutexGuard<'_, Master> {
+    pub(crate) fn master(&self) -> MutexGuard<'_, MasterLink> {
         self.0.master.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the memory; in force and durable when it returns.
-    pub(crate) async fn change(&self, how: impl FnOnce(&mut Memory)) -> Result<(), MemoryError> {
+    /// Updates the replica state. The update is durable and visible on return.
+    pub(crate) async fn update_state(
+        &self,
+        how: impl FnOnce(&mut ReplicaState),
+    ) -> Result<(), ReplicaStateError> {
         let _in_order = self.0.saving.lock().await;
-        let mut next = self.memory().clone();
+        let mut next = self.state().clone();
         how(&mut next);
-        if next == *self.memory() {
+        if next == *self.state() {
             return Ok(());
         }
         next.save(&self.0.handles.disk, &self.0.config.path).await?;
-        *self.memory() = next;
+        *self.state() = next;
         Ok(())
     }
 
-    /// Begins an epoch at the end of the log.
-    pub(crate) async fn begin_epoch(&self) -> Result<(), MemoryError> {
+    /// Starts an epoch at the end of the log.
+    pub(crate) async fn begin_epoch(&self) -> Result<(), ReplicaStateError> {
         let log = (self.0.store.min_offset().0, self.0.store.copied_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
-        self.change(|memory| {
-            // Only once: later starts of a promoted master are ordinary ones.
-            let promoted = std::mem::take(&mut memory.promoting);
-            let epoch = memory.epochs.begin(writer, log, promoted);
+        self.update_state(|state| {
+            // Only the first epoch after a promotion jumps ahead. Later startups use ordinary epoch
+            // numbers.
+            let promoted = std::mem::take(&mut state.promoting);
+            let epoch = state.epochs.begin(writer, log, promoted);
             tracing::info!(
                 number = epoch.number,
                 start = epoch.start,
@@ -438,12 +456,13 @@ impl Ha {
         .await
     }
 
-    /// Raises what is agreed as this copy grows, and as slaves fall silent.
-    async fn keep_agreeing(self) {
+    /// Recomputes the commit point whenever the local log advances, and periodically to detect
+    /// unresponsive slaves.
+    async fn track_commit_point(self) {
         let Shared { store, handles, config, ended, .. } = &*self.0;
         loop {
             let held = store.held().reached();
-            self.0.replicas.agree();
+            self.0.replicas.advance_commit_point();
             let more = race(store.held().wait(held + 1), handles.clock.sleep(config.heartbeat));
             race(ended.stopped(), more).await;
             if ended.is_stopped() || store.held().closed().is_some() {
@@ -452,35 +471,36 @@ impl Ha {
         }
     }
 
-    /// Looks for another master among those that were met.
-    async fn keep_asking(self) {
+    /// Periodically probes the known peers, and steps down if one is a newer master.
+    async fn probe_peers(self) {
         let Shared { handles, ended, .. } = &*self.0;
         loop {
-            let peers = self.memory().peers.clone();
+            let peers = self.state().peers.clone();
             for peer in peers {
-                if let Ok(who) = self.ask(&peer).await {
-                    self.judge(&who).await;
+                if let Ok(info) = self.probe(&peer).await {
+                    self.step_down_if_replaced(&info).await;
                 }
                 if ended.is_stopped() {
                     return;
                 }
             }
-            race(ended.stopped(), handles.clock.sleep(ASK_INTERVAL)).await;
+            race(ended.stopped(), handles.clock.sleep(PROBE_INTERVAL)).await;
             if ended.is_stopped() {
                 return;
             }
         }
     }
 
-    /// Who this member is.
-    pub(crate) fn who(&self) -> Who {
+    /// Returns this replica's identity, role and epoch.
+    pub(crate) fn node_info(&self) -> NodeInfo {
         let config = &self.0.config;
         let epoch = {
-            let Memory { epochs, promoting, .. } = &*self.memory();
-            // Whoever it replaces must hear of it before it has begun.
+            let ReplicaState { epochs, promoting, .. } = &*self.state();
+            // Advertise the upcoming epoch, so that the replaced master steps down before that
+            // epoch starts.
             if *promoting { Some(epochs.upcoming(self.0.store.copied_to())) } else { epochs.last() }
         };
-        Who {
+        NodeInfo {
             version: VERSION,
             cluster: config.cluster.clone(),
             name: config.name.clone(),
@@ -491,7 +511,7 @@ impl Ha {
         }
     }
 
-    pub(crate) fn hello(&self, takes_back: bool) -> Hello {
+    pub(crate) fn hello(&self, recovers_tail: bool) -> Hello {
         let Shared { config, store, .. } = &*self.0;
         Hello {
             version: VERSION,
@@ -503,31 +523,31 @@ impl Ha {
             first: store.min_offset().0,
             end: store.copied_to(),
             segment_size: config.segment_size,
-            epochs: self.memory().epochs.clone(),
-            takes_back,
+            epochs: self.state().epochs.clone(),
+            recovers_tail,
         }
     }
 
-    /// Asks another member who it is.
-    pub(crate) async fn ask(&self, address: &str) -> io::Result<Who> {
-        ask(&self.0.handles, address, self.who()).await
+    /// Exchanges [`NodeInfo`] with the replica at `address`.
+    pub(crate) async fn probe(&self, address: &str) -> io::Result<NodeInfo> {
+        probe(&self.0.handles, address, self.node_info()).await
     }
 
-    /// Steps down if the other one leads, too, and leads later.
-    pub(crate) async fn judge(&self, other: &Who) {
+    /// Steps down if `other` is also a master and has a newer epoch.
+    pub(crate) async fn step_down_if_replaced(&self, other: &NodeInfo) {
         let config = &self.0.config;
         if self.0.election.is_some() {
             return;
         }
         let rank = |epoch: Option<Epoch>| epoch.map(|epoch| epoch.rank());
         let is_ours = other.name == config.name && other.cluster == config.cluster;
-        let mine = rank(self.who().epoch);
+        let mine = rank(self.node_info().epoch);
         if !(config.leads && other.leads && is_ours && rank(other.epoch) > mine) {
             return;
         }
         tracing::warn!(master = other.ha_address, "another broker leads now; this one follows it");
-        let seat = seat_below(other, config.configured_id);
-        match self.change(|memory| memory.seat = Some(seat)).await {
+        let role = slave_role(other, config.configured_id);
+        match self.update_state(|state| state.seat = Some(role)).await {
             Ok(()) => self.0.changed.stop(),
             Err(error) => tracing::error!(%error, "this broker cannot step down; trying again"),
         }
@@ -537,7 +557,7 @@ impl Ha {
 impl Candidate for Ha {
     fn position(&self) -> LogPosition {
         let end = self.0.store.copied_to();
-        let epoch = self.memory().epochs.reached(end).map_or(0, |epoch| epoch.number);
+        let epoch = self.state().epochs.reached(end).map_or(0, |epoch| epoch.number);
         LogPosition { epoch, end }
     }
 
@@ -552,51 +572,57 @@ impl Candidate for Ha {
     fn is_stuck(&self) -> bool {
         let (store, now) = (&self.0.store, self.0.handles.clock.monotonic());
         let held = store.held().reached();
-        let mut pace = self.0.pace.lock().unwrap_or_else(PoisonError::into_inner);
-        if pace.is_none_or(|(last, _)| last != held) || held >= store.appended().reached() {
-            *pace = Some((held, now));
+        let mut disk_progress = self.0.disk_progress.lock().unwrap_or_else(PoisonError::into_inner);
+        if disk_progress.is_none_or(|(last, _)| last != held) || held >= store.appended().reached()
+        {
+            *disk_progress = Some((held, now));
         }
-        pace.is_some_and(|(_, since)| now.since(since) > self.0.config.silence_max)
+        disk_progress.is_some_and(|(_, since)| now.since(since) > self.0.config.silence_max)
     }
 
-    fn is_alone(&self) -> bool {
+    fn lacks_quorum(&self) -> bool {
         !self.0.replicas.has_majority()
     }
 
-    fn meet(&self, first: Frame, stream: Stream) -> Boxed<'static, ()> {
+    fn serve_peer(&self, first: Frame, stream: Stream) -> Boxed<'static, ()> {
         let ha = self.clone();
-        Box::pin(async move { ha.serve_until_the_end(Some(first), stream).await })
+        Box::pin(async move { ha.serve_connection(Some(first), stream).await })
     }
 }
 
-/// The seat of a member whose configured id is `id`, below a master.
-fn seat_below(master: &Who, id: i64) -> Seat {
+/// Returns the slave role under `master` for a broker whose configured id is `id`.
+fn slave_role(master: &NodeInfo, id: i64) -> AssignedRole {
     let id = if id > 0 { id } else { master.free_id.max(1) };
-    Seat::Slave { master: master.ha_address.clone(), id }
+    AssignedRole::Slave { master: master.ha_address.clone(), id }
 }
 
-/// Asks a member who it is, and says who asks.
-pub(crate) async fn ask(handles: &Handles, address: &str, who: Who) -> io::Result<Who> {
-    let mut stream = handles.net.connect(address, ANSWER_WAIT_MAX).await?;
-    let asking = async {
-        frame::write(&mut stream, &Frame::Who(who)).await?;
+/// Sends this replica's [`NodeInfo`] to `address` and returns the peer's.
+pub(crate) async fn probe(
+    handles: &Handles,
+    address: &str,
+    info: NodeInfo,
+) -> io::Result<NodeInfo> {
+    let mut stream = handles.net.connect(address, HANDSHAKE_TIMEOUT).await?;
+    let exchange = async {
+        frame::write(&mut stream, &Frame::NodeInfo(info)).await?;
         match frame::read(&mut stream).await? {
-            Frame::Who(who) => Ok(who),
+            Frame::NodeInfo(info) => Ok(info),
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, "no answer to who it is")),
         }
     };
-    let answer = handles.clock.timeout(ANSWER_WAIT_MAX, asking).await;
-    answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    let response = handles.clock.timeout(HANDSHAKE_TIMEOUT, exchange).await;
+    response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// Whether a master that starts finds another one that leads later: its seat below that one then.
-pub async fn seat_at_start(
+/// Probes the known peers of a starting master. If one is a master with a newer epoch, returns the
+/// slave role that this broker must take.
+pub async fn role_at_startup(
     handles: &Handles,
     (cluster, name, id): (&str, &str, i64),
-    memory: &Memory,
-) -> Option<Seat> {
-    let epoch = memory.epochs.last();
-    let who = Who {
+    state: &ReplicaState,
+) -> Option<AssignedRole> {
+    let epoch = state.epochs.last();
+    let info = NodeInfo {
         version: VERSION,
         cluster: cluster.to_owned(),
         name: name.to_owned(),
@@ -605,17 +631,17 @@ pub async fn seat_at_start(
         ha_address: String::new(),
         free_id: id,
     };
-    for peer in &memory.peers {
-        let Ok(other) = ask(handles, peer, who.clone()).await else { continue };
+    for peer in &state.peers {
+        let Ok(other) = probe(handles, peer, info.clone()).await else { continue };
         let is_later = other.epoch.map(|it| it.rank()) > epoch.map(|it| it.rank());
         if other.leads && is_later && other.name == name && other.cluster == cluster {
-            return Some(seat_below(&other, id));
+            return Some(slave_role(&other, id));
         }
     }
     None
 }
 
-/// Where the other end of a connection is.
-pub(crate) fn peer(stream: &Stream) -> String {
+/// Returns the remote address of a connection.
+pub(crate) fn peer_addr(stream: &Stream) -> String {
     stream.peer_addr().to_string()
 }

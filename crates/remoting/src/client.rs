@@ -1,4 +1,4 @@
-//! The calling side: one pooled connection per address.
+//! The client, which keeps one pooled connection per address.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,15 +12,15 @@ use runtime::sync::Stop;
 use crate::config::{BeforeSend, ClientConfig, Limits, ServerConfig};
 use crate::connection::Connection;
 use crate::error::RemotingError;
-use crate::frame_room::FrameRoom;
-use crate::gate::Gate;
+use crate::frame_budget::FrameBudget;
 use crate::handles::ClientHandles;
-use crate::open::{OpenWith, open};
+use crate::open::{OpenOptions, open};
 use crate::reply::Reply;
-use crate::serve::Service;
+use crate::request_limiter::RequestLimiter;
+use crate::service::Service;
 
-/// Connections to any number of addresses, each made when first wanted and replaced when broken.
-/// Clones share them; when the last is dropped, they close.
+/// A pool of connections, one per address, that are opened on first use and replaced when they
+/// break. Clones share the pool, and dropping the last clone closes the connections.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
@@ -28,9 +28,9 @@ struct Inner {
     handles: ClientHandles,
     config: ClientConfig,
     service: Arc<dyn Service>,
-    gate: Arc<Gate>,
-    frame_room: Arc<FrameRoom>,
-    /// Behind an `Arc` of its own: a connect under way must not keep the client alive.
+    limiter: Arc<RequestLimiter>,
+    frame_budget: Arc<FrameBudget>,
+    /// The pool has its own `Arc`, so that a pending connect does not keep the client alive.
     pool: Arc<Mutex<Pool>>,
 }
 
@@ -45,7 +45,7 @@ enum Slot {
     Connecting(Arc<Attempt>),
 }
 
-/// One attempt to connect, which any number of callers wait for.
+/// A connection attempt that is shared by all callers waiting for the same address.
 #[derive(Default)]
 struct Attempt {
     outcome: OnceLock<Result<Connection, Arc<io::Error>>>,
@@ -59,30 +59,31 @@ impl Drop for Inner {
 }
 
 impl Client {
-    /// A client without connections. Requests that peers send over them are served by `service`;
-    /// without one they are answered "not supported".
+    /// Creates a client with no connections. `service` handles requests that peers send to the
+    /// client. Without a service, such requests receive a "not supported" response.
     pub fn new(
         handles: ClientHandles,
         service: Option<Arc<dyn Service>>,
         config: ClientConfig,
     ) -> Client {
-        let gate = Arc::new(Gate::new(
+        let limiter = Arc::new(RequestLimiter::new(
             config.requests_in_flight_total_max,
             config.requests_in_flight_total_max,
         ));
-        let service = service.unwrap_or_else(|| Arc::new(ServesNothing));
-        let frame_room = Arc::new(FrameRoom::new(ServerConfig::default().partial_bytes_total_max));
+        let service = service.unwrap_or_else(|| Arc::new(UnsupportedService));
+        let frame_budget =
+            Arc::new(FrameBudget::new(ServerConfig::default().partial_bytes_total_max));
         let pool = Arc::default();
-        Client(Arc::new(Inner { handles, config, service, gate, frame_room, pool }))
+        Client(Arc::new(Inner { handles, config, service, limiter, frame_budget, pool }))
     }
 
-    /// The connection to `HOST:PORT`, made now if there is none. At most one attempt per address
-    /// is under way, and all who want it share its outcome. Cancel safe.
+    /// Returns the connection to `HOST:PORT`, connecting if necessary. Concurrent callers share one
+    /// attempt per address and its outcome. Cancel safe.
     ///
     /// # Errors
-    /// `Connect`: nothing was sent.
+    /// Returns `Connect` if the connection fails. Nothing was sent in that case.
     pub async fn connection(&self, address: &str) -> Result<Connection, RemotingError> {
-        let attempt = match self.0.find_or_begin(address) {
+        let attempt = match self.0.get_or_connect(address) {
             Slot::Open(connection) => return Ok(connection),
             Slot::Connecting(attempt) => attempt,
         };
@@ -93,13 +94,14 @@ impl Client {
         outcome.map_err(|source| RemotingError::Connect { address: address.to_owned(), source })
     }
 
-    /// Sends a request to `HOST:PORT` and waits for its answer; `timeout` covers the connect too.
+    /// Sends a request to `HOST:PORT` and waits for the response. `timeout` includes the time to
+    /// connect.
     ///
-    /// A connection on which *nothing* has come since the request left is closed when the time is
-    /// up: its peer may have vanished without a word, and the next request gets a new one.
+    /// On a timeout, the connection is closed if *nothing* has been received on it since the
+    /// request was sent. The peer may have vanished, so the next request uses a new connection.
     ///
     /// # Errors
-    /// As [`Connection::request`], and `Connect` when no connection could be had in time.
+    /// Returns the errors of [`Connection::request`], or `Connect` if connecting fails or times out.
     pub async fn request(
         &self,
         address: &str,
@@ -120,22 +122,22 @@ impl Client {
         };
         let sent = clock.monotonic();
         let left = deadline.0.saturating_sub(sent.0);
-        let answer = connection.request(command, left).await;
-        match answer {
+        let response = connection.request(command, left).await;
+        match response {
             Err(RemotingError::Timeout { .. }) => {
                 if connection.shared().read_at() < sent {
                     connection.close_because("nothing came from the peer while it owed an answer");
                 }
                 Err(RemotingError::Timeout { peer: address.to_owned(), timeout })
             }
-            answer => answer,
+            response => response,
         }
     }
 
-    /// Sends a request to `HOST:PORT` that nobody answers.
+    /// Sends a oneway request to `HOST:PORT`.
     ///
     /// # Errors
-    /// As [`Connection::oneway`], and `Connect`.
+    /// Returns the errors of [`Connection::oneway`], or `Connect` if connecting fails.
     pub async fn oneway(
         &self,
         address: &str,
@@ -151,7 +153,7 @@ impl Client {
         }
     }
 
-    /// The open connections, by address as given.
+    /// Returns the open connections with the addresses that they were requested for.
     pub fn connections(&self) -> Vec<(String, Connection)> {
         let pool = locked(&self.0.pool);
         let open = pool.slots.iter().filter_map(|(address, slot)| match slot {
@@ -163,14 +165,14 @@ impl Client {
         open.collect()
     }
 
-    /// Closes the connection to `HOST:PORT`, if there is one; the next use makes a new one.
+    /// Closes the connection to `HOST:PORT`, if any. The next request reconnects.
     pub fn close_connection(&self, address: &str) {
         if let Some(Slot::Open(connection)) = locked(&self.0.pool).slots.get(address) {
             connection.close();
         }
     }
 
-    /// Closes all connections for good, and returns when they are over.
+    /// Permanently closes all connections and waits until they have ended.
     pub async fn shutdown(&self) {
         for connection in close_all(&self.0.pool) {
             connection.closed().await;
@@ -179,8 +181,8 @@ impl Client {
 }
 
 impl Inner {
-    /// The open connection, or the attempt under way, or a new attempt.
-    fn find_or_begin(&self, address: &str) -> Slot {
+    /// Returns the open connection or the pending attempt for `address`, or starts a new attempt.
+    fn get_or_connect(&self, address: &str) -> Slot {
         let mut pool = locked(&self.pool);
         match pool.slots.get(address) {
             Some(Slot::Open(connection)) if !connection.is_closed() => {
@@ -189,7 +191,7 @@ impl Inner {
             Some(Slot::Connecting(attempt)) => return Slot::Connecting(attempt.clone()),
             _ => {}
         }
-        // Addresses that are no longer used must not stay for ever.
+        // Drop closed connections, so that unused addresses do not accumulate.
         pool.slots.retain(|_, slot| !matches!(slot, Slot::Open(gone) if gone.is_closed()));
         let attempt = Arc::new(Attempt::default());
         if pool.closed {
@@ -205,16 +207,17 @@ impl Inner {
         Slot::Connecting(attempt)
     }
 
-    /// Makes one attempt, in a task of its own so that no caller's going away fails the others.
+    /// Returns the future of one connection attempt. It runs in its own task, so that a cancelled
+    /// caller does not fail the other callers.
     fn connect(&self, address: String, attempt: Arc<Attempt>) -> Boxed<'static, ()> {
         let (net, connect_max) = (self.handles.net.clone(), self.config.connect_max);
         let (pool, tasks) = (self.pool.clone(), self.handles.tasks.clone());
-        let with = OpenWith {
+        let with = OpenOptions {
             service: self.service.clone(),
             tasks: tasks.clone(),
             clock: self.handles.clock.clone(),
-            gate: self.gate.clone(),
-            frame_room: self.frame_room.clone(),
+            limiter: self.limiter.clone(),
+            frame_budget: self.frame_budget.clone(),
             limits: Limits::from(&self.config),
         };
         Box::pin(async move {
@@ -230,13 +233,18 @@ impl Inner {
                 tasks.detach("connection", driven);
                 connection
             });
-            settle(&pool, &address, &attempt, outcome);
+            finish_attempt(&pool, &address, &attempt, outcome);
         })
     }
 }
 
-/// Writes the outcome of an attempt into the pool, and tells those who wait for it.
-fn settle(pool: &Mutex<Pool>, address: &str, attempt: &Attempt, outcome: io::Result<Connection>) {
+/// Stores the outcome of an attempt in the pool and wakes the waiting callers.
+fn finish_attempt(
+    pool: &Mutex<Pool>,
+    address: &str,
+    attempt: &Attempt,
+    outcome: io::Result<Connection>,
+) {
     let mut pool = locked(pool);
     match &outcome {
         Ok(connection) if pool.closed => connection.close(),
@@ -253,7 +261,7 @@ fn settle(pool: &Mutex<Pool>, address: &str, attempt: &Attempt, outcome: io::Res
     attempt.over.stop();
 }
 
-/// Closes what is open and lets nothing open any more; the connections that were open.
+/// Closes the pool and its open connections, and returns those connections.
 fn close_all(pool: &Mutex<Pool>) -> Vec<Connection> {
     let mut pool = locked(pool);
     pool.closed = true;
@@ -272,10 +280,10 @@ fn locked(pool: &Mutex<Pool>) -> MutexGuard<'_, Pool> {
     pool.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// For clients whose peers have nothing to ask.
-struct ServesNothing;
+/// The default service of a client, which rejects every request as unsupported.
+struct UnsupportedService;
 
-impl Service for ServesNothing {
+impl Service for UnsupportedService {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
         let response =
             RemotingCommand::response_to(&request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED)

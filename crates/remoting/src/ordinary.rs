@@ -1,4 +1,4 @@
-//! The ordinary path: one task per request, as many as the bounds allow.
+//! The ordinary request path, which runs one task per request, subject to the in-flight limits.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -8,13 +8,14 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode, SerializeType};
 use runtime::Tasks;
 
 use crate::connection::Connection;
-use crate::gate::Gate;
 use crate::outbox::{FrameTooLarge, Outbox};
 use crate::reply::Reply;
-use crate::serve::Service;
+use crate::request_limiter::RequestLimiter;
+use crate::service::Service;
 use crate::shared::Shared;
 
-/// So many requests of one read may begin in the connection's task; more are spread over the processors.
+/// The maximum number of requests per read that start inline in the connection task. Further
+/// requests get their own tasks, to spread them across CPUs.
 const QUICK_MAX: usize = 4;
 
 /// The ordinary path of one connection.
@@ -22,62 +23,64 @@ pub(crate) struct Ordinary {
     pub(crate) connection: Connection,
     pub(crate) service: Arc<dyn Service>,
     pub(crate) tasks: Tasks,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) limiter: Arc<RequestLimiter>,
 }
 
 impl Ordinary {
-    /// Starts the task of a request, which has this `number` in its read, or answers it into `out`.
+    /// Starts serving a request. `number` is its index within the current read. An immediate
+    /// response is written to `out`.
     pub(crate) fn start(&self, request: RemotingCommand, number: usize, out: &mut Outbox) {
-        // Not ahead of answers that wait to leave: they would never get their turn.
+        // Do not run inline while responses are queued, because inline responses would starve them.
         let is_quick = number < QUICK_MAX
             && self.service.is_quick(&request)
             && out.len_bytes() < Shared::REFILL_BYTES
             && !self.connection.shared().has_queued();
         match self.admit() {
-            Ok(place) if is_quick => self.begin_here(place, request, out),
-            Ok(place) => {
+            Ok(permit) if is_quick => self.start_inline(permit, request, out),
+            Ok(permit) => {
                 let (service, connection) = (self.service.clone(), self.connection.clone());
                 let patience = self.service.patience(&request);
-                let came = self.connection.shared().clock.monotonic();
+                let arrived = self.connection.shared().clock.monotonic();
                 self.tasks.detach("request", async move {
-                    let slip = Slip::of(&request);
-                    let waited = connection.shared().clock.monotonic().since(came);
+                    let info = RequestInfo::of(&request);
+                    let waited = connection.shared().clock.monotonic().since(arrived);
                     let reply = match patience {
                         Some(patience) if waited > patience => {
-                            Some(too_late(&request, waited, patience))
+                            Some(queue_timeout_response(&request, waited, patience))
                         }
                         _ => service.serve(connection, request).await,
                     };
-                    place.answer(&slip, reply);
+                    permit.respond(&info, reply);
                 });
             }
             Err(remark) => {
-                if self.gate.refuse() {
+                if self.limiter.refuse() {
                     tracing::warn!(peer = %self.connection.peer_addr(), "{remark}");
                 }
                 if !request.is_oneway() {
                     let busy = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_BUSY);
-                    // A remark of some hundred bytes fits any frame.
+                    // This cannot fail, because a short remark always fits in a frame.
                     let _ = out.push_command(&busy.with_remark(remark), Vec::new());
                 }
             }
         }
     }
 
-    /// Serves a request in the connection's task until it is answered or has to wait.
-    fn begin_here(&self, place: Place, request: RemotingCommand, out: &mut Outbox) {
-        let slip = Slip::of(&request);
+    /// Serves a request inline in the connection task, and moves it to its own task if it has to
+    /// wait.
+    fn start_inline(&self, permit: Permit, request: RemotingCommand, out: &mut Outbox) {
+        let info = RequestInfo::of(&request);
         let mut serving = self.service.serve(self.connection.clone(), request);
-        // A task polls it again, with a waker of its own.
+        // A no-op waker is enough, because a pending future is polled again by its own task.
         let Poll::Ready(reply) = serving.as_mut().poll(&mut Context::from_waker(Waker::noop()))
         else {
-            let rest = async move { place.answer(&slip, serving.await) };
+            let rest = async move { permit.respond(&info, serving.await) };
             return self.tasks.detach("request", rest);
         };
-        place.answer_by(&slip, reply, |reply| out.push_command(&reply.command, reply.body));
+        permit.respond_with(&info, reply, |reply| out.push_command(&reply.command, reply.body));
     }
 
-    fn admit(&self) -> Result<Place, String> {
+    fn admit(&self) -> Result<Permit, String> {
         let shared = self.connection.shared();
         shared.enter().map_err(|taken| {
             format!(
@@ -85,18 +88,22 @@ impl Ordinary {
                  bound; send fewer at a time or retry later"
             )
         })?;
-        if let Err(taken) = self.gate.enter() {
+        if let Err(taken) = self.limiter.enter() {
             shared.leave();
             return Err(format!(
                 "[OVERLOAD]{taken} requests are being served here, which is the bound; retry later"
             ));
         }
-        Ok(Place { shared: shared.clone(), gate: self.gate.clone() })
+        Ok(Permit { shared: shared.clone(), limiter: self.limiter.clone() })
     }
 }
 
-/// The answer to a request whose turn came after its client's patience had ended.
-fn too_late(request: &RemotingCommand, waited: Duration, patience: Duration) -> Reply {
+/// Builds the `SYSTEM_BUSY` response for a request that was queued for longer than its timeout.
+fn queue_timeout_response(
+    request: &RemotingCommand,
+    waited: Duration,
+    patience: Duration,
+) -> Reply {
     runtime::sometimes!("remoting: a request waited too long to be served");
     let remark = format!(
         "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while: the request waited \
@@ -107,15 +114,15 @@ fn too_late(request: &RemotingCommand, waited: Duration, patience: Duration) -> 
     RemotingCommand::response_to(request, ResponseCode::SYSTEM_BUSY).with_remark(remark).into()
 }
 
-/// What of a request its answer must match.
-struct Slip {
+/// The request fields that are needed to build the matching response.
+struct RequestInfo {
     code: i32,
     opaque: i32,
     oneway: bool,
     serialize_type: SerializeType,
 }
 
-impl Slip {
+impl RequestInfo {
     fn of(request: &RemotingCommand) -> Self {
         Self {
             code: request.code,
@@ -125,46 +132,47 @@ impl Slip {
         }
     }
 
-    fn put_on(&self, command: &mut RemotingCommand) {
+    fn apply_to(&self, command: &mut RemotingCommand) {
         command.opaque = self.opaque;
         command.flag = RemotingCommand::RESPONSE_FLAG;
         command.serialize_type = self.serialize_type;
     }
 }
 
-/// A place on the ordinary path, given back however the task ends.
-struct Place {
+/// A permit for one in-flight request on the ordinary path. It is released on drop, however the
+/// task ends.
+struct Permit {
     shared: Arc<Shared>,
-    gate: Arc<Gate>,
+    limiter: Arc<RequestLimiter>,
 }
 
-impl Place {
-    fn answer(&self, slip: &Slip, reply: Option<Reply>) {
-        self.answer_by(slip, reply, |reply| self.shared.answer(reply));
+impl Permit {
+    fn respond(&self, info: &RequestInfo, reply: Option<Reply>) {
+        self.respond_with(info, reply, |reply| self.shared.queue_response(reply));
     }
 
-    fn answer_by(
+    fn respond_with(
         &self,
-        slip: &Slip,
+        info: &RequestInfo,
         reply: Option<Reply>,
         mut send: impl FnMut(Reply) -> Result<(), FrameTooLarge>,
     ) {
-        let Some(mut reply) = reply.filter(|_| !slip.oneway) else { return };
-        slip.put_on(&mut reply.command);
+        let Some(mut reply) = reply.filter(|_| !info.oneway) else { return };
+        info.apply_to(&mut reply.command);
         let Err(too_large) = send(reply) else { return };
-        tracing::warn!(peer = %self.shared.peer, code = slip.code, "{too_large}");
+        tracing::warn!(peer = %self.shared.peer, code = info.code, "{too_large}");
         let remark = format!("the answer cannot be sent: {too_large}");
-        let request = RemotingCommand::request_without_header(RequestCode(slip.code));
+        let request = RemotingCommand::request_without_header(RequestCode(info.code));
         let mut failure = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_ERROR);
-        slip.put_on(&mut failure);
-        // A remark of some hundred bytes fits any frame.
+        info.apply_to(&mut failure);
+        // This cannot fail, because a short remark always fits in a frame.
         let _ = send(failure.with_remark(remark).into());
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.gate.leave();
+        self.limiter.leave();
         self.shared.leave();
     }
 }

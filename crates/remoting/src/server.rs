@@ -1,4 +1,4 @@
-//! The listening side: an accept loop that survives, and the connections it made.
+//! The server: an accept loop that tolerates errors, and the connections that it has accepted.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,13 +10,13 @@ use runtime::{Listener, Stream, Task};
 
 use crate::config::{Limits, ServerConfig};
 use crate::connection::Connection;
-use crate::frame_room::FrameRoom;
-use crate::gate::Gate;
+use crate::frame_budget::FrameBudget;
 use crate::handles::ServerHandles;
-use crate::open::{OpenWith, open};
-use crate::serve::Service;
+use crate::open::{OpenOptions, open};
+use crate::request_limiter::RequestLimiter;
+use crate::service::Service;
 
-/// A listening server. Dropping it stops nothing: see [`Server::shutdown`].
+/// A listening server. Dropping it does not stop the server; call [`Server::shutdown`].
 pub struct Server {
     inner: Arc<Inner>,
     local_addr: SocketAddr,
@@ -27,17 +27,17 @@ struct Inner {
     handles: ServerHandles,
     config: ServerConfig,
     service: Arc<dyn Service>,
-    gate: Arc<Gate>,
-    frame_room: Arc<FrameRoom>,
+    limiter: Arc<RequestLimiter>,
+    frame_budget: Arc<FrameBudget>,
     stop: Stop,
     connections: Mutex<BTreeMap<u64, Connection>>,
 }
 
 impl Server {
-    /// Listens on `HOST:PORT` (port 0: a free one) and serves every connection with `service`.
+    /// Listens on `HOST:PORT` and serves every connection with `service`. Port 0 picks a free port.
     ///
     /// # Errors
-    /// What [`runtime::Net::listen`] says.
+    /// Returns the error of [`runtime::Net::listen`].
     pub async fn start(
         handles: ServerHandles,
         address: &str,
@@ -47,11 +47,11 @@ impl Server {
         let listener = handles.net.listen(address).await?;
         let local_addr = listener.local_addr();
         let inner = Arc::new(Inner {
-            gate: Arc::new(Gate::new(
+            limiter: Arc::new(RequestLimiter::new(
                 config.requests_in_flight_total_max,
                 config.requests_suspended_total_max,
             )),
-            frame_room: Arc::new(FrameRoom::new(config.partial_bytes_total_max)),
+            frame_budget: Arc::new(FrameBudget::new(config.partial_bytes_total_max)),
             handles,
             config,
             service,
@@ -62,10 +62,10 @@ impl Server {
         Ok(Server { inner, local_addr, accepting: Mutex::new(vec![accepting]) })
     }
 
-    /// Listens on another address, too: same service, same bounds.
+    /// Listens on an additional address, with the same service and limits.
     ///
     /// # Errors
-    /// What [`runtime::Net::listen`] says.
+    /// Returns the error of [`runtime::Net::listen`].
     pub async fn also_listen(&self, address: &str) -> io::Result<SocketAddr> {
         let listener = self.inner.handles.net.listen(address).await?;
         let local_addr = listener.local_addr();
@@ -79,18 +79,19 @@ impl Server {
         self.accepting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The address it listens on.
+    /// Returns the bound listen address.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// How many connections stand.
+    /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.inner.connections().len()
     }
 
-    /// Stops accepting and reading, lets requests in flight be answered (up to `drain_max`), closes
-    /// all connections, and returns when their services know. Again is harmless.
+    /// Shuts down gracefully. Stops accepting and reading, waits up to `drain_max` for in-flight
+    /// requests, and closes all connections. Returns after the service has been notified of each
+    /// close. Idempotent.
     pub async fn shutdown(&self) {
         self.inner.stop.stop();
         let accepting = std::mem::take(&mut *self.accepting());
@@ -123,19 +124,19 @@ impl Inner {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(self: &Arc<Self>, stream: Stream) {
+    fn start_connection(self: &Arc<Self>, stream: Stream) {
         let peer = stream.peer_addr();
         let count = self.connections().len();
         if count >= self.config.connections_max {
             tracing::warn!(%peer, count, "connection refused: connections_max is reached");
             return;
         }
-        let with = OpenWith {
+        let with = OpenOptions {
             service: self.service.clone(),
             tasks: self.handles.tasks.clone(),
             clock: self.handles.clock.clone(),
-            gate: self.gate.clone(),
-            frame_room: self.frame_room.clone(),
+            limiter: self.limiter.clone(),
+            frame_budget: self.frame_budget.clone(),
             limits: Limits::from(&self.config),
         };
         let (connection, driven) = open(stream, with);
@@ -156,9 +157,10 @@ async fn accept(inner: Arc<Inner>, listener: Listener) {
             Either::Right(accepted) => accepted,
         };
         match accepted {
-            Ok(stream) => inner.take(stream),
+            Ok(stream) => inner.start_connection(stream),
             Err(error) => {
-                // Too many open files, say. The listener itself is fine: wait for some to close.
+                // The listener is still usable after errors such as too many open files, so back
+                // off and retry.
                 tracing::warn!(%local, "accept failed, trying again: {error}");
                 let pause = inner.handles.clock.sleep(inner.config.accept_pause);
                 race(inner.stop.stopped(), pause).await;

@@ -1,7 +1,7 @@
-//! TCP of this machine.
+//! The TCP network backend.
 //!
-//! Buffers are left to the kernel: fixed ones switch its autotuning off and cost up to twenty times
-//! the throughput on a long line.
+//! Socket buffer sizes are left to the kernel. Fixed sizes disable autotuning, which can reduce
+//! throughput twentyfold on a high-latency link.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,21 +15,22 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tokio::time::{Instant, timeout_at};
 
-/// Connections that may wait to be accepted.
+/// The maximum number of connections waiting to be accepted.
 const BACKLOG: u32 = 1024;
-/// A silent peer is asked for a sign of life after this long, and then again at the interval.
+/// The idle time before the first TCP keepalive probe. Further probes follow at
+/// `KEEPALIVE_INTERVAL`.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// Nobody waits longer than this, and a deadline cannot overflow.
+/// The cap on connect timeouts, which prevents deadline overflow.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
-/// The sockets of this process.
-pub(crate) struct MachineNet;
+/// The network backend, based on tokio's TCP sockets.
+pub(crate) struct TcpNet;
 
-impl NetBackend for MachineNet {
+impl NetBackend for TcpNet {
     fn listen<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Listener>> {
         Box::pin(async move {
-            let named = |error| naming("listen on", address, error);
+            let named = |error| with_context("listen on", address, error);
             let mut failed = no_address();
             for candidate in lookup_host(address).await.map_err(named)? {
                 match bind(candidate) {
@@ -45,13 +46,13 @@ impl NetBackend for MachineNet {
         Box::pin(async move {
             let timeout = timeout.min(TIMEOUT_MAX);
             let deadline = Instant::now() + timeout;
-            let named = |error| naming("connect to", address, error);
+            let named = |error| with_context("connect to", address, error);
             let candidates: Vec<SocketAddr> =
                 before(deadline, timeout, lookup_host(address)).await.map_err(named)?.collect();
             let mut failed = no_address();
             for (number, candidate) in candidates.iter().enumerate() {
-                // Each gets an equal share of what is left, so that one that never answers does
-                // not eat the time of the others.
+                // Each address gets an equal share of the remaining time, so that an unresponsive
+                // address cannot use up the whole timeout.
                 let now = Instant::now();
                 let share = deadline.saturating_duration_since(now)
                     / u32::try_from(candidates.len() - number).unwrap_or(u32::MAX);
@@ -67,29 +68,30 @@ impl NetBackend for MachineNet {
     fn resolve<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Vec<SocketAddr>>> {
         Box::pin(async move {
             let found = lookup_host(address).await;
-            Ok(found.map_err(|error| naming("resolve", address, error))?.collect())
+            Ok(found.map_err(|error| with_context("resolve", address, error))?.collect())
         })
     }
 }
 
-fn bind(address: SocketAddr) -> io::Result<MachineListener> {
+fn bind(address: SocketAddr) -> io::Result<SocketListener> {
     let socket = new_socket(address)?;
-    // A restart takes the port back from the connections that still linger in TIME_WAIT.
+    // Allow a restarted process to bind the port while old connections are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     let listener = socket.listen(BACKLOG)?;
-    Ok(MachineListener { local: listener.local_addr()?, listener })
+    Ok(SocketListener { local: listener.local_addr()?, listener })
 }
 
-async fn connect(address: SocketAddr) -> io::Result<MachineStream> {
-    MachineStream::new(new_socket(address)?.connect(address).await?)
+async fn connect(address: SocketAddr) -> io::Result<SocketStream> {
+    SocketStream::new(new_socket(address)?.connect(address).await?)
 }
 
 fn new_socket(address: SocketAddr) -> io::Result<TcpSocket> {
     if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }
 
-/// The future's result, or `TimedOut` naming the whole time that was allowed.
+/// Awaits `future` until `deadline`. On expiry, returns a `TimedOut` error that quotes the total
+/// timeout `allowed`.
 async fn before<T>(
     deadline: Instant,
     allowed: Duration,
@@ -100,7 +102,7 @@ async fn before<T>(
     })
 }
 
-fn naming(verb: &str, address: &str, error: io::Error) -> io::Error {
+fn with_context(verb: &str, address: &str, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{verb} {address}: {error}"))
 }
 
@@ -108,18 +110,18 @@ fn no_address() -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, "the name has no address")
 }
 
-struct MachineListener {
+struct SocketListener {
     listener: TcpListener,
     local: SocketAddr,
 }
 
-impl ListenerBackend for MachineListener {
+impl ListenerBackend for SocketListener {
     fn accept(&self) -> Boxed<'_, io::Result<Stream>> {
         Box::pin(async move {
             loop {
                 let (stream, _) = self.listener.accept().await?;
-                // A peer that is gone already is no failure of the listener.
-                if let Ok(stream) = MachineStream::new(stream) {
+                // A peer that has already disconnected is not a listener error.
+                if let Ok(stream) = SocketStream::new(stream) {
                     return Ok(Stream::new(stream));
                 }
             }
@@ -131,15 +133,15 @@ impl ListenerBackend for MachineListener {
     }
 }
 
-struct MachineStream {
+struct SocketStream {
     stream: TcpStream,
     local: SocketAddr,
     peer: SocketAddr,
 }
 
-impl MachineStream {
+impl SocketStream {
     fn new(stream: TcpStream) -> io::Result<Self> {
-        // Replies leave in one vectored write; what the kernel would wait for never comes.
+        // Responses are sent in a single vectored write, so Nagle's algorithm would only add delay.
         stream.set_nodelay(true)?;
         let keepalive =
             TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
@@ -149,12 +151,12 @@ impl MachineStream {
     }
 }
 
-/// An IPv4 peer of an IPv6 socket is an IPv4 peer.
+/// Converts an IPv4-mapped IPv6 address to plain IPv4.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-impl StreamBackend for MachineStream {
+impl StreamBackend for SocketStream {
     fn local_addr(&self) -> SocketAddr {
         self.local
     }
@@ -164,7 +166,7 @@ impl StreamBackend for MachineStream {
     }
 }
 
-impl AsyncRead for MachineStream {
+impl AsyncRead for SocketStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -174,7 +176,7 @@ impl AsyncRead for MachineStream {
     }
 }
 
-impl AsyncWrite for MachineStream {
+impl AsyncWrite for SocketStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

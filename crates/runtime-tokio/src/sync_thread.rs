@@ -1,8 +1,8 @@
-//! A thread of its own for a task that syncs again and again.
+//! Moves a task that fsyncs repeatedly to a dedicated thread.
 //!
-//! One sync waits for the device up to four times, and each time for a processor afterwards, while the device
-//! has nothing to do. A worker has used its share and waits for a whole time slice. A thread that only syncs,
-//! and asks for short slices, gets the processor at once.
+//! One fsync waits for the device up to four times, and after each wait it needs a CPU while the
+//! device is idle. A busy worker has used up its CPU share and must wait a whole time slice. A
+//! thread that only fsyncs and requests short time slices is scheduled immediately.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -14,29 +14,30 @@ use runtime::sync::{Either, race};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// The shortest that Linux gives.
+/// The shortest time slice that Linux allows.
 const SHORT_SLICE: Duration = Duration::from_micros(100);
 
-/// Where a task runs.
+/// The kind of thread on which a task runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ThreadKind {
     Worker,
     OwnThread,
 }
 
 thread_local! {
-    /// While a task is polled that can move.
-    static HERE: Cell<Option<Place>> = const { Cell::new(None) };
+    /// The current thread kind. It is set only while a movable task is being polled.
+    static HERE: Cell<Option<ThreadKind>> = const { Cell::new(None) };
     static WANTS_TO_MOVE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs a task that may call [`move_to`], and does not unwind. It ends with this future, wherever it is.
+/// Runs a task that may call [`move_to`]. The task must not unwind. Dropping this future ends the
+/// task, whichever thread it is on.
 pub(crate) async fn run(mut task: Boxed<'static, ()>) {
-    while let Some(leaving) = until_it_moves(Place::Worker, task).await {
+    while let Some(leaving) = poll_until_move(ThreadKind::Worker, task).await {
         let (mut back, is_back) = oneshot::channel();
         tokio::task::spawn_blocking(move || {
-            let _slices = ShortSlices::ask();
-            let stay = race(back.closed(), until_it_moves(Place::OwnThread, leaving));
+            let _slices = ShortSlices::request();
+            let stay = race(back.closed(), poll_until_move(ThreadKind::OwnThread, leaving));
             if let Either::Right(Some(task)) = Handle::current().block_on(stay) {
                 drop(back.send(task));
             }
@@ -46,8 +47,11 @@ pub(crate) async fn run(mut task: Boxed<'static, ()>) {
     }
 }
 
-/// `None` when the task has ended.
-async fn until_it_moves(here: Place, mut task: Boxed<'static, ()>) -> Option<Boxed<'static, ()>> {
+/// Polls `task` until it requests a move, and returns it. Returns `None` if the task completes.
+async fn poll_until_move(
+    here: ThreadKind,
+    mut task: Boxed<'static, ()>,
+) -> Option<Boxed<'static, ()>> {
     let moves = poll_fn(|context| {
         HERE.set(Some(here));
         let polled = task.as_mut().poll(context);
@@ -60,11 +64,12 @@ async fn until_it_moves(here: Place, mut task: Boxed<'static, ()>) -> Option<Box
     moves.await.then_some(task)
 }
 
-/// Goes on at `place`; false in a task that cannot move.
-pub(crate) async fn move_to(place: Place) -> bool {
+/// Continues the current task on the given kind of thread. Returns false if the task is not
+/// movable.
+pub(crate) async fn move_to(kind: ThreadKind) -> bool {
     poll_fn(|_| match HERE.get() {
-        Some(here) if here != place => {
-            // No wake: it is polled where it arrives.
+        Some(here) if here != kind => {
+            // No wake-up is needed, because the destination thread polls the task.
             WANTS_TO_MOVE.set(true);
             Poll::Pending
         }
@@ -73,13 +78,14 @@ pub(crate) async fn move_to(place: Place) -> bool {
     .await
 }
 
-/// While it lives, the thread that made it has the same share of the processors in shorter slices, and goes
-/// first when it wakes. That needs no privilege. Linux before 6.12 ignores it.
+/// A guard that gives the current thread shorter time slices with the same CPU share, so that it is
+/// scheduled first when it wakes. This needs no privileges. Linux before 6.12 ignores it.
 pub(crate) struct ShortSlices(u64);
 
 impl ShortSlices {
-    /// `None` if the kernel refuses, or the operator has chosen another scheduling policy.
-    pub(crate) fn ask() -> Option<Self> {
+    /// Returns `None` if the kernel rejects the request or the operator has chosen another
+    /// scheduling policy.
+    pub(crate) fn request() -> Option<Self> {
         replace_slice(SHORT_SLICE.as_nanos() as u64).map(Self)
     }
 }
@@ -90,10 +96,11 @@ impl Drop for ShortSlices {
     }
 }
 
-/// Sets this thread's time slice and gives the one before, in ns. Its nice value stays.
+/// Sets this thread's time slice, in nanoseconds, and returns the previous value. The nice value is
+/// unchanged.
 fn replace_slice(slice: u64) -> Option<u64> {
     #[expect(unsafe_code, reason = "std cannot ask the scheduler")]
-    // SAFETY: the structure is numbers only, and the kernel is told its size.
+    // SAFETY: the structure contains only integers, and its size is passed to the kernel.
     unsafe {
         let mut own: libc::sched_attr = std::mem::zeroed();
         let is_usual =
@@ -120,35 +127,40 @@ mod tests {
 
     #[test]
     fn a_task_moves_back_and_forth_and_its_timer_follows() {
-        let (runtime, (say, heard)) = (one_worker(), mpsc::channel());
+        let (runtime, (sender, receiver)) = (one_worker(), mpsc::channel());
         let task = runtime.spawn(run(Box::pin(async move {
             let worker = thread::current().id();
-            for place in [Place::OwnThread, Place::OwnThread, Place::Worker, Place::OwnThread] {
+            for kind in [
+                ThreadKind::OwnThread,
+                ThreadKind::OwnThread,
+                ThreadKind::Worker,
+                ThreadKind::OwnThread,
+            ] {
                 let (_, moved) =
-                    tokio::join!(tokio::time::sleep(Duration::from_millis(5)), move_to(place));
-                say.send((moved, thread::current().id() == worker)).unwrap();
+                    tokio::join!(tokio::time::sleep(Duration::from_millis(5)), move_to(kind));
+                sender.send((moved, thread::current().id() == worker)).unwrap();
             }
         })));
         runtime.block_on(task).unwrap();
         assert_eq!(
-            Vec::from_iter(heard),
+            Vec::from_iter(receiver),
             [false, false, true, false].map(|on_worker| (true, on_worker))
         );
         assert!(
-            !runtime.block_on(runtime.spawn(move_to(Place::OwnThread))).unwrap(),
+            !runtime.block_on(runtime.spawn(move_to(ThreadKind::OwnThread))).unwrap(),
             "others stay"
         );
     }
 
     #[test]
     fn a_task_on_its_own_thread_ends_with_its_runtime() {
-        let (runtime, (say, heard)) = (one_worker(), mpsc::channel());
+        let (runtime, (sender, receiver)) = (one_worker(), mpsc::channel());
         runtime.spawn(run(Box::pin(async move {
-            say.send(move_to(Place::OwnThread).await).unwrap();
+            sender.send(move_to(ThreadKind::OwnThread).await).unwrap();
             std::future::pending().await
         })));
-        assert_eq!(heard.recv(), Ok(true));
+        assert_eq!(receiver.recv(), Ok(true));
         runtime.shutdown_timeout(Duration::from_secs(60));
-        assert_eq!(heard.try_recv(), Err(mpsc::TryRecvError::Disconnected));
+        assert_eq!(receiver.try_recv(), Err(mpsc::TryRecvError::Disconnected));
     }
 }

@@ -1,4 +1,4 @@
-//! Tasks on tokio.
+//! The task backend, based on tokio.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,16 +9,16 @@ use tokio::runtime::Handle;
 
 use crate::sync_thread;
 
-/// One tokio runtime; its shutdown is this node's death.
-pub(crate) struct MachineTasks(Handle);
+/// Spawns tasks on one tokio runtime. Shutting that runtime down ends all of the node's tasks.
+pub(crate) struct TokioTasks(Handle);
 
-impl MachineTasks {
+impl TokioTasks {
     pub(crate) fn new(handle: Handle) -> Self {
         Self(handle)
     }
 }
 
-impl TaskBackend for MachineTasks {
+impl TaskBackend for TokioTasks {
     fn spawn(&self, name: &'static str, task: Boxed<'static, ()>) {
         self.0.spawn(logging_panics(name, task));
     }
@@ -30,7 +30,7 @@ impl TaskBackend for MachineTasks {
 
 fn logging_panics(name: &'static str, mut task: Boxed<'static, ()>) -> impl Future<Output = ()> {
     std::future::poll_fn(move |context| {
-        // The task is never polled again after it unwound, so nobody sees what broke.
+        // The task is never polled again after a panic, so its broken state is never observed.
         match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))) {
             Ok(progress) => progress,
             Err(panic) => {
@@ -41,7 +41,7 @@ fn logging_panics(name: &'static str, mut task: Boxed<'static, ()>) -> impl Futu
     })
 }
 
-/// What `panic!` was given.
+/// Extracts the message from a panic payload.
 fn message(panic: &(dyn Any + Send)) -> &str {
     panic
         .downcast_ref::<&'static str>()

@@ -1,4 +1,4 @@
-//! A network whose connections may speak TLS.
+//! A network wrapper that adds TLS to connections.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -9,39 +9,39 @@ use runtime::{Boxed, Listener, ListenerBackend, Net, NetBackend, Stream};
 use rustls::pki_types::ServerName;
 
 use crate::error::TlsError;
-use crate::material::{ClientTls, Ready, ServerTls};
-use crate::stream::Secured;
+use crate::material::{ClientTls, Prepared, ServerTls};
+use crate::stream::MaybeTlsStream;
 
-/// What connections begin with. Clones are the same one.
+/// The current TLS configuration, which can be replaced at runtime. Clones share it.
 #[derive(Clone)]
-pub struct Tls(Arc<RwLock<Arc<Ready>>>);
+pub struct Tls(Arc<RwLock<Arc<Prepared>>>);
 
 impl Tls {
-    /// For servers, and for connections to others where `client` is given.
+    /// Creates the configuration for listeners, and for outgoing connections if `client` is given.
     ///
     /// # Errors
-    /// [`TlsError`] names what is wrong with a key or a certificate.
+    /// Returns a [`TlsError`] that describes the invalid key or certificate.
     pub fn new(server: &ServerTls, client: Option<&ClientTls>) -> Result<Self, TlsError> {
-        Ok(Self(Arc::new(RwLock::new(Arc::new(Ready::new(server, client)?)))))
+        Ok(Self(Arc::new(RwLock::new(Arc::new(Prepared::new(server, client)?)))))
     }
 
-    /// What begins from now on has these. Connections that stand stay.
+    /// Replaces the configuration for new connections. Existing connections are unaffected.
     ///
     /// # Errors
-    /// As for [`Tls::new`]; everything stays as it was then.
+    /// See [`Tls::new`]. The previous configuration stays in effect.
     pub fn renew(&self, server: &ServerTls, client: Option<&ClientTls>) -> Result<(), TlsError> {
-        let ready = Arc::new(Ready::new(server, client)?);
+        let ready = Arc::new(Prepared::new(server, client)?);
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = ready;
         Ok(())
     }
 
-    /// The same network with TLS. Listeners at one of the `open` addresses take plain connections, too,
-    /// whatever the mode.
+    /// Wraps `net` with TLS. Listeners on the `open` addresses accept plaintext connections in any
+    /// mode.
     pub fn over(&self, net: Net, open: Vec<String>) -> Net {
         Net::new(TlsNet { inner: net, tls: self.clone(), open })
     }
 
-    fn ready(&self) -> Arc<Ready> {
+    fn ready(&self) -> Arc<Prepared> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -49,7 +49,7 @@ impl Tls {
 struct TlsNet {
     inner: Net,
     tls: Tls,
-    /// Addresses where plain connections are taken in any mode.
+    /// The listen addresses that accept plaintext connections in any mode.
     open: Vec<String>,
 }
 
@@ -67,7 +67,7 @@ impl NetBackend for TlsNet {
             let stream = self.inner.connect(address, timeout).await?;
             Ok(match &self.tls.ready().connector {
                 Some(connector) => {
-                    Stream::new(Secured::begun(stream, connector, server_name(address)))
+                    Stream::new(MaybeTlsStream::connected(stream, connector, server_name(address)))
                 }
                 None => stream,
             })
@@ -79,13 +79,13 @@ impl NetBackend for TlsNet {
     }
 }
 
-/// The host of `HOST:PORT`, as the server is told whom one looks for.
+/// Returns the host of `HOST:PORT` as the server name for SNI.
 fn server_name(address: &str) -> ServerName<'static> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_matches(['[', ']']).to_owned();
-    // One that is no name by the rules is not told.
-    let nobody = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    ServerName::try_from(host).unwrap_or_else(|_| ServerName::IpAddress(nobody.into()))
+    // For an invalid host name, use an IP address, for which no SNI is sent.
+    let fallback = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    ServerName::try_from(host).unwrap_or_else(|_| ServerName::IpAddress(fallback.into()))
 }
 
 struct TlsListener {
@@ -98,7 +98,7 @@ impl ListenerBackend for TlsListener {
     fn accept(&self) -> Boxed<'_, io::Result<Stream>> {
         Box::pin(async move {
             let stream = self.inner.accept().await?;
-            Ok(Stream::new(Secured::accepted(stream, self.tls.ready(), self.is_open)))
+            Ok(Stream::new(MaybeTlsStream::accepted(stream, self.tls.ready(), self.is_open)))
         })
     }
 

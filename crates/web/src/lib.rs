@@ -1,6 +1,6 @@
-//! HTTP/1.1 over the streams of `runtime`, so that it runs in the simulator, too.
+//! An HTTP/1.1 server on top of `runtime` streams, so that it also runs in the simulator.
 //!
-//! *Invariant:* whoever connects is bounded: in number, and each in time.
+//! *Invariant:* both the number of connections and the lifetime of each connection are limited.
 
 mod io;
 
@@ -19,26 +19,27 @@ use tokio::sync::Semaphore;
 
 use crate::io::Io;
 
-/// The pause after an accept that failed.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The backoff after a failed accept.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// How much is taken on.
+/// The connection limits of an HTTP server.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections at a time; whoever comes beyond that is turned away.
+    /// The maximum number of open connections. Further connections are closed immediately.
     pub connections_max: usize,
-    /// A connection that takes longer for all it asks is closed.
+    /// The maximum lifetime of a connection, across all of its requests.
     pub connection_time_max: Duration,
 }
 
-/// Answers every request until told to stop. `name` is that of the connections' tasks.
+/// Serves requests with `handler` until `stop` is signaled. `name` is the name of the connection
+/// tasks.
 pub async fn serve<A, F, B>(
     runtime: Runtime,
     listener: Listener,
     name: &'static str,
     limits: Limits,
     stop: Stop,
-    answer: A,
+    handler: A,
 ) where
     A: Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
@@ -46,7 +47,7 @@ pub async fn serve<A, F, B>(
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let places = Arc::new(Semaphore::new(limits.connections_max));
+    let permits = Arc::new(Semaphore::new(limits.connections_max));
     loop {
         let accepted = match race(stop.stopped(), listener.accept()).await {
             Either::Left(()) => return,
@@ -54,23 +55,24 @@ pub async fn serve<A, F, B>(
         };
         match accepted {
             Ok(stream) => {
-                let Ok(place) = places.clone().try_acquire_owned() else { continue };
-                let (answer, clock, stop) = (answer.clone(), runtime.clock.clone(), stop.clone());
+                let Ok(permit) = permits.clone().try_acquire_owned() else { continue };
+                let (handler, clock, stop) = (handler.clone(), runtime.clock.clone(), stop.clone());
                 runtime.tasks.detach(name, async move {
-                    let _place = place;
-                    let served = clock.timeout(limits.connection_time_max, talk(stream, answer));
+                    let _permit = permit;
+                    let served = clock
+                        .timeout(limits.connection_time_max, serve_connection(stream, handler));
                     race(stop.stopped(), served).await;
                 });
             }
             Err(error) => {
                 tracing::debug!(%error, "an HTTP client could not connect");
-                runtime.clock.sleep(PAUSE).await;
+                runtime.clock.sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-async fn talk<A, F, B>(stream: Stream, answer: A)
+async fn serve_connection<A, F, B>(stream: Stream, handler: A)
 where
     A: Fn(Request<Incoming>) -> F,
     F: Future<Output = Response<B>>,
@@ -78,8 +80,8 @@ where
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     let service = service_fn(|request| {
-        let answered = answer(request);
-        async move { Ok::<_, Infallible>(answered.await) }
+        let response = handler(request);
+        async move { Ok::<_, Infallible>(response.await) }
     });
     if let Err(error) = http1::Builder::new().serve_connection(Io(stream), service).await {
         tracing::debug!(%error, "an HTTP connection ended");

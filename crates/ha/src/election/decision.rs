@@ -1,9 +1,9 @@
-//! What the members decide together, and which of them may lead: pure functions.
+//! The replicated election state and the rules for choosing a leader, as pure functions.
 //!
-//! A *round* begins whenever a leader is looked for. From then on members confirm nothing of an earlier
-//! round, and each says how much of the log it holds. Whoever holds at least as much as a majority may
-//! lead: a message that was acknowledged is in the log of at least one of those, so it is in the
-//! leader's, too.
+//! Every election starts a new *term*. A member that has learned of a term stops acknowledging
+//! messages of earlier terms and reports its log position. A member may lead if its log is at least
+//! as up to date as the logs of a quorum (Raft's election restriction). Every acknowledged message
+//! is in at least one log of that quorum, so it is also in the leader's log.
 
 use std::collections::BTreeMap;
 
@@ -11,156 +11,178 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{Members, Peer};
 
-/// What the members have decided last.
+/// The election state that the replica group has committed through Raft.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Decision {
-    /// Rises whenever a leader is looked for; 0 before the first time.
-    pub(crate) round: u64,
-    /// Who leads in it, once that is decided.
+    /// The current term: the index of the Raft entry that started it, or 0 before the first
+    /// election.
+    #[serde(rename = "round")]
+    pub(crate) term: u64,
+    /// The leader of this term, once elected.
     pub(crate) leader: Option<u64>,
     /// The [`Report::process`] of the report that elected the leader; 0 if unknown.
     pub(crate) process: u64,
-    /// Who should lead, if its log allows it: an operator asked for it.
-    pub(crate) wish: Option<u64>,
-    /// Who elects.
+    /// The target of a leadership transfer. It is elected if its log is sufficiently up to date.
+    #[serde(rename = "wish")]
+    pub(crate) transfer_to: Option<u64>,
+    /// The membership of the replica group.
     pub(crate) members: Members,
 }
 
-/// One entry of the log of decisions.
+/// A command in the Raft log that changes the [`Decision`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Step {
-    /// A leader is looked for.
-    Seek {
-        /// See [`Decision::wish`].
-        wish: Option<u64>,
+    /// Starts a new term that has no leader yet.
+    #[serde(rename = "seek")]
+    StartTerm {
+        /// See [`Decision::transfer_to`].
+        #[serde(rename = "wish")]
+        transfer_to: Option<u64>,
     },
-    /// One was found.
-    Lead {
-        /// The round that it is about: another one may have begun since.
-        round: u64,
-        /// Who.
+    /// Elects the leader of a term.
+    #[serde(rename = "lead")]
+    ElectLeader {
+        /// The term that the leader was chosen for. The command is ignored if a later term has
+        /// started.
+        #[serde(rename = "round")]
+        term: u64,
+        /// The id of the elected member.
         member: u64,
         /// See [`Decision::process`].
         #[serde(default)]
         process: u64,
     },
-    /// Others are members from now on, and one of them is looked for that leads: what was confirmed to an
-    /// earlier leader was counted among the earlier members.
-    Change {
-        /// All of them.
+    /// Changes the membership and starts a new term, because the previous leader counted
+    /// acknowledgements against the old membership.
+    #[serde(rename = "change")]
+    ChangeMembers {
+        /// The complete new membership.
         members: BTreeMap<u64, Peer>,
-        /// See [`Decision::wish`].
-        wish: Option<u64>,
+        /// See [`Decision::transfer_to`].
+        #[serde(rename = "wish")]
+        transfer_to: Option<u64>,
     },
 }
 
 impl Decision {
-    /// What is decided behind the entry `index` of the log.
+    /// Applies the committed Raft entry at `index`.
     pub(crate) fn apply(&mut self, index: u64, step: Step) {
         match step {
-            Step::Seek { wish } => {
-                (self.round, self.leader, self.process, self.wish) = (index, None, 0, wish)
+            Step::StartTerm { transfer_to } => {
+                (self.term, self.leader, self.process, self.transfer_to) =
+                    (index, None, 0, transfer_to)
             }
-            Step::Change { members, wish } => {
+            Step::ChangeMembers { members, transfer_to } => {
                 let members = Members { since: index, all: members };
-                *self = Self { round: index, leader: None, process: 0, wish, members };
+                *self = Self { term: index, leader: None, process: 0, transfer_to, members };
             }
-            Step::Lead { round, member, process }
-                if round == self.round && self.leader.is_none() =>
+            Step::ElectLeader { term, member, process }
+                if term == self.term && self.leader.is_none() =>
             {
                 (self.leader, self.process) = (Some(member), process);
             }
-            Step::Lead { .. } => {}
+            Step::ElectLeader { .. } => {}
         }
     }
 }
 
-/// How much of the CommitLog a member holds. The greater one holds every acknowledged message of the
-/// smaller one.
+/// How up to date a member's CommitLog is. A log with a greater position contains every
+/// acknowledged message of a log with a smaller one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LogPosition {
-    /// The newest epoch that its log reaches.
+    /// The number of the newest epoch that the log reaches.
     pub(crate) epoch: u64,
-    /// Where it ends.
+    /// The log end offset.
     pub(crate) end: u64,
 }
 
-/// What a member says of itself.
+/// The status that a member periodically sends to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
-    /// It confirms nothing of an earlier round any more.
-    pub(crate) round: u64,
-    /// What it holds; `None` while its broker starts.
+    /// The member's current term. The member promises not to acknowledge messages of earlier terms.
+    #[serde(rename = "round")]
+    pub(crate) term: u64,
+    /// The member's log position, or `None` while its broker is starting.
     pub(crate) position: Option<LogPosition>,
-    /// The round in which it takes messages.
+    /// The term in which the member accepts messages as the leader, if any.
     pub(crate) leads: Option<u64>,
-    /// Whether a majority holds all that was written before this round, as its leader knows.
+    /// True if the member is the leader and a quorum has replicated everything written before its
+    /// term.
     #[serde(default)]
     pub(crate) is_settled: bool,
-    /// Whether its disk has stood still for a while, with messages that wait for it.
+    /// True if the member's disk has stalled for a while with writes pending.
     #[serde(default)]
     pub(crate) is_stuck: bool,
-    /// Whether it was chosen for this round and will not lead it: it has started again since, and may have
-    /// lost some of what it had said that it holds. Or it hears nobody any more.
+    /// True if the member was elected for this term but will not lead it. Either it has restarted
+    /// and may have lost part of the log that it reported, or it has lost its quorum.
     pub(crate) declines: bool,
-    /// Whether it still has all that it ever confirmed. Not after its disk was replaced, nor after a loss
-    /// of power under ASYNC_FLUSH, until it has caught up with a leader.
+    /// True if the member still has every message that it acknowledged. After a disk replacement,
+    /// or a power loss under ASYNC_FLUSH, this is false until the member has caught up with a
+    /// leader.
     pub(crate) is_complete: bool,
-    /// Whether it has never heard of a decision: its disk is new.
+    /// True if the member started on an empty disk and has not yet received a committed
+    /// [`Decision`].
     pub(crate) is_new: bool,
-    /// A random number that identifies the reporting process. Only that process may lead on the strength
-    /// of this report, because a later one may have a shorter log. Older versions send none, which is 0.
+    /// A random number that identifies the reporting process. Only that process may be elected on
+    /// this report, because a later process may have a shorter log. Older versions omit it, which
+    /// reads as 0.
     #[serde(default)]
     pub(crate) process: u64,
-    /// The last index of its Raft log. It falls when the store is restored from a backup.
+    /// The last index of the member's Raft log. It decreases when the store is restored from a
+    /// backup.
     #[serde(default)]
     pub(crate) last_index: Option<u64>,
     /// True until the process has led or caught up with a leader. Until then `is_complete` comes from its
     /// disk, which may be an old backup.
     #[serde(default)]
     pub(crate) is_unverified: bool,
-    /// True if it recently lost its quorum as the leader, so another member should lead.
+    /// True if the member recently lost its quorum as the leader, so another member should lead.
     #[serde(default)]
     pub(crate) is_isolated: bool,
-    /// True while its broker is starting and the recovery of its store makes progress.
+    /// True while the member's broker is starting and store recovery is making progress.
     #[serde(default)]
     pub(crate) is_recovering: bool,
 }
 
-/// Who may lead in the round of `decision`, of `members` in all. The first of `preferred` that may, else
-/// the one with the longest log.
+/// Chooses the leader for the term of `decision` in a group of `members` voters. Returns the first
+/// eligible member of `preferred`, or else the eligible member with the most up-to-date log.
 ///
-/// A member that is not complete may lack what it confirmed once, so it makes no majority; where all
-/// members have answered, nobody can have more than they.
+/// An incomplete member may have lost messages that it acknowledged, so it does not count towards a
+/// quorum. If every voter has reported, the most up-to-date log is eligible regardless, because no
+/// better log exists.
 pub(crate) fn choose(
     decision: &Decision,
     members: usize,
     reports: &[(u64, Report)],
     preferred: &[u64],
 ) -> Option<u64> {
-    let answers = reports.iter().filter(|(_, report)| report.round == decision.round);
-    let answers: Vec<(u64, bool, LogPosition)> = answers
+    let positions = reports.iter().filter(|(_, report)| report.term == decision.term);
+    let positions: Vec<(u64, bool, LogPosition)> = positions
         .filter_map(|(id, report)| Some((*id, report.is_complete, report.position?)))
         .collect();
-    let longest = answers.iter().map(|(.., position)| *position).max()?;
+    let longest = positions.iter().map(|(.., position)| *position).max()?;
     let may_lead = |own: LogPosition| {
-        let not_ahead = answers.iter().filter(|(_, complete, other)| *complete && *other <= own);
-        not_ahead.count() > members / 2 || answers.len() == members && own == longest
+        let not_ahead = positions.iter().filter(|(_, complete, other)| *complete && *other <= own);
+        not_ahead.count() > members / 2 || positions.len() == members && own == longest
     };
-    let mut able = answers.iter().filter(|(.., position)| may_lead(*position));
-    let wished = preferred.iter().find(|id| able.clone().any(|(able, ..)| able == *id));
-    wished.copied().or_else(|| able.find(|(.., it)| *it == longest).map(|(id, ..)| *id))
+    let mut eligible = positions.iter().filter(|(.., position)| may_lead(*position));
+    let first_preferred =
+        preferred.iter().find(|id| eligible.clone().any(|(eligible, ..)| eligible == *id));
+    first_preferred
+        .copied()
+        .or_else(|| eligible.find(|(.., it)| *it == longest).map(|(id, ..)| *id))
 }
 
-/// Chooses a leader as [`choose`] does, without relying on a member whose store may be an old backup.
+/// Chooses a leader as [`choose`] does, without relying on a member whose store may be an old
+/// backup.
 ///
-/// Unverified members count towards a quorum only if the others `timed_out`. The longest log leads then,
-/// whichever member is preferred. So a restored member cannot help a lagging member to win while a member
-/// with a longer log is reachable.
+/// Unverified members count towards a quorum only after the wait for the others has `timed_out`.
+/// The most up-to-date log then wins, whichever member is preferred. A restored member therefore
+/// cannot help a lagging member to win while a member with a longer log is reachable.
 pub(crate) fn choose_verified(
     decision: &Decision,
     members: usize,
@@ -183,15 +205,15 @@ mod tests {
 
     fn report(epoch: u64, end: u64, is_complete: bool) -> Report {
         let position = Some(LogPosition { epoch, end });
-        Report { round: ROUND, position, is_complete, ..Report::default() }
+        Report { term: ROUND, position, is_complete, ..Report::default() }
     }
 
     fn chosen(members: usize, reports: &[(u64, Report)], preferred: &[u64]) -> Option<u64> {
-        choose(&Decision { round: ROUND, ..Decision::default() }, members, reports, preferred)
+        choose(&Decision { term: ROUND, ..Decision::default() }, members, reports, preferred)
     }
 
     #[test]
-    fn a_majority_must_answer_and_the_longest_log_of_the_newest_epoch_leads() {
+    fn a_quorum_must_report_and_the_most_up_to_date_log_wins() {
         let (long, newer) = ((1, report(3, 900, true)), (2, report(4, 100, true)));
         assert_eq!(chosen(3, &[long], &[]), None);
         assert_eq!(chosen(3, &[long, newer], &[]), Some(2));
@@ -201,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_wished_for_leads_if_a_majority_holds_no_more() {
+    fn a_preferred_member_wins_if_it_is_as_up_to_date_as_a_quorum() {
         let reports =
             [(1, report(3, 900, true)), (2, report(3, 800, true)), (3, report(3, 7, true))];
         assert_eq!(chosen(3, &reports, &[2]), Some(2), "the third holds no more");
@@ -210,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_may_have_lost_something_counts_only_where_all_answer() {
+    fn incomplete_members_can_elect_only_when_all_members_report() {
         let reports =
             [(1, report(3, 500, true)), (2, report(0, 0, false)), (3, report(3, 900, false))];
         assert_eq!(chosen(3, &reports[..2], &[]), None, "the third may hold more");
@@ -221,7 +243,7 @@ mod tests {
     fn a_restarted_member_does_not_help_a_lagging_member_to_win() {
         let restored = (1, Report { is_unverified: true, ..report(3, 10, true) });
         let reports = [restored, (2, report(3, 800, true)), (3, report(3, 900, true))];
-        let decision = Decision { round: ROUND, ..Decision::default() };
+        let decision = Decision { term: ROUND, ..Decision::default() };
         let chosen = |reports, timed_out| choose_verified(&decision, 3, reports, (&[2], timed_out));
         assert_eq!(chosen(&reports, false), Some(3));
         assert_eq!(chosen(&reports, true), Some(3));
@@ -230,41 +252,42 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_another_round_and_one_without_a_log_count_for_nothing() {
-        let old = Report { round: ROUND - 1, ..report(3, 900, true) };
+    fn reports_from_another_term_or_without_a_position_are_ignored() {
+        let old = Report { term: ROUND - 1, ..report(3, 900, true) };
         let starting = Report { position: None, ..report(3, 900, true) };
         assert_eq!(chosen(3, &[(1, report(3, 5, true)), (2, old), (3, starting)], &[]), None);
     }
 
     #[test]
-    fn one_leader_a_round_and_none_of_a_round_that_is_over() {
+    fn a_term_has_one_leader_and_stale_results_are_ignored() {
         let mut decision = Decision::default();
-        decision.apply(4, Step::Seek { wish: None });
-        decision.apply(5, Step::Lead { round: 4, member: 2, process: 0 });
-        decision.apply(6, Step::Lead { round: 4, member: 3, process: 0 });
-        let expected = Decision { round: 4, leader: Some(2), ..Decision::default() };
+        decision.apply(4, Step::StartTerm { transfer_to: None });
+        decision.apply(5, Step::ElectLeader { term: 4, member: 2, process: 0 });
+        decision.apply(6, Step::ElectLeader { term: 4, member: 3, process: 0 });
+        let expected = Decision { term: 4, leader: Some(2), ..Decision::default() };
         assert_eq!(decision, expected);
-        decision.apply(7, Step::Seek { wish: Some(3) });
-        decision.apply(8, Step::Lead { round: 4, member: 1, process: 0 });
-        let expected = Decision { round: 7, wish: Some(3), ..Decision::default() };
+        decision.apply(7, Step::StartTerm { transfer_to: Some(3) });
+        decision.apply(8, Step::ElectLeader { term: 4, member: 1, process: 0 });
+        let expected = Decision { term: 7, transfer_to: Some(3), ..Decision::default() };
         assert_eq!(decision, expected);
     }
 
     #[test]
-    fn other_members_begin_another_round() {
+    fn a_membership_change_starts_a_new_term() {
         let mut decision = Decision::default();
-        decision.apply(4, Step::Seek { wish: None });
-        decision.apply(5, Step::Lead { round: 4, member: 2, process: 0 });
+        decision.apply(4, Step::StartTerm { transfer_to: None });
+        decision.apply(5, Step::ElectLeader { term: 4, member: 2, process: 0 });
         let members = Members::configured(&[(2, "b:1".into()), (3, "c:1".into())].into());
-        decision.apply(6, Step::Change { members: members.all.clone(), wish: Some(2) });
+        decision
+            .apply(6, Step::ChangeMembers { members: members.all.clone(), transfer_to: Some(2) });
         let members = Members { since: 6, ..members };
         assert_eq!(
             decision,
-            Decision { round: 6, leader: None, process: 0, wish: Some(2), members }
+            Decision { term: 6, leader: None, process: 0, transfer_to: Some(2), members }
         );
-        decision.apply(7, Step::Lead { round: 4, member: 1, process: 0 });
+        decision.apply(7, Step::ElectLeader { term: 4, member: 1, process: 0 });
         assert_eq!(decision.leader, None, "chosen by others");
-        decision.apply(8, Step::Seek { wish: None });
+        decision.apply(8, Step::StartTerm { transfer_to: None });
         assert_eq!(decision.members.since, 6);
     }
 }

@@ -1,4 +1,4 @@
-//! Three members without brokers: what they say of their logs is made up.
+//! Election tests with fake brokers that report fixed log positions.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,20 +14,20 @@ use crate::handles::Handles;
 
 const NAMES: [&str; 4] = ["one", "two", "three", "four"];
 
-/// A broker that says that its log ends there, and that it leads.
-struct Pretender {
+/// A fake broker that reports a fixed log end and the term that the test sets.
+struct FakeBroker {
     end: u64,
     leads: AtomicU64,
     is_stuck: AtomicBool,
 }
 
-impl Candidate for Pretender {
+impl Candidate for FakeBroker {
     fn position(&self) -> LogPosition {
         LogPosition { epoch: 1, end: self.end }
     }
 
     fn leads(&self) -> Option<u64> {
-        Some(self.leads.load(Ordering::Relaxed)).filter(|round| *round > 0)
+        Some(self.leads.load(Ordering::Relaxed)).filter(|term| *term > 0)
     }
 
     fn is_settled(&self) -> bool {
@@ -38,18 +38,18 @@ impl Candidate for Pretender {
         self.is_stuck.load(Ordering::Relaxed)
     }
 
-    fn is_alone(&self) -> bool {
+    fn lacks_quorum(&self) -> bool {
         false
     }
 
-    fn meet(&self, _: Frame, _: Stream) -> Boxed<'static, ()> {
+    fn serve_peer(&self, _: Frame, _: Stream) -> Boxed<'static, ()> {
         Box::pin(async {})
     }
 }
 
 struct Member {
     election: Election,
-    pretender: Arc<Pretender>,
+    broker: Arc<FakeBroker>,
 }
 
 impl Member {
@@ -77,7 +77,7 @@ impl Member {
             cluster: "c".into(),
             name: "b".into(),
             id: id as u64,
-            // Whoever comes later names itself, too.
+            // A member that is added later also lists itself.
             members: (1..).zip(NAMES[..id.max(3)].iter().map(address)).collect(),
             listen: format!("{}:10912", node.name()),
             preferred,
@@ -86,45 +86,49 @@ impl Member {
             path: "election.json".into(),
         };
         let election = Election::start(handles, config).await.unwrap();
-        let pretender =
-            Arc::new(Pretender { end, leads: AtomicU64::new(0), is_stuck: AtomicBool::new(false) });
-        election.set_candidate(Some(pretender.clone()));
-        Self { election, pretender }
+        let broker = Arc::new(FakeBroker {
+            end,
+            leads: AtomicU64::new(0),
+            is_stuck: AtomicBool::new(false),
+        });
+        election.set_candidate(Some(broker.clone()));
+        Self { election, broker }
     }
 
-    /// Leads whenever it is chosen, and holds whatever the leader does.
+    /// Spawns a task that leads whenever this member is elected, and always reports it as caught
+    /// up.
     fn keep_up(&self, world: &World, node: &Node) {
-        let (election, pretender) = (self.election.clone(), self.pretender.clone());
+        let (election, broker) = (self.election.clone(), self.broker.clone());
         world.control().spawn_on(node, async move {
             loop {
                 let count = election.decisions();
-                if let Some(round) = election.begin_to_lead().await {
-                    pretender.leads.store(round, Ordering::Relaxed);
+                if let Some(term) = election.begin_to_lead().await {
+                    broker.leads.store(term, Ordering::Relaxed);
                 }
-                election.is_complete();
-                election.decided(count).await;
+                election.mark_complete();
+                election.wait_for_decision(count).await;
             }
         });
     }
 
-    /// What it is to the others, as `other` knows.
+    /// Returns this member's role as seen by `other`.
     fn standing(&self, other: &Member) -> Option<Standing> {
         let members = other.election.members();
         members.iter().find(|it| it.id == self.election.id()).and_then(|it| it.standing)
     }
 
-    /// Leads, if it was chosen.
+    /// Starts leading if this member was elected, and returns the term.
     async fn lead(&self) -> Option<u64> {
-        let round = self.election.begin_to_lead().await?;
-        self.pretender.leads.store(round, Ordering::Relaxed);
-        Some(round)
+        let term = self.election.begin_to_lead().await?;
+        self.broker.leads.store(term, Ordering::Relaxed);
+        Some(term)
     }
 
-    /// The first leader of a round behind `round`, with its own.
-    async fn leader_after(&self, world: &World, round: u64) -> (u64, u64) {
+    /// Waits for the first leader of a term after `term`, and returns its term and id.
+    async fn leader_after(&self, world: &World, term: u64) -> (u64, u64) {
         for _ in 0..1_000 {
             if let (now, Some((leader, _))) = self.election.leader()
-                && now > round
+                && now > term
             {
                 return (now, leader);
             }
@@ -134,30 +138,30 @@ impl Member {
     }
 }
 
-/// Three members whose logs end at 10, 30 and 20; the second leads.
-async fn led_by_the_second(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
+/// Starts three members whose logs end at 10, 30 and 20, and makes the second the leader.
+async fn start_led_by_second(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
     let mut members = Vec::new();
     for (node, end) in nodes.iter().take(3).zip([10, 30, 20]) {
         members.push(Member::start(world, node, end).await);
     }
-    let (round, leader) = members[0].leader_after(world, 0).await;
-    // The first two that answer are a majority, whoever they are.
+    let (term, leader) = members[0].leader_after(world, 0).await;
+    // Any two members that report first form a quorum.
     assert!(leader > 1, "the first one's log is the shortest");
     if leader != 2 {
-        members[0].election.wish(2);
-        let (round, leader) = members[0].leader_after(world, round).await;
+        members[0].election.transfer_to(2);
+        let (term, leader) = members[0].leader_after(world, term).await;
         assert_eq!(leader, 2);
-        return (members, round);
+        return (members, term);
     }
-    (members, round)
+    (members, term)
 }
 
-/// The same, and each member leads whenever it is chosen.
-async fn that_keep_up(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
-    let (members, round) = led_by_the_second(world, nodes).await;
+/// Starts a group as `start_led_by_second` does, in which each member leads whenever it is elected.
+async fn start_caught_up(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
+    let (members, term) = start_led_by_second(world, nodes).await;
     members.iter().zip(nodes).for_each(|(member, node)| member.keep_up(world, node));
     world.sleep(Duration::from_secs(3)).await;
-    (members, round)
+    (members, term)
 }
 
 fn run<F: Future<Output = ()>>(scenario: impl Fn(Rc<World>, Vec<Node>) -> F) {
@@ -169,49 +173,49 @@ fn run<F: Future<Output = ()>>(scenario: impl Fn(Rc<World>, Vec<Node>) -> F) {
 }
 
 #[test]
-fn when_the_leader_dies_the_longer_of_the_other_logs_leads() {
+fn the_longest_remaining_log_wins_when_the_leader_dies() {
     run(|world, nodes| async move {
-        let (members, round) = led_by_the_second(&world, &nodes).await;
+        let (members, term) = start_led_by_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
-        assert_eq!(members[1].lead().await, Some(round));
+        assert_eq!(members[1].lead().await, Some(term));
         assert_eq!(members[1].lead().await, None, "no round twice");
-        // They have copied its log; before that all three must be there to elect.
-        members.iter().for_each(|member| member.election.is_complete());
+        // Mark the followers as caught up. Until then, an election needs all three members.
+        members.iter().for_each(|member| member.election.mark_complete());
         world.sleep(Duration::from_secs(20)).await;
-        assert_eq!(members[0].election.leader().0, round, "nobody looks for another one");
+        assert_eq!(members[0].election.leader().0, term, "nobody looks for another one");
         world.control().kill(&nodes[1]);
-        let (next, leader) = members[0].leader_after(&world, round).await;
-        assert_eq!((next > round, leader), (true, 3));
+        let (next, leader) = members[0].leader_after(&world, term).await;
+        assert_eq!((next > term, leader), (true, 3));
     });
 }
 
 #[test]
-fn a_member_that_starts_again_after_it_was_chosen_does_not_lead_that_round() {
+fn a_member_that_restarts_after_its_election_declines_the_term() {
     run(|world, nodes| async move {
-        let (members, round) = led_by_the_second(&world, &nodes).await;
+        let (members, term) = start_led_by_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
         assert!(members[1].election.is_chosen());
-        // The power took the end of its log.
+        // A power loss truncated the member's log.
         world.restart(&nodes[1]);
         let again = Member::start(&world, &nodes[1], 5).await;
         assert_eq!(again.lead().await, None);
-        let (_, leader) = members[0].leader_after(&world, round).await;
+        let (_, leader) = members[0].leader_after(&world, term).await;
         assert_eq!(leader, 3);
     });
 }
 
 #[test]
-fn a_leader_whose_disk_was_replaced_does_not_lead_on() {
+fn a_leader_whose_disk_was_replaced_loses_leadership() {
     run(|world, nodes| async move {
-        let (members, round) = led_by_the_second(&world, &nodes).await;
+        let (members, term) = start_led_by_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
-        assert_eq!(members[1].lead().await, Some(round));
+        assert_eq!(members[1].lead().await, Some(term));
         world.restart(&nodes[1]);
         world.runtime(&nodes[1]).disk.remove_file("election.json").await.unwrap();
         let again = Member::start(&world, &nodes[1], 0).await;
-        let (next, leader) = members[0].leader_after(&world, round).await;
+        let (next, leader) = members[0].leader_after(&world, term).await;
         assert_eq!(leader, 3);
-        assert_eq!(again.leader_after(&world, round).await, (next, 3));
+        assert_eq!(again.leader_after(&world, term).await, (next, 3));
         assert!(!again.election.is_chosen());
     });
 }
@@ -219,55 +223,55 @@ fn a_leader_whose_disk_was_replaced_does_not_lead_on() {
 #[test]
 fn an_elected_member_is_replaced_only_when_its_recovery_stops_making_progress() {
     run(|world, nodes| async move {
-        let (members, round) = led_by_the_second(&world, &nodes).await;
+        let (members, term) = start_led_by_second(&world, &nodes).await;
         members[1].election.set_candidate(None);
         let disk = members[1].election.0.handles.disk.clone();
         for file in 0..40 {
             disk.create_sparse(&format!("queue-{file}"), 20).await.unwrap();
             world.sleep(Duration::from_secs(1)).await;
         }
-        assert_eq!(members[0].election.leader().0, round, "it was replaced during its recovery");
-        until(&world, "another round begins", || members[0].election.leader().0 > round).await;
+        assert_eq!(members[0].election.leader().0, term, "it was replaced during its recovery");
+        until(&world, "another round begins", || members[0].election.leader().0 > term).await;
     });
 }
 
 #[test]
-fn whoever_is_wished_for_leads() {
+fn a_transfer_elects_its_target() {
     run(|world, nodes| async move {
-        let (members, mut round) = that_keep_up(&world, &nodes).await;
-        // The first one's log is shorter than both others'.
-        for wish in [3, 2, 3, 2] {
-            members[0].election.wish(wish);
-            let next = members[0].leader_after(&world, round).await;
-            assert_eq!(next.1, wish);
-            round = next.0;
+        let (members, mut term) = start_caught_up(&world, &nodes).await;
+        // The first member is not eligible, because its log is the shortest.
+        for target in [3, 2, 3, 2] {
+            members[0].election.transfer_to(target);
+            let next = members[0].leader_after(&world, term).await;
+            assert_eq!(next.1, target);
+            term = next.0;
             world.sleep(Duration::from_secs(1)).await;
         }
     });
 }
 
 #[test]
-fn a_leader_whose_disk_stands_still_hands_over() {
+fn a_leader_with_a_stalled_disk_is_replaced() {
     run(|world, nodes| async move {
-        let (members, _) = that_keep_up(&world, &nodes).await;
+        let (members, _) = start_caught_up(&world, &nodes).await;
         let leader = || members[0].election.leader().1.map(|(id, _)| id);
         let first = leader().expect("somebody leads");
-        let pretender = &members[first as usize - 1].pretender;
-        pretender.is_stuck.store(true, Ordering::Relaxed);
+        let broker = &members[first as usize - 1].broker;
+        broker.is_stuck.store(true, Ordering::Relaxed);
         until(&world, "another one leads", || leader().is_some_and(|id| id != first)).await;
-        // All disks stand still: any leader is as good as another, and nobody looks for one.
-        members.iter().for_each(|it| it.pretender.is_stuck.store(true, Ordering::Relaxed));
+        // When all disks stall, no member is a better leader, so no election starts.
+        members.iter().for_each(|it| it.broker.is_stuck.store(true, Ordering::Relaxed));
         world.sleep(Duration::from_secs(1)).await;
-        let round = members[0].election.leader().0;
+        let term = members[0].election.leader().0;
         world.sleep(Duration::from_secs(20)).await;
-        assert_eq!(members[0].election.leader().0, round);
+        assert_eq!(members[0].election.leader().0, term);
     });
 }
 
-/// Waits until something is so.
-async fn until(world: &World, what: &str, is_so: impl Fn() -> bool) {
+/// Waits up to 30 s for `condition` to become true.
+async fn until(world: &World, what: &str, condition: impl Fn() -> bool) {
     for _ in 0..1_500 {
-        if is_so() {
+        if condition() {
             return;
         }
         world.sleep(Duration::from_millis(20)).await;
@@ -276,9 +280,9 @@ async fn until(world: &World, what: &str, is_so: impl Fn() -> bool) {
 }
 
 #[test]
-fn a_newcomer_is_taken_in_and_another_one_removed_while_they_run() {
+fn members_are_added_and_removed_online() {
     run(|world, nodes| async move {
-        let (mut members, _) = that_keep_up(&world, &nodes).await;
+        let (mut members, _) = start_caught_up(&world, &nodes).await;
         members.push(Member::start(&world, &nodes[3], 30).await);
         members[3].keep_up(&world, &nodes[3]);
         world.sleep(Duration::from_secs(3)).await;
@@ -291,7 +295,7 @@ fn a_newcomer_is_taken_in_and_another_one_removed_while_they_run() {
         assert_eq!((members[3].election.refusal(), members[0].election.majority()), (None, 3));
         assert_eq!(members[0].election.change(add), Ok(()), "again is harmless");
 
-        // The leader goes, and one of the others leads.
+        // Remove the leader. One of the other members takes over.
         let leads = || members[0].election.leader().1.map(|(id, _)| id);
         until(&world, "somebody leads", || leads().is_some()).await;
         let gone = leads().unwrap();
@@ -310,21 +314,21 @@ fn a_newcomer_is_taken_in_and_another_one_removed_while_they_run() {
 }
 
 #[test]
-fn one_member_goes_on_alone_only_when_a_majority_is_given_up() {
+fn one_member_leads_alone_only_after_accept_loss() {
     run(|world, nodes| async move {
-        let (members, round) = that_keep_up(&world, &nodes).await;
-        assert!(members[0].election.start_over().await.unwrap_err().contains("follows it"));
-        // Two machines are gone.
+        let (members, term) = start_caught_up(&world, &nodes).await;
+        assert!(members[0].election.accept_loss().await.unwrap_err().contains("follows it"));
+        // Two machines are lost.
         for node in &nodes[1..3] {
             world.control().kill(node);
         }
         world.sleep(Duration::from_secs(10)).await;
-        assert!(members[0].election.leader().0 >= round);
-        members[0].election.start_over().await.unwrap();
+        assert!(members[0].election.leader().0 >= term);
+        members[0].election.accept_loss().await.unwrap();
         let leads = || members[0].election.leader().1.is_some_and(|(id, _)| id == 1);
         until(&world, "it leads", leads).await;
         assert_eq!(members[0].election.majority(), 1);
-        // They come back, one with its disk, and count again.
+        // Both members return, one with its old disk, and become voters again.
         let mut again = Vec::new();
         for node in &nodes[1..3] {
             world.restart(node);
@@ -342,9 +346,9 @@ fn one_member_goes_on_alone_only_when_a_majority_is_given_up() {
 }
 
 #[test]
-fn a_member_on_a_new_disk_is_still_new_after_a_start_that_failed() {
+fn a_member_on_a_new_disk_is_still_new_after_a_failed_startup() {
     run(|world, nodes| async move {
-        let (members, round) = that_keep_up(&world, &nodes).await;
+        let (members, term) = start_caught_up(&world, &nodes).await;
         let control = world.control();
         control.power_fail(&nodes[0]);
         sim::fault::wiped_disk::wipe(&control, &nodes[0]);
@@ -353,15 +357,15 @@ fn a_member_on_a_new_disk_is_still_new_after_a_start_that_failed() {
         control.restart(&nodes[0]);
         let again = Member::start(&world, &nodes[0], 0).await;
         world.sleep(Duration::from_secs(10)).await;
-        assert!(members[1].election.leader().0 >= round);
+        assert!(members[1].election.leader().0 >= term);
         assert_eq!(again.election.leader(), members[1].election.leader());
     });
 }
 
 #[test]
-fn a_member_that_was_away_follows_one_that_was_added_meanwhile() {
+fn a_returning_member_follows_a_member_added_in_its_absence() {
     run(|world, nodes| async move {
-        let (members, _) = that_keep_up(&world, &nodes).await;
+        let (members, _) = start_caught_up(&world, &nodes).await;
         let control = world.control();
         control.kill(&nodes[0]);
         world.sleep(Duration::from_secs(5)).await;
@@ -371,7 +375,7 @@ fn a_member_that_was_away_follows_one_that_was_added_meanwhile() {
         members[1].election.change(add).unwrap();
         world.sleep(Duration::from_secs(10)).await;
         assert_eq!(fourth.standing(&members[1]), Some(Standing::Member));
-        // In some seeds the fourth wins the vote that follows.
+        // With some seeds, the fourth member wins the next Raft election.
         nodes[1..3].iter().for_each(|node| control.kill(node));
         control.restart(&nodes[1]);
         control.restart(&nodes[2]);
@@ -387,9 +391,9 @@ fn a_member_that_was_away_follows_one_that_was_added_meanwhile() {
 }
 
 #[test]
-fn a_follower_that_was_cut_off_causes_no_election() {
+fn a_partitioned_follower_causes_no_election() {
     run(|world, nodes| async move {
-        let (members, _) = that_keep_up(&world, &nodes).await;
+        let (members, _) = start_caught_up(&world, &nodes).await;
         sim::fault::partition::split(&world.control(), &nodes[..1]);
         world.sleep(Duration::from_secs(20)).await;
         let before = members[1].election.leader();
@@ -400,7 +404,7 @@ fn a_follower_that_was_cut_off_causes_no_election() {
 }
 
 #[test]
-fn the_preferred_member_leads_again_once_it_has_caught_up_unless_its_disk_stood_still() {
+fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
     run(|world, nodes| async move {
         let start = async |node: &Node, end| {
             let member = Member::start_preferring(&world, node, end, Some(1)).await;
@@ -422,19 +426,19 @@ fn the_preferred_member_leads_again_once_it_has_caught_up_unless_its_disk_stood_
         world.restart(&nodes[0]);
         let preferred = start(&nodes[0], 30).await;
         until(&world, "it leads", || leader() == Some(1)).await;
-        other.election.wish(2);
+        other.election.transfer_to(2);
         stays("an operator wants another one").await;
 
-        other.election.wish(1);
+        other.election.transfer_to(1);
         until(&world, "it leads again", || leader() == Some(1)).await;
-        preferred.pretender.is_stuck.store(true, Ordering::Relaxed);
+        preferred.broker.is_stuck.store(true, Ordering::Relaxed);
         until(&world, "it hands over", || leader().is_some_and(|id| id != 1)).await;
-        preferred.pretender.is_stuck.store(false, Ordering::Relaxed);
+        preferred.broker.is_stuck.store(false, Ordering::Relaxed);
         stays("its disk stood still").await;
     });
 }
 
-// The next three follow scenarios of the raft crate's tests: `test_leader_cycle`,
+// The next three tests follow scenarios from the `raft` crate's tests: `test_leader_cycle`,
 // `test_leader_transfer_timeout` and `test_disruptive_follower_pre_vote`.
 
 #[test]
@@ -445,34 +449,34 @@ fn each_member_can_lead_in_turn() {
             members.push(Member::start(&world, node, 10).await);
         }
         members.iter().zip(&nodes).for_each(|(member, node)| member.keep_up(&world, node));
-        let (mut round, _) = members[0].leader_after(&world, 0).await;
-        for wished in [1, 2, 3, 1] {
+        let (mut term, _) = members[0].leader_after(&world, 0).await;
+        for target in [1, 2, 3, 1] {
             world.sleep(Duration::from_secs(1)).await;
-            members[0].election.wish(wished);
+            members[0].election.transfer_to(target);
             let leader;
-            (round, leader) = members[0].leader_after(&world, round).await;
-            assert_eq!(leader, wished);
+            (term, leader) = members[0].leader_after(&world, term).await;
+            assert_eq!(leader, target);
         }
     });
 }
 
 #[test]
-fn a_transfer_to_a_member_that_is_cut_off_leaves_a_leader() {
+fn a_transfer_to_a_partitioned_member_leaves_a_leader() {
     run(|world, nodes| async move {
-        let (members, _) = that_keep_up(&world, &nodes).await;
+        let (members, _) = start_caught_up(&world, &nodes).await;
         sim::fault::partition::split(&world.control(), &nodes[2..3]);
         world.sleep(Duration::from_secs(10)).await;
-        let (round, _) = members[0].election.leader();
-        members[0].election.wish(3);
-        assert_eq!(members[0].leader_after(&world, round).await.1, 2);
+        let (term, _) = members[0].election.leader();
+        members[0].election.transfer_to(3);
+        assert_eq!(members[0].leader_after(&world, term).await.1, 2);
     });
 }
 
 #[test]
-fn two_members_that_reach_each_other_only_through_the_third_come_to_rest() {
+fn leadership_stabilizes_under_a_partial_partition() {
     for (one, other) in [(0, 1), (1, 2), (0, 2)] {
         run(|world, nodes| async move {
-            let (members, _) = that_keep_up(&world, &nodes).await;
+            let (members, _) = start_caught_up(&world, &nodes).await;
             sim::fault::partition::both_ways(&world.control(), &nodes[one], &nodes[other]);
             let third = &members[3 - one - other].election;
             world.sleep(Duration::from_secs(10)).await;

@@ -1,46 +1,49 @@
-//! What breaks a connection, and that nobody waits for it in vain.
+//! Tests that broken connections fail their pending requests instead of hanging.
 
 use std::time::Duration;
 
-use crate::ground::{ADDRESS, ECHO, FOR_EVER, Ground, NEVER, SLICES, ground, request};
+use crate::fixture::{ADDRESS, ECHO, FOREVER, Fixture, NEVER, SLICES, fixture, request};
 use bytes::BytesMut;
 use remoting::{RemotingError, ServerConfig};
 use sim::fault;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Fifty requests that nobody answers, and what strikes while they wait; how long it took until
-/// all of them had failed.
-async fn struck(ground: &Ground, strike: impl Future<Output = ()> + Send + 'static) -> Duration {
-    let client = ground.client();
-    let control = ground.world.control();
-    ground.world.spawn_on(&ground.world.node("bystander"), async move {
+/// Sends fifty requests that get no response, and injects `fault` while they wait. Returns the time
+/// at which all of them had failed.
+async fn fail_pending_with(
+    fixture: &Fixture,
+    fault: impl Future<Output = ()> + Send + 'static,
+) -> Duration {
+    let client = fixture.client();
+    let control = fixture.world.control();
+    fixture.world.spawn_on(&fixture.world.node("bystander"), async move {
         control.sleep(Duration::from_secs(5)).await;
-        strike.await;
+        fault.await;
     });
     let requests = (0..50).map(|_| request(NEVER, "?")).collect();
-    let outcomes = ground.all_at_once(&client, requests).await;
+    let outcomes = fixture.all_at_once(&client, requests).await;
     for outcome in outcomes {
         let error = outcome.unwrap_err();
         let closed = matches!(error, RemotingError::Closed { sent: true, .. });
         assert!(closed && error.is_unknown(), "{error}");
     }
-    ground.world.elapsed()
+    fixture.world.elapsed()
 }
 
 #[test]
 fn a_reset_fails_every_pending_request_and_the_next_gets_a_new_connection() {
     for seed in 0..20 {
-        let ground = ground(seed);
-        ground.world.block_on(async {
-            let _server = ground.server(ServerConfig::default()).await;
-            let control = ground.world.control();
-            let (one, other) = (ground.client_node.clone(), ground.server_node.clone());
-            let took = struck(&ground, async move {
+        let fixture = fixture(seed);
+        fixture.world.block_on(async {
+            let _server = fixture.server(ServerConfig::default()).await;
+            let control = fixture.world.control();
+            let (one, other) = (fixture.client_node.clone(), fixture.server_node.clone());
+            let took = fail_pending_with(&fixture, async move {
                 fault::reset::between(&control, &one, &other);
             });
             assert!(took.await < Duration::from_secs(60));
-            let client = ground.client();
-            client.request(ADDRESS, request(ECHO, "again"), FOR_EVER).await.unwrap();
+            let client = fixture.client();
+            client.request(ADDRESS, request(ECHO, "again"), FOREVER).await.unwrap();
         });
     }
 }
@@ -48,11 +51,11 @@ fn a_reset_fails_every_pending_request_and_the_next_gets_a_new_connection() {
 #[test]
 fn the_death_of_the_server_process_fails_every_pending_request() {
     for seed in 0..20 {
-        let ground = ground(seed);
-        ground.world.block_on(async {
-            let _server = ground.server(ServerConfig::default()).await;
-            let (control, server) = (ground.world.control(), ground.server_node.clone());
-            let took = struck(&ground, async move { control.kill(&server) });
+        let fixture = fixture(seed);
+        fixture.world.block_on(async {
+            let _server = fixture.server(ServerConfig::default()).await;
+            let (control, server) = (fixture.world.control(), fixture.server_node.clone());
+            let took = fail_pending_with(&fixture, async move { control.kill(&server) });
             assert!(took.await < Duration::from_secs(60));
         });
     }
@@ -60,57 +63,57 @@ fn the_death_of_the_server_process_fails_every_pending_request() {
 
 #[test]
 fn a_peer_that_lost_power_is_noticed_by_the_idle_limit_at_the_latest() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let (control, server) = (ground.world.control(), ground.server_node.clone());
-        let took = struck(&ground, async move { control.power_fail(&server) });
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let (control, server) = (fixture.world.control(), fixture.server_node.clone());
+        let took = fail_pending_with(&fixture, async move { control.power_fail(&server) });
         assert!(took.await < Duration::from_secs(130));
     });
 }
 
 #[test]
 fn a_silent_peer_costs_one_timeout_and_not_one_per_request() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let client = ground.client();
-        client.request(ADDRESS, request(ECHO, "hello"), FOR_EVER).await.unwrap();
-        ground.world.power_fail(&ground.server_node);
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let client = fixture.client();
+        client.request(ADDRESS, request(ECHO, "hello"), FOREVER).await.unwrap();
+        fixture.world.power_fail(&fixture.server_node);
         let timeout = Duration::from_secs(3);
         let error = client.request(ADDRESS, request(ECHO, "?"), timeout).await.unwrap_err();
         assert!(error.is_unknown(), "{error}");
         let error = client.request(ADDRESS, request(ECHO, "?"), timeout).await.unwrap_err();
-        // The half-open connection was given up, so this one certainly did not arrive.
+        // The half-open connection was closed, so this request definitely did not arrive.
         assert!(matches!(error, RemotingError::Connect { .. }), "{error}");
         assert!(!error.is_unknown());
     });
 }
 
 #[test]
-fn nobody_listening_is_an_error_that_says_where() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let client = ground.client();
-        let error = client.request(ADDRESS, request(ECHO, "?"), FOR_EVER).await.unwrap_err();
+fn a_connect_error_names_the_address() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let client = fixture.client();
+        let error = client.request(ADDRESS, request(ECHO, "?"), FOREVER).await.unwrap_err();
         assert!(error.to_string().contains(ADDRESS), "{error}");
         assert!(!error.is_unknown());
     });
 }
 
-/// Sends raw bytes; what comes back until the server closes the connection.
-async fn spoken(ground: &Ground, bytes: &[u8]) -> Vec<u8> {
-    let net = ground.client_runtime().net;
+/// Sends raw bytes, and returns everything received until the server closes the connection.
+async fn send_raw(fixture: &Fixture, bytes: &[u8]) -> Vec<u8> {
+    let net = fixture.client_runtime().net;
     let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut back = Vec::new();
-    // A reset is as good as an end.
+    // A reset counts as a close.
     let _ = stream.read_to_end(&mut back).await;
     back
 }
 
 #[test]
-fn garbage_closes_the_connection_and_only_that() {
+fn invalid_data_closes_only_its_own_connection() {
     let mut unknown_type = BytesMut::new();
     request(ECHO, "x").encode(&mut unknown_type);
     unknown_type[4] = 9;
@@ -121,47 +124,47 @@ fn garbage_closes_the_connection_and_only_that() {
         b"GET / HTTP/1.1\r\n\r\n",
         &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc],
         &[0; 16],
-        // A frame of 16 MiB and one byte is announced.
+        // Declares a frame of 16 MiB plus one byte.
         &[1, 0, 0, 0xfd, 0, 0, 0, 10, 0],
         &unknown_type,
         &broken_header,
     ];
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let server = ground.server(ServerConfig::default()).await;
-        let client = ground.client();
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let server = fixture.server(ServerConfig::default()).await;
+        let client = fixture.client();
         let connection = client.connection(ADDRESS).await.unwrap();
         for bytes in cases {
-            let begun = ground.world.elapsed();
-            assert_eq!(spoken(&ground, bytes).await, b"", "{bytes:?}");
-            let took = ground.world.elapsed() - begun;
+            let begun = fixture.world.elapsed();
+            assert_eq!(send_raw(&fixture, bytes).await, b"", "{bytes:?}");
+            let took = fixture.world.elapsed() - begun;
             assert!(took < Duration::from_secs(60), "closed at once, not when idle: {took:?}");
         }
-        connection.request(request(ECHO, "still"), FOR_EVER).await.unwrap();
+        connection.request(request(ECHO, "still"), FOREVER).await.unwrap();
         assert_eq!(server.connections(), 1);
     });
 }
 
 #[test]
-fn what_came_whole_before_the_garbage_is_served() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
+fn complete_frames_before_invalid_data_are_served() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
         let mut bytes = BytesMut::new();
         request(ECHO, "x").into_oneway().encode(&mut bytes);
         bytes.extend_from_slice(&[0xff; 8]);
-        spoken(&ground, &bytes).await;
-        ground.world.sleep(Duration::from_secs(1)).await;
-        assert_eq!(ground.service.served.load(std::sync::atomic::Ordering::Relaxed), 1);
+        send_raw(&fixture, &bytes).await;
+        fixture.world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(fixture.service.served.load(std::sync::atomic::Ordering::Relaxed), 1);
     });
 }
 
 #[test]
-fn an_answer_that_nobody_asked_for_is_ignored() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let net = ground.client_runtime().net;
+fn an_unsolicited_response_is_ignored() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let net = fixture.client_runtime().net;
         let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
         let mut bytes = BytesMut::new();
         let mut stray = request(ECHO, "stray");
@@ -181,19 +184,19 @@ fn an_answer_that_nobody_asked_for_is_ignored() {
 }
 
 #[test]
-fn a_command_that_fits_no_frame_is_refused_before_it_leaves() {
-    let ground = ground(1);
-    ground.world.block_on(async {
-        let _server = ground.server(ServerConfig::default()).await;
-        let client = ground.client();
+fn an_oversized_command_is_rejected_before_it_is_sent() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _server = fixture.server(ServerConfig::default()).await;
+        let client = fixture.client();
         let large = request(ECHO, vec![0; 16 << 20]);
-        let error = client.request(ADDRESS, large, FOR_EVER).await.unwrap_err();
+        let error = client.request(ADDRESS, large, FOREVER).await.unwrap_err();
         assert!(matches!(error, RemotingError::Protocol { .. }) && !error.is_unknown(), "{error}");
-        // An answer of that size becomes an error that says so.
-        let answer = client.request(ADDRESS, request(SLICES, "1024"), FOR_EVER).await;
-        let answer = answer.unwrap();
-        assert_eq!(answer.code, 1);
-        assert!(answer.remark.unwrap().contains("exceeds the limit"));
-        client.request(ADDRESS, request(ECHO, "fine"), FOR_EVER).await.unwrap();
+        // An oversized response is replaced by an error response.
+        let response = client.request(ADDRESS, request(SLICES, "1024"), FOREVER).await;
+        let response = response.unwrap();
+        assert_eq!(response.code, 1);
+        assert!(response.remark.unwrap().contains("exceeds the limit"));
+        client.request(ADDRESS, request(ECHO, "fine"), FOREVER).await.unwrap();
     });
 }

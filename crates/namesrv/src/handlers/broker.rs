@@ -1,4 +1,4 @@
-//! What brokers ask: register, unregister, is my table news (103, 104, 322).
+//! Handlers for broker requests: register, unregister and query the data version (103, 104, 322).
 
 use protocol::body::{DataVersion, RegisterBrokerBody, TopicConfigSerializeWrapper};
 use protocol::header::{
@@ -9,23 +9,24 @@ use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
 
 use crate::config::ORDER_TOPIC_CONFIG;
-use crate::refusal::Refusal;
 use crate::register::Registration;
+use crate::request_error::RequestError;
 use crate::state::State;
 use crate::table::MASTER_ID;
 
-/// Brokers before 3.0.11 send the bare topic table.
+/// The first client version that sends a full registration body. Brokers before 3.0.11 send only
+/// the topic table.
 const VERSION_OF_REGISTER_BODY: i32 = 37;
 
-/// No broker has more followers whose names a route could need.
+/// The maximum number of write names for one broker name.
 const WRITE_NAMES_MAX: usize = 8;
 
-/// 103.
+/// Handles REGISTER_BROKER (103).
 pub(crate) fn register(
     state: &State,
     connection: &Connection,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let header: RegisterBrokerRequestHeader = request.header()?;
     let topics = topics_of(&header, request)?;
     let claimed = format!("{} (brokerId {})", header.broker_name, header.broker_id);
@@ -48,7 +49,7 @@ pub(crate) fn register(
     let registered = state.table().register(registration, state.clock.monotonic());
     if let Some(leader) = registered.led_by {
         let remark = format!("{leader} leads {claimed} by now, in a later epoch");
-        return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
+        return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     if header.broker_id == MASTER_ID {
         let silent = request.ext_fields.get("silentIds").unwrap_or_default().split(',');
@@ -56,8 +57,8 @@ pub(crate) fn register(
         state.table().note_silent(&header.broker_name, ids.collect());
     }
     if connection.is_closed() {
-        // It ended while we registered it, and the service may have been told before: take it back,
-        // or the broker stays until it expires.
+        // The connection closed during the registration, and its close handler may already have
+        // run. Undo the registration, or the broker would stay in the table until it expires.
         state.table().connection_lost(connection.id());
         state.registrants().remove(&connection.id());
     }
@@ -84,12 +85,12 @@ pub(crate) fn register(
 fn topics_of(
     header: &RegisterBrokerRequestHeader,
     request: &RemotingCommand,
-) -> Result<TopicConfigSerializeWrapper, Refusal> {
+) -> Result<TopicConfigSerializeWrapper, RequestError> {
     let crc32 = RegisterBrokerBody::crc32(&request.body);
     if header.body_crc32 != 0 && header.body_crc32 != crc32 {
         let remark =
             format!("crc32 not match: the header says {}, the body {crc32}", header.body_crc32);
-        return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
+        return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     if request.body.is_empty() {
         return Ok(TopicConfigSerializeWrapper::default());
@@ -104,21 +105,21 @@ fn topics_of(
     Ok(body.topic_config_serialize_wrapper)
 }
 
-/// 104.
+/// Handles UNREGISTER_BROKER (104).
 pub(crate) fn unregister(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let header: UnregisterBrokerRequestHeader = request.header()?;
     state.table().unregister(&header.broker_name, header.broker_id, &header.broker_addr);
     Ok(RemotingCommand::response_to(request, ResponseCode::SUCCESS))
 }
 
-/// 322.
+/// Handles QUERY_DATA_VERSION (322).
 pub(crate) fn query_data_version(
     state: &State,
     request: &RemotingCommand,
-) -> Result<RemotingCommand, Refusal> {
+) -> Result<RemotingCommand, RequestError> {
     let header: QueryDataVersionRequestHeader = request.header()?;
     let version = DataVersion::decode(&request.body)?;
     let now = state.clock.monotonic();

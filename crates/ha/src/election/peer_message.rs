@@ -1,68 +1,74 @@
-//! What members write to each other about who leads.
+//! The election messages that members exchange.
 //!
-//! Messages of the raft crate go as JSON of our own: some hundred bytes, ten times a second.
+//! Raft messages use a JSON encoding defined here. The traffic is a few hundred bytes, ten times a
+//! second.
 
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use serde::{Deserialize, Serialize};
 
 use super::decision::{Decision, Report};
-use super::ledger::{Note, entry, note};
 use super::members::{Change, Members};
+use super::raft_storage::{StoredEntry, to_entry, to_stored};
 
-/// One of them.
+/// An election message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Letter {
-    /// The first one of a connection: who writes.
-    From {
+pub(crate) enum PeerMessage {
+    /// The first message on a connection, which identifies the sender.
+    #[serde(rename = "from")]
+    Handshake {
         cluster: String,
         name: String,
         id: u64,
-        /// Who there is, as the writer knows.
+        /// The member ids known to the sender.
         members: Vec<u64>,
-        /// The round that began when that changed last; 0: it was configured so.
+        /// The term that started with the last membership change, or 0 if the membership is still
+        /// the configured one.
         #[serde(default)]
         since: u64,
-        /// Where the writer listens; empty from one that does not say.
+        /// The sender's peer address. It is empty if the sender does not report it.
         #[serde(default)]
         address: String,
-        /// Whether an operator gave the members that address.
+        /// True if an operator set that address through a membership change.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_given: bool,
-        /// True if the writer expects keepalives. Older versions close the link when they receive one.
+        /// True if the sender expects keepalives. Older versions close the link when they receive
+        /// one.
         #[serde(default)]
         wants_keepalive: bool,
     },
-    /// What the writer holds and obeys.
+    /// The sender's term, log position and health.
     Report(Report),
-    /// To the one that decides: an operator wants this member to lead.
-    Wish(u64),
-    /// To the one that decides: an operator wants other members.
+    /// Asks the Raft leader to transfer leadership to this member.
+    #[serde(rename = "wish")]
+    TransferTo(u64),
+    /// Asks the Raft leader to change the membership.
     Change(Change),
-    /// The raft crate's.
-    Vote(Vote),
+    /// A message of the Raft protocol.
+    #[serde(rename = "vote")]
+    Raft(RaftMessage),
 }
 
-/// A message of the raft crate, without what is not used here.
+/// The serialized form of a `raft` crate message, without the unused fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Vote {
+pub(crate) struct RaftMessage {
     kind: i32,
     term: u64,
     log_term: u64,
     index: u64,
-    entries: Vec<Note>,
+    entries: Vec<StoredEntry>,
     commit: u64,
     commit_term: u64,
     reject: bool,
     reject_hint: u64,
     request_snapshot: u64,
     priority: i64,
-    /// Index, term and content.
+    /// A snapshot: its index, its Raft term and its contents.
     decided: Option<(u64, u64, Decision)>,
 }
 
-/// All kinds that members send each other.
+/// The Raft message types that members exchange.
 const KINDS: [MessageType; 11] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -77,7 +83,7 @@ const KINDS: [MessageType; 11] = [
     MessageType::MsgRequestPreVoteResponse,
 ];
 
-impl Vote {
+impl RaftMessage {
     pub(crate) fn of(message: &Message) -> Self {
         let decided = message.snapshot.as_ref().and_then(|snapshot| {
             let decision = serde_json::from_slice(&snapshot.data).ok()?;
@@ -88,7 +94,7 @@ impl Vote {
             term: message.term,
             log_term: message.log_term,
             index: message.index,
-            entries: message.entries.iter().map(note).collect(),
+            entries: message.entries.iter().map(to_stored).collect(),
             commit: message.commit,
             commit_term: message.commit_term,
             reject: message.reject,
@@ -99,11 +105,12 @@ impl Vote {
         }
     }
 
-    /// The message, as `to` takes it, who knows these `members`; `None` for a kind that no member sends.
+    /// Converts this message to the `raft` crate's form. `members` is the membership known to the
+    /// receiver `to`. Returns `None` for an unexpected message type.
     pub(crate) fn message(&self, from: u64, to: u64, members: &Members) -> Option<Message> {
         let kind = KINDS.into_iter().find(|kind| *kind as i32 == self.kind)?;
         let first = self.index + 1;
-        let entries = (first..).zip(&self.entries).map(|(index, note)| entry(index, note));
+        let entries = (first..).zip(&self.entries).map(|(index, stored)| to_entry(index, stored));
         let entries: Vec<Entry> = entries.collect();
         let mut message = Message {
             msg_type: kind,
@@ -124,10 +131,10 @@ impl Vote {
         if let Some((index, term, decision)) = &self.decided {
             let data = serde_json::to_vec(decision).ok()?;
             let mut snapshot = Snapshot { data: data.into(), ..Snapshot::default() };
-            let about = snapshot.mut_metadata();
-            (about.index, about.term) = (*index, *term);
-            let is_told = decision.members.since > 0;
-            about.set_conf_state(if is_told { &decision.members } else { members }.conf());
+            let metadata = snapshot.mut_metadata();
+            (metadata.index, metadata.term) = (*index, *term);
+            let has_members = decision.members.since > 0;
+            metadata.set_conf_state(if has_members { &decision.members } else { members }.conf());
             message.set_snapshot(snapshot);
         }
         Some(message)
@@ -140,9 +147,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_arrives_as_it_was_sent() {
-        let lead = Note { term: 3, step: Some(Step::Lead { round: 8, member: 2, process: 0 }) };
-        let won = Note { term: 3, step: None };
+    fn a_raft_message_survives_a_round_trip() {
+        let lead = StoredEntry {
+            term: 3,
+            step: Some(Step::ElectLeader { term: 8, member: 2, process: 0 }),
+        };
+        let won = StoredEntry { term: 3, step: None };
         let mut sent = Message {
             msg_type: MessageType::MsgAppend,
             from: 1,
@@ -150,19 +160,21 @@ mod tests {
             term: 3,
             log_term: 2,
             index: 9,
-            entries: vec![entry(10, &won), entry(11, &lead)].into(),
+            entries: vec![to_entry(10, &won), to_entry(11, &lead)].into(),
             commit: 9,
             reject_hint: 4,
             ..Message::default()
         };
         let three = Members::configured(&(1..=3).map(|id| (id, format!("{id}:1"))).collect());
         let arrived = |sent: &Message| {
-            let text = serde_json::to_vec(&Letter::Vote(Vote::of(sent))).unwrap();
-            let Ok(Letter::Vote(vote)) = serde_json::from_slice(&text) else { panic!("{text:?}") };
+            let text = serde_json::to_vec(&PeerMessage::Raft(RaftMessage::of(sent))).unwrap();
+            let Ok(PeerMessage::Raft(vote)) = serde_json::from_slice(&text) else {
+                panic!("{text:?}")
+            };
             vote.message(1, 2, &three).unwrap()
         };
         assert_eq!(arrived(&sent), sent);
-        let decision = Decision { round: 8, leader: Some(2), ..Decision::default() };
+        let decision = Decision { term: 8, leader: Some(2), ..Decision::default() };
         let data = serde_json::to_vec(&decision).unwrap();
         let mut snapshot = Snapshot { data: data.into(), ..Snapshot::default() };
         snapshot.mut_metadata().index = 12;
@@ -170,6 +182,29 @@ mod tests {
         sent.msg_type = MessageType::MsgSnapshot;
         sent.set_snapshot(snapshot);
         assert_eq!(arrived(&sent), sent);
-        assert_eq!(Vote { kind: 99, ..Vote::default() }.message(1, 2, &three), None);
+        assert_eq!(RaftMessage { kind: 99, ..RaftMessage::default() }.message(1, 2, &three), None);
+    }
+
+    #[test]
+    fn the_wire_format_is_stable() {
+        let entries = [
+            r#"{"seek":{"wish":2}}"#,
+            r#"{"lead":{"round":4,"member":2,"process":7}}"#,
+            r#"{"change":{"members":{},"wish":2}}"#,
+        ];
+        for json in entries {
+            let step: Step = serde_json::from_str(json).unwrap();
+            assert_eq!(serde_json::to_string(&step).unwrap(), json);
+        }
+        let decision: Decision = serde_json::from_str(r#"{"round":4,"wish":2}"#).unwrap();
+        assert_eq!((decision.term, decision.transfer_to), (4, Some(2)));
+
+        let parse = |json| serde_json::from_str::<PeerMessage>(json).unwrap();
+        assert_eq!(parse(r#"{"wish":2}"#), PeerMessage::TransferTo(2));
+        assert_eq!(parse(r#"{"vote":{}}"#), PeerMessage::Raft(RaftMessage::default()));
+        let handshake = parse(r#"{"from":{"cluster":"c","name":"b","id":1,"members":[1]}}"#);
+        assert!(matches!(handshake, PeerMessage::Handshake { id: 1, .. }));
+        let report = r#"{"report":{"round":4,"declines":false,"isComplete":true,"isNew":false}}"#;
+        assert!(matches!(parse(report), PeerMessage::Report(Report { term: 4, .. })));
     }
 }

@@ -1,0 +1,108 @@
+//! A broker's persistent replication state, in one small file that is replaced atomically.
+//!
+//! A broker that was never replicated has no such file. Without the file, a non-empty log has an
+//! unknown history and is never assumed to match another log, even if the contents are alike.
+
+use std::io;
+
+use runtime::Disk;
+use serde::{Deserialize, Serialize};
+
+use crate::epochs::Epochs;
+
+/// A role that overrides the configured one after a promotion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum AssignedRole {
+    /// This broker was promoted to master.
+    Master,
+    /// Another broker was promoted, and this broker is its slave.
+    Slave {
+        /// The new master's replication address.
+        master: String,
+        /// The broker id to register with.
+        id: i64,
+    },
+}
+
+/// The contents of the replication state file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ReplicaState {
+    /// The epochs of the log.
+    pub epochs: Epochs,
+    /// The role that overrides the configured one, if any.
+    pub seat: Option<AssignedRole>,
+    /// True if this broker was promoted and has not started its epoch yet.
+    pub promoting: bool,
+    /// True if this slave's master reported that it replicates synchronously.
+    pub sync: bool,
+    /// The replication addresses of all replicas seen so far.
+    pub peers: Vec<String>,
+}
+
+/// A failure to load or save the [`ReplicaState`].
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicaStateError {
+    /// An I/O operation failed.
+    #[error("{path}: {source}")]
+    Disk {
+        /// The path of the file.
+        path: String,
+        /// The I/O error.
+        source: io::Error,
+    },
+    /// The file is corrupt or has an unknown format.
+    #[error(
+        "{path} cannot be read ({cause}); restore it from a copy. Without it this log is of unknown \
+         history: a slave has to begin with an empty store, and so have the slaves of a master"
+    )]
+    Damaged {
+        /// The path of the file.
+        path: String,
+        /// The parse error.
+        cause: String,
+    },
+}
+
+impl ReplicaState {
+    /// Loads the state from `path`. Returns `None` if the file does not exist.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read or parsed.
+    pub async fn load(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
+        let text = match disk.read(path).await {
+            Ok(text) => text,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(source) => return Err(ReplicaStateError::Disk { path: path.into(), source }),
+        };
+        let state = serde_json::from_slice(&text);
+        state.map(Some).map_err(|error| ReplicaStateError::Damaged {
+            path: path.into(),
+            cause: error.to_string(),
+        })
+    }
+
+    /// Replaces the file at `path`. The state is durable on return.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written.
+    pub async fn save(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
+        let corrupt = |error: serde_json::Error| ReplicaStateError::Damaged {
+            path: path.into(),
+            cause: error.to_string(),
+        };
+        let text = serde_json::to_vec(self).map_err(corrupt)?;
+        let saved = disk.replace(path, &text).await;
+        saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
+    }
+
+    /// Records a peer's replication address. Returns true if the address is new.
+    pub(crate) fn add_peer(&mut self, peer: &str) -> bool {
+        let is_new = !peer.is_empty() && !self.peers.iter().any(|known| known == peer);
+        if is_new {
+            self.peers.push(peer.to_owned());
+        }
+        is_new
+    }
+}

@@ -1,0 +1,80 @@
+//! The traits for handling requests: [`Service`], and the [`FastPath`] that runs in the connection
+//! task.
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use protocol::RemotingCommand;
+use protocol::frame::Frame;
+use runtime::Boxed;
+
+use crate::connection::Connection;
+use crate::outbox::Outbox;
+use crate::reply::Reply;
+
+/// Handles the requests that a [`Server`](crate::Server) receives, or that peers send to a
+/// [`Client`](crate::Client).
+///
+/// For each connection, the call order is `opened`, `fast_path`, any number of `serve` calls, and
+/// finally `closed`. `closed` is not called if the whole node dies. A `serve` future that is
+/// running when the connection ends runs to completion, and its response is discarded. A handler
+/// that waits for a long time should watch [`Connection::closed`].
+pub trait Service: Send + Sync + 'static {
+    /// Called when a connection has been established.
+    fn opened(&self, _connection: &Connection) {}
+
+    /// Returns the fast path for this connection, if the service has one.
+    fn fast_path(&self, _connection: &Connection) -> Option<Box<dyn FastPath>> {
+        None
+    }
+
+    /// Handles one request on the ordinary path, in its own task. Returns `None` to send no
+    /// response, or if the response is sent elsewhere. The response to a oneway request is
+    /// discarded. Requests of one connection run concurrently and can complete in any order.
+    fn serve(
+        &self,
+        connection: Connection,
+        request: RemotingCommand,
+    ) -> Boxed<'static, Option<Reply>>;
+
+    /// Returns how long a request may be queued between its arrival and [`Service::serve`], or
+    /// `None` for no limit. A request that was queued for longer is rejected with `SYSTEM_BUSY`,
+    /// because its client has timed out and may have retried elsewhere.
+    fn patience(&self, _request: &RemotingCommand) -> Option<Duration> {
+        None
+    }
+
+    /// Returns true if this request usually completes quickly and without waiting. The first few
+    /// such requests from each socket read run inline in the connection task, and move to their own
+    /// task only if they must wait.
+    fn is_quick(&self, _request: &RemotingCommand) -> bool {
+        false
+    }
+
+    /// Called after the connection has ended and its pending requests have failed.
+    fn closed(&self, _connection: &Connection) {}
+}
+
+/// Serves batches of requests inline in the connection task. It never blocks, and needs no task,
+/// channel or timer per message.
+pub trait FastPath: Send {
+    /// Receives all complete frames of one read, undecoded and in order. Removes the requests that
+    /// it handles, and leaves the rest in order for the ordinary path. It must not remove response
+    /// frames. Immediate responses go to `out`, and deferred responses come from
+    /// [`FastPath::poll_owed`].
+    fn serve(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox);
+
+    /// Writes the deferred responses that are now ready to `out` and returns `Ready`. If there are
+    /// none, registers the waker and returns `Pending`. It is called again after each `Ready`. Each
+    /// batch should be bounded, because the socket is written only between calls.
+    fn poll_owed(&mut self, context: &mut Context<'_>, out: &mut Outbox) -> Poll<()>;
+
+    /// Returns the number of accepted requests whose response is pending. Above a limit, the
+    /// connection stops reading. A graceful shutdown waits for this number to reach 0.
+    fn unanswered(&self) -> usize;
+
+    /// Receives the *response* frames of one read that [`FastPath::serve`] left, in order. Removes
+    /// the responses to requests that this fast path wrote to `out`; the rest go to the callers of
+    /// [`Connection::request`]. Pipelining clients use this. The default removes nothing.
+    fn answers(&mut self, _frames: &mut Vec<Frame>) {}
+}

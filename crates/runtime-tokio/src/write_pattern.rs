@@ -1,0 +1,137 @@
+//! Detects a segment's write pattern: high throughput, frequent small fsyncs, or a single sender
+//! that waits for each fsync.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use crate::file::PREZERO_LEN;
+use crate::memory::HUGE_PAGE;
+
+/// A log gets huge pages if it fills one within this time, which is 40 MiB/s. Slower logs do not,
+/// because some file systems write a whole huge page to flush one message.
+const FILLED_WITHIN: Duration = Duration::from_millis(50);
+/// The number of huge pages prepared ahead of the page being written.
+const PAGES_AHEAD: u64 = 2;
+/// The number of fsyncs per [`PREZERO_LEN`] bytes from which writing zeros ahead saves more than it
+/// costs.
+const SHORT_SYNCS_MIN: u32 = 8;
+/// The number of consecutive fsyncs, each covering one small append, that indicates a single
+/// sender.
+const SINGLE_SENDER_SYNCS_MIN: u32 = 4;
+const SINGLE_SENDER_LEN_MAX: u64 = 16 << 10;
+/// The maximum fsync latency for the single-sender optimization. On a slower device, a thread
+/// handover is negligible compared to the fsync.
+const SINGLE_SENDER_SYNC_MAX: Duration = Duration::from_millis(1);
+
+/// Statistics on a segment's recent appends and fsyncs.
+#[derive(Default)]
+pub(crate) struct WritePattern {
+    last_append: Range<u64>,
+    /// When writing to the current huge page started.
+    page_begun: Option<Instant>,
+    /// The end offset of the huge pages requested so far.
+    prepared_to: u64,
+    /// The number of fsyncs since the last multiple of [`PREZERO_LEN`].
+    syncs: u32,
+    single_sender_syncs: u32,
+}
+
+/// A preparation that makes upcoming appends cheaper.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Preparation {
+    HugePages(Range<u64>),
+    Prezero,
+}
+
+impl WritePattern {
+    /// Records an append, and returns the preparation to perform, if any.
+    pub(crate) fn appended(
+        &mut self,
+        range: Range<u64>,
+        now: impl Fn() -> Instant,
+    ) -> Option<Preparation> {
+        const PAGE: u64 = HUGE_PAGE as u64;
+        self.last_append = range.clone();
+        if range.start / PREZERO_LEN as u64 == range.end / PREZERO_LEN as u64 {
+            return None;
+        }
+        if std::mem::take(&mut self.syncs) >= SHORT_SYNCS_MIN {
+            return Some(Preparation::Prezero);
+        }
+        let page = range.end / PAGE;
+        if range.start / PAGE == page {
+            return None;
+        }
+        let now = now();
+        self.page_begun.replace(now).filter(|begun| now - *begun <= FILLED_WITHIN)?;
+        let from = self.prepared_to.max((page + 1) * PAGE);
+        self.prepared_to = (page + 1 + PAGES_AHEAD) * PAGE;
+        Some(Preparation::HugePages(from..self.prepared_to))
+    }
+
+    /// Returns true if an fsync of `range` is expected to be fast, with no concurrent appends.
+    pub(crate) fn is_single_sender(&self, range: &Range<u64>) -> bool {
+        self.single_sender_syncs >= SINGLE_SENDER_SYNCS_MIN && self.is_one_short_append(range)
+    }
+
+    /// Records an fsync and its duration.
+    pub(crate) fn synced(&mut self, range: &Range<u64>, took: Duration) {
+        self.syncs = self.syncs.saturating_add(1);
+        let was_single_sender = self.is_one_short_append(range) && took <= SINGLE_SENDER_SYNC_MAX;
+        self.single_sender_syncs =
+            if was_single_sender { self.single_sender_syncs.saturating_add(1) } else { 0 };
+    }
+
+    fn is_one_short_append(&self, range: &Range<u64>) -> bool {
+        *range == self.last_append && range.end - range.start <= SINGLE_SENDER_LEN_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Returns the preparations requested while writing 7 MiB in appends of `len` bytes, one per
+    /// `interval`, each followed by an fsync.
+    fn asked(len: u64, interval: Duration) -> Vec<Preparation> {
+        let (mut pattern, mut now, mut asked) =
+            (WritePattern::default(), Instant::now(), Vec::new());
+        for range in (0..7 * MIB / len).map(|number| number * len..(number + 1) * len) {
+            now += interval;
+            asked.extend(pattern.appended(range.clone(), || now));
+            pattern.synced(&range, interval);
+        }
+        asked
+    }
+
+    #[test]
+    fn only_a_fast_log_with_long_syncs_gets_huge_pages() {
+        let pages = [6 * MIB..10 * MIB, 10 * MIB..12 * MIB].map(Preparation::HugePages);
+        assert_eq!(asked(500_000, Duration::from_millis(1)), pages);
+        assert_eq!(asked(500_000, Duration::from_secs(1)), []);
+        assert_eq!(asked(1000, Duration::ZERO), [const { Preparation::Prezero }; 27]);
+    }
+
+    #[test]
+    fn a_second_sender_or_a_slow_fsync_ends_single_sender_mode() {
+        let lone = || {
+            let mut pattern = WritePattern::default();
+            for at in 0..4 {
+                pattern.appended(at..at + 1, Instant::now);
+                assert!(!pattern.is_single_sender(&(at..at + 1)));
+                pattern.synced(&(at..at + 1), Duration::ZERO);
+            }
+            pattern.appended(4..5, Instant::now);
+            assert!(pattern.is_single_sender(&(4..5)));
+            pattern
+        };
+        let (mut joined, mut slow) = (lone(), lone());
+        joined.appended(5..6, Instant::now);
+        assert!(!joined.is_single_sender(&(4..5)) && !joined.is_single_sender(&(4..6)));
+        slow.synced(&(4..5), 2 * SINGLE_SENDER_SYNC_MAX);
+        slow.appended(5..6, Instant::now);
+        assert!(!slow.is_single_sender(&(5..6)));
+    }
+}
