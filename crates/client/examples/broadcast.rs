@@ -1,6 +1,7 @@
-//! Everybody gets every message: caches that are told what changed.
+//! Broadcast consumption: every consumer receives every message. Here, two caches receive price
+//! updates.
 //!
-//! `hotfire standalone` runs; then `cargo run -p hotfire-client --example broadcast`.
+//! Start `hotfire standalone`, then run `cargo run -p hotfire-client --example broadcast`.
 
 use hotfire_client::{Client, ClientConfig, ConsumeFrom, ConsumeStatus, Delivery, Message};
 use tokio::sync::mpsc;
@@ -15,7 +16,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (changes, mut changed) = mpsc::unbounded_channel();
     let mut caches = Vec::new();
     for name in ["cache-1", "cache-2"] {
-        // By this name a member finds its offsets again, in `rocketmq_offsets/NAME/caches`.
+        // The instance name determines where the offsets are stored:
+        // `rocketmq_offsets/NAME/caches`.
         let config = ClientConfig { instance_name: name.into(), .."127.0.0.1:9876".into() };
         let client = Client::connect(config)?;
         let changes = changes.clone();
@@ -30,7 +32,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let consumer = cache.broadcast().start(listener)?;
         caches.push((client, consumer));
     }
-    // Each gets both. The second time it has them already, and gets the next two.
+    // Each cache receives both messages. On the next run, each cache resumes from its saved offsets
+    // and receives only the two new messages.
     for _ in 0..4 {
         let Some((name, price)) = changed.recv().await else { break };
         println!("{name}: {price}");

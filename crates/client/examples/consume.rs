@@ -1,7 +1,7 @@
-//! A group that consumes orders, each order's events one after the other, until Ctrl-C.
+//! An ordered push consumer that processes the events of each order in sequence until Ctrl-C.
 //!
-//! `hotfire standalone` runs; then `cargo run -p hotfire-client --example consume`, twice if you like,
-//! and `cargo run -p hotfire-client --example send`.
+//! Start `hotfire standalone`, then run `cargo run -p hotfire-client --example consume` (twice, to
+//! see a rebalance) and `cargo run -p hotfire-client --example send`.
 
 use hotfire_client::{Client, ConsumeFrom, ConsumeStatus, Delivery};
 
@@ -10,7 +10,7 @@ async fn consume(delivery: Delivery) -> ConsumeStatus {
         let body = String::from_utf8_lossy(&stored.message.body);
         println!("{} {}: {body}", delivery.queue, stored.queue_offset);
     }
-    // `ConsumeStatus::Later` would let this queue wait, and try the same messages again after a second.
+    // `ConsumeStatus::Later` would suspend this queue and redeliver the messages after one second.
     ConsumeStatus::Success
 }
 
@@ -21,9 +21,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .consumer("warehouse")
         .subscribe("Orders")
         .from(ConsumeFrom::First)
-        // One member and one call at a time for each queue. Without this, 20 calls run at once.
+        // Allow one consumer and one listener call per queue. By default, 20 calls run
+        // concurrently.
         .in_order()
-        // After the fourth failure a message is a dead letter, and its queue goes on.
+        // After its fourth failure, a message moves to the dead-letter topic and its queue resumes.
         .retries(3)
         .start(consume)?;
     tokio::signal::ctrl_c().await?;

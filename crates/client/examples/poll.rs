@@ -1,7 +1,7 @@
-//! A member of a group that asks for messages, and commits when it has written them down.
+//! A consumer that polls for messages and commits its offsets manually after archiving them.
 //!
-//! `hotfire standalone` runs; then `cargo run -p hotfire-client --example poll`. The second time it
-//! finds only what is new.
+//! Start `hotfire standalone`, then run `cargo run -p hotfire-client --example poll`. A second run
+//! receives only the new messages.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         page.extend(delivery.messages.into_iter().map(|stored| stored.message.body));
     }
     println!("{} readings", page.len());
-    // They are written to the archive here. Had that failed, they would come again.
+    // A real application would archive the readings here. Without the commit, they are redelivered.
     consumer.commit().await?;
     consumer.shutdown().await;
     producer.shutdown().await;

@@ -1,7 +1,7 @@
-//! Several workers of one group, each with one message at a time: none of them has queues of its own,
-//! so a slow one holds up nobody.
+//! Pop consumption: several workers of one group each process one message at a time. Queues are not
+//! assigned to workers, so a slow worker does not block the others.
 //!
-//! `hotfire standalone` runs; then `cargo run -p hotfire-client --example pop`.
+//! Start `hotfire standalone`, then run `cargo run -p hotfire-client --example pop`.
 #![expect(clippy::disallowed_methods, reason = "an application has the clock of its own runtime")]
 
 use std::time::Duration;
@@ -21,7 +21,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let work = |worker: u32| {
         let readers = readers.clone();
         async move {
-            // Whoever needs more than 10 s for a page says so with `keep_for`, or another one gets it.
+            // A worker that needs more than 10 s must extend the invisible time with `keep_for`.
+            // Otherwise, the page is redelivered to another worker.
             let options = PopOptions {
                 count_max: 1,
                 lasts: 10 * SECOND,

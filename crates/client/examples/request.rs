@@ -1,6 +1,6 @@
-//! A message that is a question, and the consumer's reply.
+//! Request-reply messaging: a producer sends a request and waits for the consumer's reply.
 //!
-//! `hotfire standalone` runs; then `cargo run -p hotfire-client --example request`.
+//! Start `hotfire standalone`, then run `cargo run -p hotfire-client --example request`.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         async move {
             for question in &delivery.messages {
                 let letters = question.message.body.len();
-                // A message that nobody waits for an answer to is refused here.
+                // `reply` fails if the message is not a request or the requester has stopped
+                // waiting.
                 if let Err(error) = replier.reply(question, format!("{letters} letters")).await {
                     println!("no reply: {error}");
                 }

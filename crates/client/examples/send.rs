@@ -1,13 +1,13 @@
-//! All ways to send: one message, many, in the order of a key, later, without an answer.
+//! The send modes: single, ordered by key, batched, delayed and one-way.
 //!
-//! `hotfire standalone` runs; then `cargo run -p hotfire-client --example send`.
+//! Start `hotfire standalone`, then run `cargo run -p hotfire-client --example send`.
 
 use hotfire_client::{Client, Compression, Message, SendError};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::connect("127.0.0.1:9876")?;
-    // Bodies from 4 KiB on travel compressed.
+    // Compress bodies of 4 KiB or more.
     let producer = client.producer("shop").compress(Compression::Zlib).start()?;
 
     let order = Message::new("Orders", "one pencil").with_tags("new").with_keys("order-1");
@@ -15,23 +15,23 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Ok(sent) => {
             println!("{} is stored at {} {}", sent.message_id, sent.queue, sent.queue_offset)
         }
-        // Nobody knows whether it is stored. Sent again, it may be stored twice.
+        // The message may or may not be stored. Resending it can create a duplicate.
         Err(SendError::Unknown { reason, .. }) => println!("perhaps stored: {reason}"),
         Err(error) => return Err(error.into()),
     }
 
-    // What happens to one order stays in its order.
+    // Messages with the same key go to the same queue, which preserves their order.
     for event in ["paid", "packed", "sent"] {
         let sent = producer.send_by_key(Message::new("Orders", event), "order-1").await?;
         println!("{event}: {} {}", sent.queue, sent.queue_offset);
     }
 
-    // Any number of messages: they are sent in batches of 1 MiB.
+    // `send_all` splits any number of messages into batches of up to 1 MiB.
     let many = (0..20_000).map(|number| Message::new("Orders", format!("pencil {number}")));
     let batches = producer.send_all(many.collect()).await?;
     println!("20000 messages in {} batches", batches.len());
 
-    // Level 3 is 10 s.
+    // Delay level 3 is 10 s.
     producer.send(Message::new("Orders", "remember the pencil").with_delay_level(3)).await?;
     let queue = producer.send_oneway(Message::new("Orders", "nobody waits for this")).await?;
     println!("sent to {queue}; whether it is stored is not known");

@@ -1,6 +1,7 @@
-//! Messages of a group as a stream: ten at work at the same time, and each is done with by itself.
+//! Consumes messages as a stream, processing up to ten concurrently and acknowledging each
+//! individually.
 //!
-//! `hotfire standalone` runs; then `cargo run -p hotfire-client --example stream`.
+//! Start `hotfire standalone`, then run `cargo run -p hotfire-client --example stream`.
 
 use hotfire_client::{Client, ConsumeFrom, Message};
 use tokio::task::JoinSet;
@@ -19,7 +20,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let Some(plate) = dishes.next().await else { break };
         washing.spawn(async move {
             println!("washed {}", String::from_utf8_lossy(&plate.message.message.body));
-            // A plate that is dropped before this comes again.
+            // A message that is dropped without `done()` is redelivered.
             plate.done();
         });
     }

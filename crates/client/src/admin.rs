@@ -1,7 +1,7 @@
-//! What operators ask a cluster and tell it: topics, groups, progress, members, settings.
+//! Administrative operations on topics, consumer groups, offsets and broker configuration.
 //!
-//! Only requests that RocketMQ's brokers of 4.9 answer, too. What concerns a topic or a group is asked
-//! of every master, as each knows its own part.
+//! Only requests that RocketMQ 4.9 brokers also support are used. Cluster-wide queries about a
+//! topic or group go to every master, because each master knows only its own queues.
 
 use std::collections::BTreeMap;
 
@@ -23,69 +23,77 @@ use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::link::unreadable;
 use crate::route::MASTER_ID;
+use crate::transport::invalid_response;
 
-/// An operator at a cluster.
+/// The administrative client, which manages and inspects topics, consumer groups and brokers.
+///
+/// Obtain it from [`Client::admin`]. Methods whose name ends in `_at` contact only the broker at
+/// the given address.
 #[derive(Clone)]
 pub struct Admin(Client);
 
-/// A master of the cluster.
+/// A master broker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Master {
-    /// Its cluster.
+    /// The name of the cluster that the broker belongs to.
     pub cluster: String,
-    /// Its name, which its slaves share.
+    /// The broker name, shared by the master and its slaves.
     pub name: String,
-    /// Where it answers.
+    /// The broker's address, as `HOST:PORT`.
     pub address: String,
 }
 
-/// Where a group shall go on.
+/// The position to which a consumer group's offsets are reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResetTo {
-    /// With the first message that is stored.
+    /// The earliest stored message.
     First,
-    /// Behind the last message.
+    /// The end of the queue, so that all stored messages are skipped.
     Last,
-    /// With the first message stored at this time or later, in ms.
+    /// The first message stored at or after this time, in milliseconds since the Unix epoch.
     Time(u64),
 }
 
-/// A queue in which a group is moved.
+/// A planned offset change for one queue, returned by [`Admin::plan_reset`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The queue.
+    /// The queue whose offset changes.
     pub queue: MessageQueue,
-    /// The offset that the group has committed; `None` when it never has.
+    /// The group's committed offset, or `None` if the group has never committed an offset.
     pub from: Option<i64>,
-    /// Where it goes on.
+    /// The offset after the reset.
     pub to: i64,
 }
 
 impl Client {
-    /// What an operator can do.
+    /// Returns an administrative client that shares this client's connections.
     pub fn admin(&self) -> Admin {
         Admin(self.clone())
     }
 }
 
 impl Admin {
-    /// All clusters and brokers that the name server knows.
+    /// Returns all clusters and brokers registered with the name server.
     ///
     /// # Errors
-    /// No answer, or one that makes no sense.
+    /// Returns an error if no name server responds or the response is malformed.
     pub async fn clusters(&self) -> Result<ClusterInfo, ClientError> {
         let code = RequestCode::GET_BROKER_CLUSTER_INFO;
-        let answer =
-            self.0.0.link.ask_namesrv(&RemotingCommand::request_without_header(code)).await?;
-        ClusterInfo::decode(&answer.body).map_err(|error| unreadable("the name server", error))
+        let response = self
+            .0
+            .0
+            .transport
+            .request_namesrv(&RemotingCommand::request_without_header(code))
+            .await?;
+        ClusterInfo::decode(&response.body)
+            .map_err(|error| invalid_response("the name server", error))
     }
 
-    /// The masters of all clusters, in the order of their names.
+    /// Returns the masters of all clusters, sorted by cluster and broker name.
     ///
     /// # Errors
-    /// As [`Admin::clusters`].
+    /// See [`Admin::clusters`].
     pub async fn masters(&self) -> Result<Vec<Master>, ClientError> {
         let brokers = self.clusters().await?.broker_addr_table.into_values();
         let mut masters: Vec<Master> = brokers
@@ -98,22 +106,27 @@ impl Admin {
         Ok(masters)
     }
 
-    /// The names of all topics.
+    /// Returns the names of all topics.
     ///
     /// # Errors
-    /// As [`Admin::clusters`].
+    /// See [`Admin::clusters`].
     pub async fn topic_names(&self) -> Result<Vec<String>, ClientError> {
         let code = RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
-        let answer =
-            self.0.0.link.ask_namesrv(&RemotingCommand::request_without_header(code)).await?;
-        let list = TopicList::decode(&answer.body);
-        list.map(|list| list.topic_list).map_err(|error| unreadable("the name server", error))
+        let response = self
+            .0
+            .0
+            .transport
+            .request_namesrv(&RemotingCommand::request_without_header(code))
+            .await?;
+        let list = TopicList::decode(&response.body);
+        list.map(|list| list.topic_list).map_err(|error| invalid_response("the name server", error))
     }
 
-    /// The topics of one broker with their settings.
+    /// Returns the configuration of every topic on one broker, keyed by topic name.
     ///
     /// # Errors
-    /// No answer, a refusal, or an answer that makes no sense; so do all that follow.
+    /// Returns an error if the broker does not respond, rejects the request, or returns a malformed
+    /// response.
     pub async fn topics_at(
         &self,
         address: &str,
@@ -123,7 +136,7 @@ impl Admin {
         Ok(table.await?.body(TopicConfigSerializeWrapper::decode)?.topic_config_table)
     }
 
-    /// Creates or changes a topic of one broker.
+    /// Creates or updates a topic on one broker.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -147,26 +160,26 @@ impl Admin {
             attributes: Some(attributes).filter(|text| !text.is_empty()),
             force: None,
         };
-        self.tell(address, RequestCode::UPDATE_AND_CREATE_TOPIC, &header).await
+        self.execute(address, RequestCode::UPDATE_AND_CREATE_TOPIC, &header).await
     }
 
-    /// Deletes a topic: from these brokers first, then from the name servers, so that nobody is led
-    /// to a broker that does not have it.
+    /// Deletes a topic from `masters`, and then removes its route from all name servers so that
+    /// clients are no longer directed to those brokers.
     ///
     /// # Errors
-    /// See [`Admin::topics_at`]; again is harmless.
+    /// See [`Admin::topics_at`]. The call is safe to retry.
     pub async fn delete_topic(&self, topic: &str, masters: &[Master]) -> Result<(), ClientError> {
         for master in masters {
             let header = DeleteTopicRequestHeader { topic: topic.to_owned() };
-            self.tell(&master.address, RequestCode::DELETE_TOPIC_IN_BROKER, &header).await?;
+            self.execute(&master.address, RequestCode::DELETE_TOPIC_IN_BROKER, &header).await?;
         }
         let header =
             DeleteTopicInNamesrvRequestHeader { topic: topic.to_owned(), ..Default::default() };
         let command = RemotingCommand::request(RequestCode::DELETE_TOPIC_IN_NAMESRV, &header);
-        self.0.0.link.ask_every_namesrv(&command).await
+        self.0.0.transport.request_all_namesrvs(&command).await
     }
 
-    /// Where the queues of a topic begin and end, over all brokers that have it.
+    /// Returns the minimum and maximum offsets of each of a topic's queues, across all brokers.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -179,7 +192,8 @@ impl Admin {
         Ok(all)
     }
 
-    /// Where the queues of a topic begin and end at one broker; none when it does not have it.
+    /// Returns the minimum and maximum offsets of each of a topic's queues on one broker. The table
+    /// is empty if the topic does not exist on that broker.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -191,7 +205,7 @@ impl Admin {
         let header = TopicRequestHeader { topic: topic.to_owned() };
         let command = RemotingCommand::request(RequestCode::GET_TOPIC_STATS_INFO, &header);
         match self.get(address, command).await {
-            Ok(answer) => answer.body(TopicStatsTable::decode),
+            Ok(response) => response.body(TopicStatsTable::decode),
             Err(ClientError::Refused { code: ResponseCode::TOPIC_NOT_EXIST, .. }) => {
                 Ok(TopicStatsTable::default())
             }
@@ -199,7 +213,7 @@ impl Admin {
         }
     }
 
-    /// The groups that consume a topic.
+    /// Returns the sorted names of the consumer groups that consume a topic.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -211,7 +225,7 @@ impl Admin {
         Ok(groups.into_iter().collect())
     }
 
-    /// The groups that consume a topic from one broker.
+    /// Returns the names of the consumer groups that consume a topic from one broker.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -225,7 +239,7 @@ impl Admin {
         Ok(self.get(address, command).await?.body(GroupList::decode)?.group_list)
     }
 
-    /// The groups of one broker with their settings.
+    /// Returns the configuration of every consumer group on one broker, keyed by group name.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -238,7 +252,7 @@ impl Admin {
         Ok(table.await?.body(SubscriptionGroupWrapper::decode)?.subscription_group_table)
     }
 
-    /// Deletes a group of one broker, with its offsets.
+    /// Deletes a consumer group and its offsets from one broker.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -248,10 +262,10 @@ impl Admin {
             remove_offset: Some(true),
             clean_offset: Some(true),
         };
-        self.tell(address, RequestCode::DELETE_SUBSCRIPTIONGROUP, &header).await
+        self.execute(address, RequestCode::DELETE_SUBSCRIPTIONGROUP, &header).await
     }
 
-    /// How far all groups of one broker are.
+    /// Returns the consumption progress of all consumer groups on one broker.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -261,7 +275,8 @@ impl Admin {
         self.get(address, command).await?.body(ConsumeStatsList::decode)
     }
 
-    /// How far a group is, over all brokers; in one topic, or in all that it has consumed.
+    /// Returns a group's consumption progress across all brokers. If `topic` is `None`, the result
+    /// covers every topic that the group has consumed.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -279,7 +294,8 @@ impl Admin {
         Ok(all)
     }
 
-    /// How far a group is at one broker; in one topic, or in all that it has consumed.
+    /// Returns a group's consumption progress on one broker. If `topic` is `None`, the result
+    /// covers every topic that the group has consumed.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -297,7 +313,8 @@ impl Admin {
         self.get(address, command).await?.body(ConsumeStats::decode)
     }
 
-    /// The members of a group and what they want; `None` while it has none.
+    /// Returns a group's connected consumers and their subscriptions, or `None` if no consumer is
+    /// connected.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -309,7 +326,7 @@ impl Admin {
                 all = Some(members);
                 continue;
             };
-            // A member has a connection to each broker.
+            // A consumer connects to every broker, so deduplicate by client ID.
             for member in members.connection_set {
                 if all.connection_set.iter().all(|known| known.client_id != member.client_id) {
                     all.connection_set.push(member);
@@ -319,7 +336,8 @@ impl Admin {
         Ok(all)
     }
 
-    /// The members of a group that are connected to one broker; `None` while there are none.
+    /// Returns the consumers of a group that are connected to one broker, or `None` if there are
+    /// none.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -331,33 +349,33 @@ impl Admin {
         let header = GetConsumerConnectionListRequestHeader { consumer_group: group.to_owned() };
         let code = RequestCode::GET_CONSUMER_CONNECTION_LIST;
         match self.get(address, RemotingCommand::request(code, &header)).await {
-            Ok(answer) => answer.body(ConsumerConnection::decode).map(Some),
+            Ok(response) => response.body(ConsumerConnection::decode).map(Some),
             Err(ClientError::Refused { code: ResponseCode::CONSUMER_NOT_ONLINE, .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// The producers that one broker knows.
+    /// Returns the producers registered with one broker.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
     pub async fn producers_at(&self, address: &str) -> Result<ProducerTableInfo, ClientError> {
         let code = RequestCode::GET_ALL_PRODUCER_INFO;
-        let answer = self.get(address, RemotingCommand::request_without_header(code)).await?;
-        answer.body(ProducerTableInfo::decode)
+        let response = self.get(address, RemotingCommand::request_without_header(code)).await?;
+        response.body(ProducerTableInfo::decode)
     }
 
-    /// Figures of one broker, by name.
+    /// Returns one broker's runtime statistics, keyed by name.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
     pub async fn figures_at(&self, address: &str) -> Result<BTreeMap<String, String>, ClientError> {
         let code = RequestCode::GET_BROKER_RUNTIME_INFO;
-        let answer = self.get(address, RemotingCommand::request_without_header(code)).await?;
-        Ok(answer.body(KvTable::decode)?.table)
+        let response = self.get(address, RemotingCommand::request_without_header(code)).await?;
+        Ok(response.body(KvTable::decode)?.table)
     }
 
-    /// The settings of one broker, by name.
+    /// Returns one broker's configuration as key-value pairs.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -366,13 +384,13 @@ impl Admin {
         address: &str,
     ) -> Result<BTreeMap<String, String>, ClientError> {
         let code = RequestCode::GET_BROKER_CONFIG;
-        let answer = self.get(address, RemotingCommand::request_without_header(code)).await?;
-        let text = String::from_utf8_lossy(&answer.answer.body).into_owned();
+        let response = self.get(address, RemotingCommand::request_without_header(code)).await?;
+        let text = String::from_utf8_lossy(&response.response.body).into_owned();
         let lines = text.lines().filter_map(|line| line.split_once('='));
         Ok(lines.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).collect())
     }
 
-    /// Changes settings of one broker while it runs.
+    /// Updates the configuration of a running broker.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -388,7 +406,8 @@ impl Admin {
         self.get(address, command).await.map(drop)
     }
 
-    /// What a reset would do: every queue of the topic, with the offset of now and the next one.
+    /// Previews an offset reset without applying it. Returns the current and the new offset for
+    /// each of the topic's queues; pass the result to [`Admin::reset`].
     ///
     /// # Errors
     /// See [`Admin::topics_at`].
@@ -406,21 +425,24 @@ impl Admin {
             let Some(Master { address, .. }) = address else { continue };
             let next = match to {
                 ResetTo::First => offsets.min_offset,
-                ResetTo::Last => self.end_of(address, &queue).await?,
+                ResetTo::Last => self.end_offset(address, &queue).await?,
                 ResetTo::Time(ms) => self.offset_at(address, &queue, ms).await?,
             };
-            // The wire says 0 for "never".
+            // The protocol reports 0 if the group has never committed an offset.
             let from = progress.get(&queue).map(|at| at.consumer_offset).filter(|at| *at > 0);
             moves.push(Move { queue, from, to: next });
         }
         Ok(moves)
     }
 
-    /// Moves a group. Its members, if it has any, are told by the brokers: they would commit their own
-    /// offsets over others otherwise. Gives whether it has any.
+    /// Resets a group's offsets for a topic, using the `moves` from [`Admin::plan_reset`]. Returns
+    /// true if the group has connected consumers.
+    ///
+    /// The brokers notify connected consumers of the reset, because their next commit would
+    /// otherwise overwrite the new offsets.
     ///
     /// # Errors
-    /// See [`Admin::topics_at`]; again is harmless.
+    /// See [`Admin::topics_at`]. The call is safe to retry.
     pub async fn reset(
         &self,
         group: &str,
@@ -449,7 +471,7 @@ impl Admin {
             if self.members_at(&master.address, group).await?.is_some() {
                 has_members = true;
                 let code = RequestCode::INVOKE_BROKER_TO_RESET_OFFSET;
-                self.tell(&master.address, code, &header).await?;
+                self.execute(&master.address, code, &header).await?;
                 continue;
             }
             for it in here() {
@@ -460,21 +482,21 @@ impl Admin {
                     commit_offset: it.to,
                     broker_name: None,
                 };
-                self.tell(&master.address, RequestCode::UPDATE_CONSUMER_OFFSET, &header).await?;
+                self.execute(&master.address, RequestCode::UPDATE_CONSUMER_OFFSET, &header).await?;
             }
         }
         Ok(has_members)
     }
 
-    async fn end_of(&self, address: &str, queue: &MessageQueue) -> Result<i64, ClientError> {
+    async fn end_offset(&self, address: &str, queue: &MessageQueue) -> Result<i64, ClientError> {
         let header = GetMaxOffsetRequestHeader {
             topic: queue.topic.clone(),
             queue_id: i32::try_from(queue.queue_id).unwrap_or(i32::MAX),
             ..GetMaxOffsetRequestHeader::default()
         };
         let command = RemotingCommand::request(RequestCode::GET_MAX_OFFSET, &header);
-        let answer: GetMaxOffsetResponseHeader = self.get(address, command).await?.header()?;
-        Ok(answer.offset)
+        let response: GetMaxOffsetResponseHeader = self.get(address, command).await?.header()?;
+        Ok(response.offset)
     }
 
     async fn offset_at(
@@ -490,11 +512,11 @@ impl Admin {
             ..SearchOffsetRequestHeader::default()
         };
         let command = RemotingCommand::request(RequestCode::SEARCH_OFFSET_BY_TIMESTAMP, &header);
-        let answer: SearchOffsetResponseHeader = self.get(address, command).await?.header()?;
-        Ok(answer.offset)
+        let response: SearchOffsetResponseHeader = self.get(address, command).await?.header()?;
+        Ok(response.offset)
     }
 
-    async fn tell(
+    async fn execute(
         &self,
         address: &str,
         code: RequestCode,
@@ -503,24 +525,28 @@ impl Admin {
         self.get(address, RemotingCommand::request(code, header)).await.map(drop)
     }
 
-    async fn get(&self, address: &str, command: RemotingCommand) -> Result<Answer, ClientError> {
-        let answer = self.0.0.link.ask(address, command).await?;
-        Ok(Answer { address: address.to_owned(), answer })
+    async fn get(
+        &self,
+        address: &str,
+        command: RemotingCommand,
+    ) -> Result<BrokerResponse, ClientError> {
+        let response = self.0.0.transport.request(address, command).await?;
+        Ok(BrokerResponse { address: address.to_owned(), response })
     }
 }
 
-/// An answer, and who gave it.
-struct Answer {
+/// A response and the address of the broker that sent it.
+struct BrokerResponse {
     address: String,
-    answer: RemotingCommand,
+    response: RemotingCommand,
 }
 
-impl Answer {
+impl BrokerResponse {
     fn body<T>(&self, decode: impl Fn(&[u8]) -> Result<T, BodyError>) -> Result<T, ClientError> {
-        decode(&self.answer.body).map_err(|error| unreadable(&self.address, error))
+        decode(&self.response.body).map_err(|error| invalid_response(&self.address, error))
     }
 
     fn header<H: CommandHeader>(&self) -> Result<H, ClientError> {
-        self.answer.header().map_err(|error| unreadable(&self.address, error))
+        self.response.header().map_err(|error| invalid_response(&self.address, error))
     }
 }

@@ -1,41 +1,42 @@
-//! One attempt to send: what was tried and what is known about it.
+//! Individual send attempts and their outcomes.
 
 use message::{Message, MessageQueue, QueueOffset};
 use protocol::ResponseCode;
 
-/// What is known about one attempt after it ended.
+/// The outcome of one send attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttemptOutcome {
-    /// The broker answered with this code. Whether that means stored is the code's business.
+    /// The broker responded. Use [`AttemptOutcome::is_stored`] to check whether it stored the
+    /// message.
     Answered {
-        /// The answer's code.
+        /// The response code.
         code: ResponseCode,
-        /// The answer's text.
+        /// The response's remark, which usually describes an error.
         remark: Option<String>,
     },
-    /// The request never left: the message is not stored by this attempt.
+    /// The request was never written to the network, so this attempt did not store the message.
     NotSent {
-        /// Why not.
+        /// The reason why the request was not sent.
         reason: String,
     },
-    /// The request may have left and no answer came. The message may be stored, once, now or
-    /// later.
+    /// The request may have been sent, but no response arrived. The broker may have stored the
+    /// message, or may still store it, at most once for this attempt.
     Unknown {
-        /// What happened instead of an answer.
+        /// The failure that occurred, such as a timeout or a lost connection.
         reason: String,
     },
 }
 
 impl AttemptOutcome {
-    /// Whether the broker said that the message is stored (codes 0, 10, 11 and 12).
+    /// Returns true if the broker confirmed that it stored the message (codes 0, 10, 11 and 12).
     pub fn is_stored(&self) -> bool {
         matches!(self, Self::Answered { code, .. } if code.is_stored())
     }
 }
 
-/// Whether another broker may answer a send better than with this code. RocketMQ's producers of 4.9
-/// and 5.x try again after these.
-pub(crate) fn is_worth_a_retry(code: ResponseCode) -> bool {
+/// Returns true if a send that failed with `code` may succeed on another broker. RocketMQ 4.9 and
+/// 5.x producers also retry on these codes.
+pub(crate) fn is_retriable_code(code: ResponseCode) -> bool {
     [
         ResponseCode::SYSTEM_ERROR,
         ResponseCode::SYSTEM_BUSY,
@@ -46,35 +47,41 @@ pub(crate) fn is_worth_a_retry(code: ResponseCode) -> bool {
     .contains(&code)
 }
 
-/// One attempt of one send.
+/// One attempt to send a message. A send makes several attempts if it is retried.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
-    /// 0 for the first.
+    /// The attempt number, starting at 0.
     pub number: u32,
-    /// Where it went.
+    /// The destination queue.
     pub queue: MessageQueue,
-    /// What is known about it.
+    /// The outcome of the attempt.
     pub outcome: AttemptOutcome,
 }
 
-/// Where a broker said that an attempt's message is stored.
+/// The location at which a broker stored a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// The queue.
+    /// The queue that contains the message.
     pub queue: MessageQueue,
-    /// The offset there; of a batch, the first message's.
+    /// The message's queue offset. For a batch, this is the offset of the first message.
     pub queue_offset: QueueOffset,
-    /// The id made of the broker's address and the physical offset; of a batch, all of them with
-    /// commas between.
+    /// The message ID that encodes the broker's address and the physical offset. For a batch, this
+    /// is a comma-separated list of IDs.
     pub offset_message_id: String,
 }
 
-/// Watches the attempts of a producer. It runs within `send`, so it must be quick.
+/// An interceptor that a producer calls before and after each send attempt.
+///
+/// Set it in [`ProducerConfig::hook`](crate::ProducerConfig::hook). The methods run inside the
+/// `send` call, so they must return quickly.
 pub trait AttemptHook: Send + Sync + 'static {
-    /// Attempt `number` (from 0) is about to go to `queue`. The messages may be marked with it; an
-    /// earlier attempt's mark is still on them.
+    /// Called before attempt `number` (starting at 0) is sent to `queue`. The hook may modify the
+    /// messages. Modifications made for earlier attempts are retained.
     fn starting(&self, number: u32, queue: &MessageQueue, messages: &mut [Message]);
-    /// The attempt is over; `stored` says where, when the broker said so. Not called when the
-    /// caller of `send` goes away before: then nothing is known about the attempt.
+    /// Called after an attempt completes. `stored` is set if the broker confirmed that it stored
+    /// the messages.
+    ///
+    /// This method is not called if the `send` future is dropped during the attempt. The outcome is
+    /// then unknown.
     fn ended(&self, attempt: &Attempt, stored: Option<&Stored>, messages: &[Message]);
 }

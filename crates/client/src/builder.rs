@@ -1,4 +1,4 @@
-//! Producers and consumers, set up step by step.
+//! Builders for producers and consumers.
 //!
 //! ```no_run
 //! # use hotfire_client::{Client, ConsumeFrom, ConsumeStatus, Delivery};
@@ -32,20 +32,22 @@ use crate::transaction::TransactionProducer;
 use crate::transaction_check::TransactionListener;
 
 impl Client {
-    /// A consumer of this group, to be set up and started.
+    /// Returns a builder for a consumer in the consumer group `group`.
     pub fn consumer(&self, group: impl Into<String>) -> ConsumerBuilder {
         let (client, config) = (self.clone(), PushConfig::new(group));
         ConsumerBuilder { client, config, subscriptions: Vec::new() }
     }
 
-    /// A producer of this group, to be set up and started.
+    /// Returns a builder for a producer in the producer group `group`.
     pub fn producer(&self, group: impl Into<String>) -> ProducerBuilder {
         let (client, config) = (self.clone(), ProducerConfig::default());
         ProducerBuilder { client, group: group.into(), config }
     }
 }
 
-/// Sets a member of a consumer group up. What it does not say is as [`PushConfig::new`] says.
+/// Configures and starts a consumer. Created by [`Client::consumer`].
+///
+/// Options that are not set keep the defaults of [`PushConfig::new`].
 #[must_use = "it does nothing until it is started"]
 pub struct ConsumerBuilder {
     client: Client,
@@ -54,84 +56,90 @@ pub struct ConsumerBuilder {
 }
 
 impl ConsumerBuilder {
-    /// Also reads this topic: all of it, or what a [`Subscription`] says.
+    /// Adds a subscription. Pass a topic name to receive all of its messages, or a [`Subscription`]
+    /// to filter them.
     pub fn subscribe(mut self, topic: impl Into<Subscription>) -> Self {
         self.subscriptions.push(topic.into());
         self
     }
 
-    /// Where a new group begins.
+    /// Sets where consumption starts in queues for which the group has no committed offset.
     pub fn from(self, from: ConsumeFrom) -> Self {
         self.set(|config| config.from = from)
     }
 
-    /// The messages of a queue come one after the other: [`PushConfig::orderly`].
+    /// Delivers the messages of each queue in order. See [`PushConfig::orderly`].
     pub fn in_order(self) -> Self {
         self.set(|config| config.orderly = true)
     }
 
-    /// Every member gets every message: [`PushConfig::broadcast`].
+    /// Delivers every message to every consumer in the group. See [`PushConfig::broadcast`].
     pub fn broadcast(self) -> Self {
         self.set(|config| config.broadcast = true)
     }
 
-    /// The most calls of the listener, or messages of a stream, at the same time.
+    /// Sets the maximum number of concurrent listener calls or, for a stream, of unacknowledged
+    /// messages.
     pub fn concurrency(self, max: usize) -> Self {
         self.set(|config| config.concurrency_max = max)
     }
 
-    /// The most messages that are handed over at once.
+    /// Sets the maximum number of messages in one [`Delivery`](crate::Delivery).
     pub fn batch(self, max: usize) -> Self {
         self.set(|config| config.batch_max = max)
     }
 
-    /// How often a message is tried again before it is a dead letter.
+    /// Sets the maximum number of times a failed message is retried before it becomes a dead
+    /// letter.
     pub fn retries(self, max: u32) -> Self {
         self.set(|config| config.retries_max = Some(max))
     }
 
-    /// Which member gets which queues.
+    /// Sets the strategy that assigns queues to the group's consumers.
     pub fn allocation(self, allocation: Allocation) -> Self {
         self.set(|config| config.allocation = allocation)
     }
 
-    /// Offsets move by [`LitePullConsumer::commit`] alone.
+    /// Disables automatic commits, so that offsets advance only when the application calls
+    /// [`LitePullConsumer::commit`].
     pub fn commit_by_hand(self) -> Self {
         self.set(|config| config.auto_commit = false)
     }
 
-    /// Any other setting.
+    /// Modifies the [`PushConfig`] directly, for options that have no builder method.
     pub fn set(mut self, change: impl FnOnce(&mut PushConfig)) -> Self {
         change(&mut self.config);
         self
     }
 
-    /// Starts a consumer that calls the listener.
+    /// Starts a consumer that delivers messages to `listener`.
     ///
     /// # Errors
-    /// As [`PushConsumer::start`].
+    /// See [`PushConsumer::start`].
     pub fn start(self, listener: impl MessageListener) -> Result<PushConsumer, ClientError> {
         PushConsumer::start(&self.client, self.config, self.subscriptions, Arc::new(listener))
     }
 
-    /// Starts a stream of messages.
+    /// Starts a consumer that yields messages as an asynchronous stream.
     ///
     /// # Errors
-    /// As [`PushConsumer::start`].
+    /// See [`PushConsumer::start`].
     pub fn stream(self) -> Result<MessageStream, ClientError> {
         MessageStream::start(&self.client, self.config, self.subscriptions)
     }
 
-    /// Starts a consumer that is asked for messages.
+    /// Starts a consumer that the application polls for messages.
     ///
     /// # Errors
-    /// As [`PushConsumer::start`].
+    /// See [`PushConsumer::start`].
     pub fn start_polled(self) -> Result<LitePullConsumer, ClientError> {
         LitePullConsumer::start(&self.client, self.config, self.subscriptions)
     }
 }
 
-/// Sets a producer up. What it does not say is as [`ProducerConfig::default`] says.
+/// Configures and starts a producer. Created by [`Client::producer`].
+///
+/// Options that are not set keep the defaults of [`ProducerConfig::default`].
 #[must_use = "it does nothing until it is started"]
 pub struct ProducerBuilder {
     client: Client,
@@ -140,27 +148,27 @@ pub struct ProducerBuilder {
 }
 
 impl ProducerBuilder {
-    /// Long bodies are compressed.
+    /// Compresses message bodies of at least [`ProducerConfig::compress_from`] bytes.
     pub fn compress(self, compression: Compression) -> Self {
         self.set(|config| config.compression = Some(compression))
     }
 
-    /// For one send, all its attempts together.
+    /// Sets the total time limit for one send, including retries.
     pub fn timeout(self, timeout: Duration) -> Self {
         self.set(|config| config.send_timeout = timeout)
     }
 
-    /// Attempts after the first.
+    /// Sets the maximum number of retries after the first attempt.
     pub fn retries(self, max: u32) -> Self {
         self.set(|config| config.retries_max = max)
     }
 
-    /// Brokers that answer slowly are avoided for a while: [`ProducerConfig::avoid_slow`].
+    /// Temporarily avoids brokers that respond slowly. See [`ProducerConfig::avoid_slow`].
     pub fn avoid_slow(self) -> Self {
         self.set(|config| config.avoid_slow = true)
     }
 
-    /// Any other setting.
+    /// Modifies the [`ProducerConfig`] directly, for options that have no builder method.
     pub fn set(mut self, change: impl FnOnce(&mut ProducerConfig)) -> Self {
         change(&mut self.config);
         self
@@ -169,15 +177,15 @@ impl ProducerBuilder {
     /// Starts the producer.
     ///
     /// # Errors
-    /// As [`Producer::start`].
+    /// See [`Producer::start`].
     pub fn start(self) -> Result<Producer, ClientError> {
         Producer::start(&self.client, &self.group, self.config)
     }
 
-    /// Starts a producer whose messages depend on local transactions.
+    /// Starts a transactional producer that uses `listener` to run and check local transactions.
     ///
     /// # Errors
-    /// As [`TransactionProducer::start`].
+    /// See [`TransactionProducer::start`].
     pub fn start_transactional(
         self,
         listener: impl TransactionListener,

@@ -1,5 +1,5 @@
-//! One client of a cluster: its id, connections, routes and heartbeats, shared by the producers
-//! and consumers in it.
+//! The client instance: the client ID, connections, route cache and heartbeats shared by its
+//! producers and consumers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,68 +17,77 @@ use tokio::sync::Notify;
 
 use crate::config::ClientConfig;
 use crate::error::ClientError;
-use crate::first_alone::FirstAlone;
+use crate::first_request_gate::FirstRequestGate;
 use crate::inbound::Inbound;
-use crate::link::Link;
 use crate::registry::Registry;
 use crate::replies::Replies;
 use crate::route::Route;
-use crate::routes::Routes;
-use crate::traces::Traces;
+use crate::route_cache::RouteCache;
+use crate::trace_buffer::TraceBuffer;
+use crate::transport::Transport;
 
-/// The shortest time between two polls of the routes, whoever asks for one.
-const POLL_PAUSE: Duration = Duration::from_secs(1);
+/// The minimum interval between route refreshes that are triggered on demand.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A client. Clones are the same client.
+/// A connection to a cluster, and the entry point for creating producers and consumers.
+///
+/// The producers and consumers of one client share its connections, route cache and heartbeats. The
+/// client is thread-safe and cheap to clone; clones refer to the same instance.
+///
+/// Background tasks run until [`Client::shutdown`] is called.
 #[derive(Clone)]
 pub struct Client(pub(crate) Arc<Shared>);
 
-/// What the clones of a client share.
+/// The state shared by all clones of a [`Client`].
 pub(crate) struct Shared {
     pub(crate) id: String,
-    /// The configured name among the clients of this host.
+    /// The configured name that distinguishes this client from others on the same host.
     pub(crate) instance_name: String,
-    /// For the offsets of broadcasts.
+    /// Stores the offsets of broadcast consumers.
     pub(crate) disk: Disk,
-    /// What becomes of messages, if anybody wants to know.
-    pub(crate) traces: Option<Traces>,
+    /// The message trace buffer, or `None` if tracing is disabled.
+    pub(crate) traces: Option<TraceBuffer>,
     pub(crate) clock: Clock,
     pub(crate) tasks: Tasks,
     pub(crate) rng: Rng,
-    pub(crate) link: Link,
+    pub(crate) transport: Transport,
     pub(crate) registry: Arc<Registry>,
-    /// Replies that producers wait for.
+    /// Request-reply calls that are waiting for their reply.
     pub(crate) replies: Arc<Replies>,
-    /// Commits under way, by broker, group and topic.
-    pub(crate) commits: FirstAlone<[String; 3]>,
-    routes: Routes,
+    /// In-flight offset commits, keyed by broker address, group and topic.
+    pub(crate) commits: FirstRequestGate<[String; 3]>,
+    routes: RouteCache,
     unique_ids: UniqueIds,
-    /// Held while brokers are told who lives here or who left: one after the other. In it, by
-    /// address, the version of the registry that a broker was last told.
-    telling: tokio::sync::Mutex<BTreeMap<String, u64>>,
-    /// The version of the newest subscription.
+    /// Maps each broker address to the registry version last sent to it. The lock also serializes
+    /// heartbeats and unregister requests.
+    heartbeat_versions: tokio::sync::Mutex<BTreeMap<String, u64>>,
+    /// The version of the most recent subscription.
     subscribed: AtomicI64,
-    /// Wakes the heartbeat: somebody new lives here, or a broker does not know us.
+    /// Triggers an immediate heartbeat, for example after a producer or consumer starts.
     heartbeat: Arc<Notify>,
-    /// Wakes the poll of the routes: one seems to be wrong.
+    /// Triggers an immediate route refresh when a route appears to be stale.
     poll: Notify,
     stop: Stop,
 }
 
 impl Client {
-    /// Starts a client on this machine, within a tokio runtime: `Client::connect("127.0.0.1:9876")`, or
-    /// with a whole [`ClientConfig`]. Nothing is asked yet: whether the name servers answer shows with
-    /// the first request. The offsets of broadcasts stand below the current directory.
+    /// Creates a client on the current tokio runtime. `config` is a name server list such as
+    /// `"127.0.0.1:9876"`, or a full [`ClientConfig`].
+    ///
+    /// Connections are opened lazily, so an unreachable name server is reported by the first
+    /// request and not by this function. Broadcast consumers store their offsets under the current
+    /// directory.
     ///
     /// # Errors
-    /// There is no source of entropy, or no tokio runtime.
+    /// Returns an error if there is no tokio runtime or no source of entropy.
     #[cfg(feature = "tokio")]
     pub fn connect(config: impl Into<ClientConfig>) -> std::io::Result<Self> {
         let runtime = runtime_tokio::TokioRuntime::open(std::path::Path::new("."))?;
         Ok(Self::start(&runtime, config.into()))
     }
 
-    /// Starts a client: its polls and heartbeats run until [`Client::shutdown`].
+    /// Creates a client on the given [`Runtime`]. Its route refresh and heartbeat tasks run until
+    /// [`Client::shutdown`] is called.
     pub fn start(runtime: &Runtime, config: ClientConfig) -> Self {
         let rng = runtime.rng.stream("client");
         let (registry, heartbeat) = (Arc::new(Registry::default()), Arc::new(Notify::new()));
@@ -103,16 +112,23 @@ impl Client {
             id: client_id(&config, process),
             instance_name: config.instance_name,
             disk: runtime.disk.clone(),
-            traces: config.trace_topic.map(|topic| Traces::new(topic, config.host.to_string())),
+            traces: config
+                .trace_topic
+                .map(|topic| TraceBuffer::new(topic, config.host.to_string())),
             clock: runtime.clock.clone(),
             tasks: runtime.tasks.clone(),
-            link: Link::new(remoting, config.namesrv.clone(), first, config.request_timeout),
+            transport: Transport::new(
+                remoting,
+                config.namesrv.clone(),
+                first,
+                config.request_timeout,
+            ),
             registry,
             replies,
-            commits: FirstAlone::default(),
-            routes: Routes::default(),
+            commits: FirstRequestGate::default(),
+            routes: RouteCache::default(),
             unique_ids: UniqueIds::new(config.host, process as u32, (process >> 32) as u32),
-            telling: tokio::sync::Mutex::default(),
+            heartbeat_versions: tokio::sync::Mutex::default(),
             subscribed: AtomicI64::new(0),
             heartbeat,
             poll: Notify::new(),
@@ -124,38 +140,39 @@ impl Client {
             client.poll_routes(config.route_poll_interval).await;
         });
         client.clone().run("client heartbeat", move |client| async move {
-            client.beat(config.heartbeat_interval).await;
+            client.run_heartbeats(config.heartbeat_interval).await;
         });
         if client.0.traces.is_some() {
             client.clone().run("client traces", |client| async move {
                 let shared = &client.0;
                 if let Some(traces) = &shared.traces {
                     let id = || client.unique_id();
-                    traces.run(&shared.clock, &shared.link, &shared.routes, id).await;
+                    traces.run(&shared.clock, &shared.transport, &shared.routes, id).await;
                 }
             });
         }
         client
     }
 
-    /// The id under which brokers know this client.
+    /// Returns the ID that identifies this client to brokers.
     pub fn id(&self) -> &str {
         &self.0.id
     }
 
-    /// Stops the polls and heartbeats and closes the connections. Shut producers and consumers
-    /// down first: they tell the brokers that they leave.
+    /// Flushes pending message traces, stops the background tasks and closes all connections.
+    ///
+    /// Shut down producers and consumers first, so that they can unregister from the brokers.
     pub async fn shutdown(&self) {
         let shared = &self.0;
         if let Some(traces) = &shared.traces {
             let id = || self.unique_id();
-            traces.flush(&shared.clock, &shared.link, &shared.routes, id).await;
+            traces.flush(&shared.clock, &shared.transport, &shared.routes, id).await;
         }
         self.0.stop.stop();
-        self.0.link.remoting.shutdown().await;
+        self.0.transport.remoting.shutdown().await;
     }
 
-    /// Runs something in a task of its own until the client is shut down.
+    /// Spawns a background task that is cancelled when the client shuts down.
     pub(crate) fn run<F>(self, name: &'static str, task: impl FnOnce(Client) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -166,44 +183,50 @@ impl Client {
         });
     }
 
-    /// The route to read a topic by, asked for when it is not known.
+    /// Returns the route for consuming from a topic, fetching it from a name server if it is not
+    /// cached.
     ///
     /// # Errors
-    /// [`ClientError::TopicUnknown`], or what kept the name servers from answering.
+    /// Returns [`ClientError::TopicUnknown`] if the topic does not exist, or another error if the
+    /// name server request fails.
     pub async fn route_to_read(&self, topic: &str) -> Result<Arc<Route>, ClientError> {
-        self.0.routes.to_read(&self.0.link, topic).await
+        self.0.routes.to_read(&self.0.transport, topic).await
     }
 
-    /// The route to send to a topic by, asked for when it is not known. A topic that does not exist
-    /// has the route that its first send will give it, with at most `queues_max` queues per broker.
+    /// Returns the route for sending to a topic, fetching it from a name server if it is not
+    /// cached.
+    ///
+    /// If the topic does not exist yet, returns the route that it will have once the first send
+    /// creates it, with at most `queues_max` queues per broker.
     ///
     /// # Errors
-    /// As [`Client::route_to_read`].
+    /// See [`Client::route_to_read`].
     pub async fn route_to_send(
         &self,
         topic: &str,
         queues_max: u32,
     ) -> Result<Arc<Route>, ClientError> {
-        self.0.routes.to_send(&self.0.link, topic, queues_max).await
+        self.0.routes.to_send(&self.0.transport, topic, queues_max).await
     }
 
-    /// A route seems to be wrong: asks for all of them soon.
-    pub(crate) fn doubt_routes(&self) {
+    /// Schedules an immediate refresh of all routes, because a route appears to be stale.
+    pub(crate) fn request_route_refresh(&self) {
         self.0.poll.notify_one();
     }
 
-    /// Somebody new lives here, or a broker does not know us: tells the brokers soon.
-    pub(crate) fn introduce(&self) {
+    /// Schedules an immediate heartbeat, so that brokers learn about this client's groups.
+    pub(crate) fn request_heartbeat(&self) {
         self.0.heartbeat.notify_one();
     }
 
-    /// A new unique id for a message (the property UNIQ_KEY).
+    /// Generates a unique message ID for the `UNIQ_KEY` property.
     pub(crate) fn unique_id(&self) -> String {
         self.0.unique_ids.next_id(self.0.clock.now_ms())
     }
 
-    /// The version of a new subscription: the time in ms, and above every earlier one of this
-    /// client, also when its clock was put back. Brokers keep the newest.
+    /// Returns a version for a new subscription. The version is the current time in milliseconds,
+    /// but increases strictly even if the clock moves backwards, because brokers keep only the
+    /// highest version.
     pub(crate) fn subscription_version(&self) -> i64 {
         let now = i64::try_from(self.0.clock.now_ms()).unwrap_or(i64::MAX);
         let above = |last: i64| Some(now.max(last + 1));
@@ -211,41 +234,45 @@ impl Client {
         now.max(last.unwrap_or(0) + 1)
     }
 
-    /// Tells every known broker, now, who lives here. A broker that does not answer is told again
-    /// with the next heartbeat.
-    async fn beat_once(&self) {
-        let mut told = self.0.telling.lock().await;
+    /// Sends a heartbeat to every known broker. A broker that does not respond is retried at the
+    /// next heartbeat.
+    async fn send_heartbeats(&self) {
+        let mut versions = self.0.heartbeat_versions.lock().await;
         let to = self.0.routes.brokers(!self.0.registry.has_consumers());
-        self.greet(to, &mut told).await;
+        self.send_heartbeat_to(to, &mut versions).await;
     }
 
-    /// Tells the brokers of a route who lives here and waits for their answers, unless they were
-    /// told since somebody came or left. A broker refuses the pulls of a group that it does not
-    /// know, and a refused pull is repeated seconds later.
-    pub(crate) async fn introduce_to(&self, route: &Route) {
-        let mut told = self.0.telling.lock().await;
+    /// Sends a heartbeat to each broker in `route` that has not been sent the current registry
+    /// version, and waits for the responses.
+    ///
+    /// Brokers reject pulls from unregistered groups, and a rejected pull is retried only after
+    /// several seconds.
+    pub(crate) async fn register_with(&self, route: &Route) {
+        let mut versions = self.0.heartbeat_versions.lock().await;
         let version = self.0.registry.version();
-        let strangers = route.addresses().filter(|address| told.get(*address) != Some(&version));
-        let strangers: BTreeSet<String> = strangers.map(str::to_owned).collect();
-        if !strangers.is_empty() {
-            self.greet(strangers, &mut told).await;
+        let outdated = route.addresses().filter(|address| versions.get(*address) != Some(&version));
+        let outdated: BTreeSet<String> = outdated.map(str::to_owned).collect();
+        if !outdated.is_empty() {
+            self.send_heartbeat_to(outdated, &mut versions).await;
         }
     }
 
-    async fn greet(&self, to: BTreeSet<String>, told: &mut BTreeMap<String, u64>) {
+    async fn send_heartbeat_to(&self, to: BTreeSet<String>, versions: &mut BTreeMap<String, u64>) {
         let version = self.0.registry.version();
         let Some(data) = self.0.registry.heartbeat(&self.0.id) else {
             return;
         };
-        told.extend(to.iter().map(|address| (address.clone(), version)));
+        versions.extend(to.iter().map(|address| (address.clone(), version)));
         let command = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
-        self.tell(to, command.with_body(data.encode())).await;
+        self.send_to_all(to, command.with_body(data.encode())).await;
     }
 
-    /// Tells every known broker that a group has left this client. Take it out of the registry
-    /// first: a heartbeat under way is waited for, so that it cannot bring the group back.
+    /// Unregisters a producer or consumer group from every known broker.
+    ///
+    /// Remove the group from the registry first. This method waits for any in-flight heartbeat, so
+    /// that the heartbeat cannot register the group again.
     pub(crate) async fn unregister(&self, producer: Option<&str>, consumer: Option<&str>) {
-        let _one = self.0.telling.lock().await;
+        let _one = self.0.heartbeat_versions.lock().await;
         let header = UnregisterClientRequestHeader {
             client_id: self.0.id.clone(),
             producer_group: producer.map(str::to_owned),
@@ -253,50 +280,51 @@ impl Client {
             ..UnregisterClientRequestHeader::default()
         };
         let command = RemotingCommand::request(RequestCode::UNREGISTER_CLIENT, &header);
-        self.tell(self.0.routes.brokers(false), command).await;
+        self.send_to_all(self.0.routes.brokers(false), command).await;
     }
 
-    /// The same request to several brokers at once; returns when all have answered or failed.
-    async fn tell(&self, addresses: BTreeSet<String>, command: RemotingCommand) {
-        let told: Vec<Task> = addresses
+    /// Sends `command` to several brokers concurrently and waits until every request has completed
+    /// or failed.
+    async fn send_to_all(&self, addresses: BTreeSet<String>, command: RemotingCommand) {
+        let requests: Vec<Task> = addresses
             .into_iter()
             .map(|address| {
                 let (client, command) = (self.clone(), command.clone());
                 self.0.tasks.spawn("client tell", async move {
-                    if let Err(error) = client.0.link.ask(&address, command).await {
+                    if let Err(error) = client.0.transport.request(&address, command).await {
                         tracing::debug!(%address, %error, "a broker was not told about us");
                     }
                 })
             })
             .collect();
-        for task in told {
+        for task in requests {
             task.join().await;
         }
     }
 
-    async fn beat(&self, interval: Duration) {
+    async fn run_heartbeats(&self, interval: Duration) {
         loop {
-            self.beat_once().await;
+            self.send_heartbeats().await;
             race(self.0.heartbeat.notified(), self.0.clock.sleep(interval)).await;
         }
     }
 
     async fn poll_routes(&self, interval: Duration) {
         loop {
-            let asked = race(self.0.poll.notified(), self.0.clock.sleep(interval)).await;
-            if self.0.routes.poll(&self.0.link, self.0.registry.subscribed_topics()).await {
+            let woken_by = race(self.0.poll.notified(), self.0.clock.sleep(interval)).await;
+            if self.0.routes.poll(&self.0.transport, self.0.registry.subscribed_topics()).await {
                 self.0.registry.wake_rebalance(None);
-                self.introduce();
+                self.request_heartbeat();
             }
-            if asked == Either::Left(()) {
-                self.0.clock.sleep(POLL_PAUSE).await;
+            if woken_by == Either::Left(()) {
+                self.0.clock.sleep(MIN_REFRESH_INTERVAL).await;
             }
         }
     }
 }
 
-/// `HOST@INSTANCE`; without a configured instance name a random one, as two clients with one id
-/// would share their queues.
+/// Builds the client ID, `HOST@INSTANCE`. The instance name is random unless configured, because
+/// two clients with the same ID would be assigned the same queues.
 fn client_id(config: &ClientConfig, process: u64) -> String {
     match config.instance_name.as_str() {
         "" => format!("{}@{}#{}", config.host, process as u32 >> 12, process >> 32),

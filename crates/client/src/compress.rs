@@ -1,17 +1,15 @@
-//! Bodies compressed for their way, as RocketMQ's clients read them.
-//!
-//! Pure.
+//! Compresses message bodies in the formats that RocketMQ clients read. Performs no I/O.
 
 use std::io::{self, Write};
 
 use bytes::Bytes;
 use message::{Compression, SysFlag};
 
-/// RocketMQ's level for zlib.
+/// The zlib compression level that RocketMQ uses.
 const ZLIB_LEVEL: u32 = 5;
 
-/// The compressed body, and the bits of the system's flags that say how it is compressed. `None` when
-/// that would not make it shorter.
+/// Returns the compressed body and the `sysFlag` bits that identify the algorithm, or `None` if
+/// compression would not make the body smaller.
 pub(crate) fn compress(body: &[u8], compression: Compression) -> Option<(Bytes, i32)> {
     let (compressed, kind) = match compression {
         Compression::Zlib => (zlib(body).ok()?, 0x300),
@@ -44,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_flags_say_how_a_body_is_compressed() {
+    fn flags_identify_the_compression_algorithm() {
         let body = vec![b'a'; 5000];
         for compression in [Compression::Zlib, Compression::Lz4, Compression::Zstd] {
             let (shorter, flag) = compress(&body, compression).expect("it gets shorter");
@@ -54,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_would_grow_goes_as_it_is() {
+    fn incompressible_body_is_not_compressed() {
         for compression in [Compression::Zlib, Compression::Lz4, Compression::Zstd] {
             assert_eq!(compress(b"abc", compression), None);
         }

@@ -1,4 +1,4 @@
-//! Every timeout and limit of a client, with its default.
+//! Client, producer and consumer configuration, with defaults.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -11,40 +11,44 @@ use crate::attempt::AttemptHook;
 use crate::consumer::observer::GroupObserver;
 use crate::rebalance::Allocation;
 
-/// What a [`Client`](crate::Client) needs to know.
+/// Configuration for a [`Client`](crate::Client).
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Name servers as `HOST:PORT`; one is used until it fails, then the next.
+    /// The name server addresses, as `HOST:PORT`. The client uses one name server at a time and
+    /// fails over to the next.
     pub namesrv: Vec<String>,
-    /// The part of the client id that tells the clients of one host apart. Empty: a random one. Two
-    /// members of a group with one id would share their queues: whoever uses a name on several hosts
-    /// sets `host`, too.
+    /// The part of the client ID that distinguishes clients on the same host. If empty (the
+    /// default), a random name is generated.
+    ///
+    /// Two consumers of a group that have the same client ID are assigned the same queues. If you
+    /// use one instance name on several hosts, also set `host`.
     pub instance_name: String,
-    /// This host's address, for the client id and the unique ids of messages. It identifies; it is
-    /// never connected to.
+    /// This host's IP address, used in the client ID and in unique message IDs. It is only an
+    /// identifier and is never connected to. Defaults to `127.0.0.1`.
     pub host: IpAddr,
-    /// How often the routes of the topics in use are asked for.
+    /// How often the routes of the topics in use are refreshed. Defaults to 30 s.
     pub route_poll_interval: Duration,
-    /// How often every known broker is told who we are; brokers forget us after 120 s.
+    /// How often a heartbeat is sent to every known broker. Brokers expire a client after 120 s
+    /// without a heartbeat. Defaults to 30 s.
     pub heartbeat_interval: Duration,
-    /// How long an answer is waited for, where a verb has no deadline of its own.
+    /// How long to wait for a response, for operations that have no timeout of their own. Defaults
+    /// to 3 s.
     pub request_timeout: Duration,
-    /// With what requests are signed, for brokers that want to know who asks.
+    /// The credentials used to sign requests, for brokers that have ACL enabled.
     pub credentials: Option<Credentials>,
-    /// The topic to which this client writes what becomes of its messages, for `mqadmin
-    /// queryMsgTraceById` and dashboards; RocketMQ's is [`message::topic::TRACE`]. `None`: it
-    /// writes no traces.
+    /// The topic to which message traces are written, for `mqadmin queryMsgTraceById` and
+    /// dashboards. RocketMQ uses [`message::topic::TRACE`]. `None` (the default) disables tracing.
     pub trace_topic: Option<String>,
 }
 
 impl ClientConfig {
-    /// The defaults of RocketMQ's own clients, with these name servers.
+    /// Creates a configuration with the given name servers and the defaults of RocketMQ's clients.
     pub fn new(namesrv: Vec<String>) -> Self {
         Self { namesrv, ..Self::default() }
     }
 }
 
-/// Name servers as RocketMQ's clients take them: `HOST:PORT`, several with `;` between.
+/// Parses a name server list in RocketMQ's format: `HOST:PORT` addresses separated by `;`.
 impl From<&str> for ClientConfig {
     fn from(namesrv: &str) -> Self {
         let all = namesrv.split([';', ',']).map(str::trim).filter(|address| !address.is_empty());
@@ -67,34 +71,37 @@ impl Default for ClientConfig {
     }
 }
 
-/// How a [`Producer`](crate::Producer) sends.
+/// Configuration for a [`Producer`](crate::Producer).
 #[derive(Clone)]
 pub struct ProducerConfig {
-    /// For one call of `send`, all its attempts together.
+    /// The total time limit for one send, including retries. Defaults to 3 s.
     pub send_timeout: Duration,
-    /// Attempts after the first.
+    /// The maximum number of retries after the first attempt. Defaults to 2.
     pub retries_max: u32,
-    /// A body above this is refused before it is sent, in bytes. The broker has a limit of its own.
+    /// The maximum body size in bytes. Larger messages are rejected without being sent. The broker
+    /// enforces its own limit separately. Defaults to 4 MiB.
     pub body_size_max: usize,
-    /// Whether a message may have no body. Brokers take one, RocketMQ's own producers send none, and
-    /// its consumers hand over null.
+    /// Whether messages with an empty body may be sent. Brokers accept empty bodies, but RocketMQ's
+    /// producers reject them and its consumers deliver them as `null`. Defaults to false.
     pub empty_bodies: bool,
-    /// Queues per broker of a topic that the first send creates.
+    /// The number of queues per broker for a topic that is auto-created by its first send. Defaults
+    /// to 4.
     pub default_topic_queue_nums: u32,
-    /// How long a broker is avoided after it failed us.
+    /// How long a broker is avoided after a send to it fails. Defaults to 30 s.
     pub avoid_pause: Duration,
-    /// Whether a broker is also avoided after it answered slowly: for 30 s after half a second, and
-    /// for up to 10 min after more, as RocketMQ's `sendLatencyFaultEnable` does.
+    /// Whether to also avoid brokers that respond slowly, like RocketMQ's `sendLatencyFaultEnable`.
+    /// A broker is avoided for 30 s after a latency of 550 ms, and for up to 10 min after higher
+    /// latencies. Defaults to false.
     pub avoid_slow: bool,
-    /// How bodies are compressed; `None`: not at all. RocketMQ's Java clients use zlib. Batches go as
-    /// they are.
+    /// The compression algorithm for message bodies, or `None` (the default) to disable
+    /// compression. RocketMQ's Java clients use zlib. Batches are never compressed.
     pub compression: Option<Compression>,
-    /// The shortest body that is compressed, in bytes.
+    /// The minimum size, in bytes, of a body that is compressed. Defaults to 4 KiB.
     pub compress_from: usize,
-    /// The longest batch that [`Producer::send_all`](crate::Producer::send_all) makes, in bytes with
-    /// all properties.
+    /// The maximum size in bytes, including properties, of a batch created by
+    /// [`Producer::send_all`](crate::Producer::send_all). Defaults to 1 MiB.
     pub batch_size_max: usize,
-    /// Told of every attempt, and may mark the message with it.
+    /// An interceptor that is called for every send attempt and may modify the messages.
     pub hook: Option<Arc<dyn AttemptHook>>,
 }
 
@@ -116,98 +123,123 @@ impl Default for ProducerConfig {
     }
 }
 
-/// Where a group begins in a queue it has no offset for.
+/// Where a consumer group starts in a queue for which it has no committed offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConsumeFrom {
-    /// Behind the newest message.
+    /// The end of the queue, so that only new messages are consumed.
     #[default]
     Last,
-    /// At the oldest message.
+    /// The earliest stored message.
     First,
-    /// At the first message stored at or after this time, in ms since the Unix epoch.
+    /// The first message stored at or after this time, in milliseconds since the Unix epoch.
     Timestamp(u64),
 }
 
-/// How a [`PushConsumer`](crate::PushConsumer) consumes.
+/// Configuration for a [`PushConsumer`](crate::PushConsumer),
+/// [`MessageStream`](crate::MessageStream) or [`LitePullConsumer`](crate::LitePullConsumer).
 #[derive(Clone)]
 pub struct PushConfig {
-    /// Its group.
+    /// The name of the consumer group.
     pub group: String,
-    /// Where to begin in a queue that the group has no offset for.
+    /// Where to start in a queue for which the group has no committed offset. Defaults to
+    /// [`ConsumeFrom::Last`].
     pub from: ConsumeFrom,
-    /// Whether every new group begins where `from` says. Otherwise the broker decides first, as for
-    /// RocketMQ's own clients: a queue that still has its first message, not far behind, is read
-    /// from its beginning. A broker of RocketMQ 4.9 always decides so.
+    /// Whether a new group always starts at the position given by `from`.
+    ///
+    /// If false (the default), the broker can override `from`, as it does for RocketMQ's clients: a
+    /// queue whose first message is still stored and is close to the end of the log is read from
+    /// offset 0. RocketMQ 4.9 brokers always behave this way.
     pub from_is_exact: bool,
-    /// Calls of the listener at the same time, all queues together.
+    /// The maximum number of concurrent listener calls, across all queues. Defaults to 20.
     pub concurrency_max: usize,
-    /// Messages handed to one call of the listener.
+    /// The maximum number of messages passed to one listener call. Defaults to 1.
     pub batch_max: usize,
-    /// Messages asked for in one pull.
+    /// The maximum number of messages requested in one pull. Defaults to 32.
     pub pull_count_max: u32,
-    /// How long a broker may hold a pull that finds nothing.
+    /// The long-polling timeout: how long the broker may wait for new messages before it returns an
+    /// empty response. Defaults to 15 s.
     pub pull_hold: Duration,
-    /// How long an answer to a pull is waited for; longer than the hold.
+    /// How long to wait for the response to a pull. Must be longer than `pull_hold`. Defaults to 30
+    /// s.
     pub pull_timeout: Duration,
-    /// The pause after a pull that failed.
+    /// The backoff after a failed pull. Defaults to 3 s.
     pub pull_error_pause: Duration,
-    /// Messages in flight per queue, above which it is not pulled.
+    /// The number of in-flight (pulled but unprocessed) messages per queue at which pulling pauses.
+    /// Defaults to 1,000.
     pub in_flight_count_max: usize,
-    /// Bytes in flight per queue, above which it is not pulled.
+    /// The total size in bytes of in-flight messages per queue at which pulling pauses. Defaults to
+    /// 100 MiB.
     pub in_flight_bytes_max: usize,
-    /// Offsets between the oldest message in flight and the next pull, above which it waits.
+    /// The distance between a queue's oldest in-flight offset and its next pull offset at which
+    /// pulling pauses. Defaults to 2,000.
     pub in_flight_span_max: u64,
-    /// Whether the messages of a queue are consumed one after the other, in their order. One member
-    /// at a time has a queue: the broker keeps a lock for it. A delivery that fails is made again
-    /// after [`PushConfig::suspend_pause`], and the rest of the queue waits for it.
+    /// Whether the messages of each queue are consumed sequentially, in offset order. Defaults to
+    /// false.
+    ///
+    /// A lock on the broker ensures that only one consumer reads a queue at a time. A failed
+    /// delivery is retried after [`PushConfig::suspend_pause`] and blocks the later messages in its
+    /// queue.
     pub orderly: bool,
-    /// The pause of a queue that is consumed in order, after a delivery that failed.
+    /// For ordered consumption, how long a queue is suspended after a failed delivery. Defaults to
+    /// 1 s.
     pub suspend_pause: Duration,
-    /// How often a message that failed is tried again before it is a dead letter. `None`: as the group
-    /// is configured at its broker, 16 times by default; in order, without a limit.
+    /// The maximum number of times a failed message is retried before it becomes a dead letter.
+    ///
+    /// If `None` (the default), the group's limit on the broker applies, which defaults to 16. For
+    /// ordered consumption, `None` means unlimited retries.
     pub retries_max: Option<u32>,
-    /// Whether every member gets every message. How far each has come stands in a file of its own,
-    /// see [`PushConfig::offsets_dir`]; a message that fails is tried again here until it succeeds.
+    /// Whether every consumer in the group receives every message. Defaults to false.
+    ///
+    /// Each broadcast consumer stores its offsets in a local file (see [`PushConfig::offsets_dir`])
+    /// and retries failed messages locally until they succeed.
     pub broadcast: bool,
-    /// Of a broadcast, the directory of the members' offsets, below the root that the runtime was
-    /// opened with. A member is known by the [`instance_name`](ClientConfig::instance_name) of its
-    /// client and by its group; without an instance name by `DEFAULT`.
+    /// The directory in which broadcast consumers store their offsets, relative to the runtime's
+    /// root directory. Defaults to `rocketmq_offsets`.
+    ///
+    /// Offsets are stored per client [`instance_name`](ClientConfig::instance_name) and group. A
+    /// client without an instance name uses `DEFAULT`.
     pub offsets_dir: String,
-    /// Which member of the group gets which queues. All members need the same.
+    /// The strategy that assigns queues to consumers. All consumers in a group must use the same
+    /// strategy.
     pub allocation: Allocation,
-    /// Of a [`LitePullConsumer`](crate::LitePullConsumer): whether asking for messages says that
-    /// those before are done with.
+    /// Whether each [`LitePullConsumer::poll`](crate::LitePullConsumer::poll) marks all previously
+    /// returned messages as consumed, so that their offsets are committed. Other consumer types
+    /// ignore this option. Defaults to true.
     pub auto_commit: bool,
-    /// How often the queues are dealt anew without a cause.
+    /// The interval between periodic rebalances. Membership and route changes also trigger a
+    /// rebalance. Defaults to 20 s.
     pub rebalance_interval: Duration,
-    /// The pause before another try when the queues could not be dealt.
+    /// The backoff after a failed rebalance. Defaults to 1 s.
     pub rebalance_retry_pause: Duration,
-    /// The pause before a queue is begun that another member may have just given up: its last
-    /// commit is on the way.
+    /// How long to wait before consuming a newly assigned queue, so that its previous owner's final
+    /// commit can reach the broker. Defaults to 500 ms.
     pub takeover_pause: Duration,
-    /// How often the offsets that changed are committed.
+    /// How often changed offsets are committed. Defaults to 5 s.
     pub commit_interval: Duration,
-    /// How often an offset is committed again that did not change: a broker that crashed may have
-    /// forgotten what it had answered with success.
+    /// How often unchanged offsets are committed again, because a broker that crashes can lose
+    /// commits that it has acknowledged. Defaults to 30 s.
     pub recommit_interval: Duration,
-    /// Whether a message that failed goes back to its broker, as with RocketMQ's own clients. That
-    /// delivers it to the group again after 10 s, 30 s, 1 min and so on up to 2 h, and keeps it as a
-    /// dead letter after 16 attempts. Without, it is tried again by this consumer until it succeeds,
-    /// and the group's offset in its queue waits for it.
+    /// Whether failed messages are sent back to the broker for retry, as RocketMQ's clients do.
+    /// Defaults to true.
+    ///
+    /// The broker redelivers the message to the group after 10 s, 30 s, 1 min and so on up to 2 h,
+    /// and makes it a dead letter after 16 retries. If false, this consumer retries the message
+    /// locally until it succeeds, and the committed offset does not advance past it in the
+    /// meantime.
     pub hand_back: bool,
-    /// The first pause before a message that failed, and that no broker took back, is tried again by
-    /// this consumer; it doubles with each failure.
+    /// The initial backoff before a failed message is retried locally, when it was not sent back to
+    /// a broker. The backoff doubles after each failure. Defaults to 1 s.
     pub redelivery_pause: Duration,
-    /// The longest pause before a message is tried again.
+    /// The maximum backoff between local retries. Defaults to 30 s.
     pub redelivery_pause_max: Duration,
-    /// How long a shutdown waits for the listener's running calls.
+    /// How long a shutdown waits for running listener calls to finish. Defaults to 5 s.
     pub shutdown_drain: Duration,
-    /// Is told what becomes of its queues and commits.
+    /// A callback that is notified of rebalances, position changes and commits.
     pub observer: Option<Arc<dyn GroupObserver>>,
 }
 
 impl PushConfig {
-    /// The defaults of RocketMQ's own clients, for this group.
+    /// Creates a configuration for `group` with the defaults of RocketMQ's clients.
     pub fn new(group: impl Into<String>) -> Self {
         Self {
             group: group.into(),
@@ -248,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_name_servers_may_stand_in_one_text() {
+    fn parses_name_server_list() {
         assert_eq!(ClientConfig::from("a:9876; b:9876;").namesrv, ["a:9876", "b:9876"]);
         assert!(ClientConfig::from("").namesrv.is_empty());
     }

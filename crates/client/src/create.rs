@@ -1,4 +1,4 @@
-//! Topics and groups, created at the broker of one name.
+//! Creates topics and consumer groups on a broker identified by name.
 
 use message::topic;
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
@@ -9,11 +9,11 @@ use crate::client::Client;
 use crate::error::ClientError;
 
 impl Client {
-    /// Creates a topic that can be read and written, or gives it this many queues. When this
-    /// returns, the topic is on the broker's disk.
+    /// Creates a readable and writable topic with `queue_nums` queues on the named broker, or
+    /// updates the topic if it exists. The broker has persisted the topic when this method returns.
     ///
     /// # Errors
-    /// No route to the broker, no answer, or a refusal.
+    /// Returns an error if the broker has no route, does not respond, or rejects the request.
     pub async fn create_topic_at(
         &self,
         broker_name: &str,
@@ -30,25 +30,25 @@ impl Client {
             ..CreateTopicRequestHeader::default()
         };
         let command = RemotingCommand::request(RequestCode::UPDATE_AND_CREATE_TOPIC, &header);
-        self.ask_master(broker_name, command).await
+        self.request_master(broker_name, command).await
     }
 
-    /// Creates a consumer group with the defaults, or resets it to them. When this returns, the
-    /// group is on the broker's disk.
+    /// Creates a consumer group with the default configuration on the named broker, or resets an
+    /// existing group to the defaults. The broker has persisted the group when this method returns.
     ///
     /// # Errors
-    /// As [`Client::create_topic_at`].
+    /// See [`Client::create_topic_at`].
     pub async fn create_group_at(&self, broker_name: &str, group: &str) -> Result<(), ClientError> {
         let group_name = group.to_owned();
         let config = SubscriptionGroupConfig { group_name, ..SubscriptionGroupConfig::default() };
         let code = RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
         let command = RemotingCommand::request_without_header(code).with_body(config.encode());
-        self.ask_master(broker_name, command).await
+        self.request_master(broker_name, command).await
     }
 
-    /// Asks the master of that name. Every broker that lets topics be created has the template's
-    /// route.
-    async fn ask_master(
+    /// Sends a request to the master named `broker_name`. The address comes from the route of the
+    /// auto-create template topic, which lists every broker that allows topic auto-creation.
+    async fn request_master(
         &self,
         broker_name: &str,
         command: RemotingCommand,
@@ -59,6 +59,6 @@ impl Client {
             broker_name: broker_name.to_owned(),
             topic: template.to_owned(),
         })?;
-        self.0.link.ask(address, command).await.map(drop)
+        self.0.transport.request(address, command).await.map(drop)
     }
 }

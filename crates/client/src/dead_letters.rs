@@ -1,4 +1,4 @@
-//! Dead letters: what a group failed on to the end, and how it is sent again.
+//! Lists and resends dead letters, which are messages that have exhausted their retries.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use crate::consumer::{PullConsumer, PullOptions, PullStatus};
 use crate::error::{ClientError, SendError};
 use crate::producer::Producer;
 
-/// Messages asked for at once.
-const PULLED_AT_ONCE: u32 = 32;
-/// How long an answer is waited for.
+/// The number of messages requested per pull.
+const PULL_BATCH_SIZE: u32 = 32;
+/// The timeout for each pull.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The group in whose name dead letters are read and sent again.
+/// The group name used to read and resend dead letters.
 const GROUP: &str = "hotfire-dlq";
-/// What a message does not take along when it begins anew.
-const LEFT_BEHIND: [&str; 14] = [
+/// The retry, delay and delivery properties that are removed before a dead letter is resent.
+const STRIPPED_PROPERTIES: [&str; 14] = [
     property::DELAY,
     property::REAL_TOPIC,
     property::REAL_QID,
@@ -34,43 +34,44 @@ const LEFT_BEHIND: [&str; 14] = [
     property::CLUSTER,
 ];
 
-/// A message that a group failed on to the end.
+/// A message that a consumer group failed to process within its retry limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// Where it stands.
+    /// The dead-letter queue that contains the message.
     pub queue: MessageQueue,
-    /// The message.
+    /// The message and its storage metadata.
     pub message: MessageExt,
 }
 
-/// What became of dead letters that were sent again.
+/// The result of [`Client::resend`].
 #[derive(Debug, Default)]
 pub struct Resent {
-    /// How many were.
+    /// The number of messages that were resent.
     pub sent: usize,
-    /// Those that do not say which topic they come from, by their ids.
+    /// The IDs of the messages that were skipped because their original topic is unknown.
     pub without_origin: Vec<String>,
-    /// The one that failed, by its id, and why. Nothing was sent after it.
+    /// The ID of the message that failed to send, and the error. Later messages were not attempted.
     pub failed: Option<(String, SendError)>,
 }
 
 impl DeadLetter {
-    /// The topic that it was first sent to.
+    /// Returns the topic to which the message was originally sent, if it is recorded.
     pub fn origin(&self) -> Option<&str> {
         origin(&self.message.message)
     }
 
-    /// Whether it has this id: its unique one, or the one that says where it is stored.
+    /// Returns true if `id` is the message's unique ID or its offset message ID.
     pub fn is(&self, id: &str) -> bool {
         id == self.message.message_id() || id == self.message.offset_message_id()
     }
 }
 
 impl Client {
-    /// The newest dead letters of a group that are stored now, oldest first.
+    /// Returns up to `count_max` of a group's most recent dead letters, oldest first.
     ///
     /// # Errors
-    /// No route, or the first broker that refused or did not answer.
+    /// Returns an error if the route lookup fails, or if any broker rejects a request or does not
+    /// respond.
     pub async fn dead_letters(
         &self,
         group: &str,
@@ -81,7 +82,7 @@ impl Client {
         let options = PullOptions { timeout: TIMEOUT, ..PullOptions::default() };
         let mut dead = Vec::new();
         let queues = match consumer.queues(&topic).await {
-            // The topic is made with the first dead letter.
+            // The dead-letter topic does not exist until the group's first dead letter.
             Err(ClientError::TopicUnknown { .. }) => return Ok(dead),
             queues => queues?,
         };
@@ -90,7 +91,7 @@ impl Client {
             let newest = QueueOffset(end.0.saturating_sub(u64::from(count_max)));
             let mut from = consumer.min_offset(&queue).await?.max(newest);
             while from < end {
-                let pulled = consumer.pull(&queue, from, PULLED_AT_ONCE, &options).await?;
+                let pulled = consumer.pull(&queue, from, PULL_BATCH_SIZE, &options).await?;
                 if pulled.status == PullStatus::NoNewMessage {
                     break;
                 }
@@ -104,7 +105,8 @@ impl Client {
         Ok(dead.split_off(surplus))
     }
 
-    /// Sends dead letters again, each to the topic that it comes from and as its producer sent it.
+    /// Resends dead letters to their original topics, with their retry and delay properties
+    /// removed. Stops at the first failure.
     pub async fn resend(&self, dead: &[DeadLetter]) -> Resent {
         let mut resent = Resent::default();
         let producer = match Producer::start(self, GROUP, ProducerConfig::default()) {
@@ -116,7 +118,7 @@ impl Client {
         };
         for letter in dead {
             let id = letter.message.message_id();
-            let Some(message) = begun_anew(&letter.message.message) else {
+            let Some(message) = restore_original(&letter.message.message) else {
                 resent.without_origin.push(id);
                 continue;
             };
@@ -136,10 +138,11 @@ fn origin(message: &Message) -> Option<&str> {
     properties.get(property::DLQ_ORIGIN_TOPIC).or_else(|| properties.get(property::RETRY_TOPIC))
 }
 
-/// The message as its producer sent it, for the topic it was sent to.
-fn begun_anew(dead: &Message) -> Option<Message> {
+/// Reconstructs the original message from a dead letter. Returns `None` if the original topic is
+/// unknown.
+fn restore_original(dead: &Message) -> Option<Message> {
     let mut message = Message { topic: origin(dead)?.to_owned(), ..dead.clone() };
-    for name in LEFT_BEHIND {
+    for name in STRIPPED_PROPERTIES {
         message.properties.remove(name);
     }
     Some(message)
@@ -150,13 +153,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dead_letter_begins_anew_where_it_came_from() {
+    fn dead_letter_is_restored_to_its_original_topic() {
         let mut dead = Message::new("%DLQ%g", "body").with_keys("k");
-        assert_eq!(begun_anew(&dead), None, "nobody knows where to");
+        assert_eq!(restore_original(&dead), None, "nobody knows where to");
         for (name, value) in [("RETRY_TOPIC", "T"), ("DELAY", "18"), ("REAL_TOPIC", "%RETRY%g")] {
             dead.properties.set(name, value);
         }
-        let message = begun_anew(&dead).expect("it says where it comes from");
+        let message = restore_original(&dead).expect("it says where it comes from");
         assert_eq!((message.topic.as_str(), message.keys()), ("T", Some("k")));
         assert_eq!(message.properties.len(), 1);
     }

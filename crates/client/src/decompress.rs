@@ -1,17 +1,18 @@
-//! Bodies as they were before their producer compressed them.
+//! Decompresses message bodies. Performs no I/O.
 //!
-//! Pure. RocketMQ's clients compress bodies from 4 KiB on and decompress what they read; brokers
-//! never look inside.
+//! RocketMQ clients compress bodies of 4 KiB or more and decompress them on receipt. Brokers treat
+//! bodies as opaque.
 
 use std::io::{self, Read};
 
 use message::{Compression, MessageExt};
 
-/// The longest body that is decompressed, in bytes. Compressed bodies have at most a few MiB; one
-/// that grows beyond this was made to fill its reader's memory.
+/// The maximum decompressed body size in bytes, which guards against decompression bombs.
+/// Compressed bodies are at most a few MiB.
 const BODY_SIZE_MAX: u64 = 256 << 20;
 
-/// Decompresses the bodies. One that cannot be stays as it is stored, and its flag says so.
+/// Decompresses message bodies in place. A body that cannot be decompressed is left unchanged and
+/// keeps its compression flag.
 pub(crate) fn decompress(messages: &mut [MessageExt]) {
     for message in messages {
         let Some(compression) = message.sys_flag.compression() else { continue };
@@ -61,7 +62,7 @@ mod tests {
     const BODY: &[u8] = b"the same again, the same again, the same again, the same again";
 
     #[test]
-    fn every_compression_of_rocketmq_is_undone() {
+    fn decompresses_every_rocketmq_algorithm() {
         let mut zlib = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::new(5));
         zlib.write_all(BODY).unwrap();
         let mut lz4 = lz4_flex::frame::FrameEncoder::new(Vec::new());
@@ -79,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_or_unknown_is_an_error_and_no_body() {
+    fn corrupt_body_or_unknown_algorithm_is_an_error() {
         for compression in
             [Compression::Zlib, Compression::Lz4, Compression::Zstd, Compression::Unknown(5)]
         {

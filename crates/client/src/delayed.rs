@@ -1,4 +1,4 @@
-//! Delayed messages that wait in brokers.
+//! Lists and recalls pending delayed messages.
 
 use message::topic;
 use protocol::body::DelayedList;
@@ -7,31 +7,34 @@ use protocol::{RecallHandle, RemotingCommand, RequestCode};
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::link::unreadable;
+use crate::transport::invalid_response;
 
-/// Which waiting messages are wanted.
+/// A filter for listing pending delayed messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DelayedQuery {
-    /// Only those meant for this topic.
+    /// If set, matches only messages for this topic.
     pub topic: Option<String>,
-    /// Only the one with this id.
+    /// If set, matches only the message with this ID.
     pub id: Option<String>,
-    /// Not due before this time, in ms.
+    /// Matches only messages that are due at or after this time, in milliseconds since the Unix
+    /// epoch.
     pub from_ms: u64,
-    /// The most messages wanted of each broker; it gives 1000 at most.
+    /// The maximum number of messages per broker. A broker returns at most 1,000.
     pub count_max: u32,
 }
 
 impl Client {
-    /// What waits in each broker of the cluster, by the broker's name. RocketMQ's brokers refuse it.
+    /// Lists the pending delayed messages on every broker, paired with the broker name. RocketMQ
+    /// brokers do not support this request.
     ///
     /// # Errors
-    /// No route, or the first broker that refused or did not answer: what waits there is unknown.
+    /// Returns an error if the route lookup fails, or if any broker rejects the request or does not
+    /// respond.
     pub async fn delayed(
         &self,
         query: &DelayedQuery,
     ) -> Result<Vec<(String, DelayedList)>, ClientError> {
-        // Every broker has this topic.
+        // Every broker has this topic, so its route lists all brokers.
         let route = self.route_to_read(topic::SCHEDULE).await?;
         let mut lists = Vec::new();
         for broker_name in route.broker_names() {
@@ -41,10 +44,11 @@ impl Client {
         Ok(lists)
     }
 
-    /// What waits in one broker.
+    /// Lists the pending delayed messages on the broker at `address`.
     ///
     /// # Errors
-    /// It refuses, as RocketMQ's do, or does not answer.
+    /// Returns an error if the broker does not respond or rejects the request, as RocketMQ brokers
+    /// do.
     pub async fn delayed_at(
         &self,
         address: &str,
@@ -57,18 +61,19 @@ impl Client {
             max_num: i32::try_from(query.count_max).unwrap_or(i32::MAX),
         };
         let command = RemotingCommand::request(RequestCode::LIST_DELAYED, &header);
-        let answer = self.0.link.ask(address, command).await?;
-        DelayedList::decode(&answer.body).map_err(|error| unreadable(address, error))
+        let response = self.0.transport.request(address, command).await?;
+        DelayedList::decode(&response.body).map_err(|error| invalid_response(address, error))
     }
 
-    /// Takes a delayed message back, by the handle that the answer to its send, or a list, named.
+    /// Cancels a pending delayed message. The recall handle comes from the broker's send response
+    /// or from [`Client::delayed`].
     ///
     /// # Errors
-    /// The handle is none, the message is delivered, or the broker did not answer: then it is
-    /// unknown whether it will be delivered.
+    /// Returns an error if the handle is invalid, the message has already been delivered, or the
+    /// broker does not respond. Without a response, the message may or may not be delivered.
     pub async fn recall(&self, recall_handle: &str) -> Result<(), ClientError> {
         let handle = RecallHandle::decode(recall_handle);
-        let handle = handle.map_err(|error| unreadable("the caller", error))?;
+        let handle = handle.map_err(|error| invalid_response("the caller", error))?;
         let route = self.route_to_read(topic::SCHEDULE).await?;
         let address = route.master(&handle.broker_name);
         let address = address.ok_or_else(|| ClientError::BrokerUnknown {
@@ -81,6 +86,6 @@ impl Client {
             ..RecallMessageRequestHeader::default()
         };
         let command = RemotingCommand::request(RequestCode::RECALL_MESSAGE, &header);
-        self.0.link.ask(address, command).await.map(drop)
+        self.0.transport.request(address, command).await.map(drop)
     }
 }

@@ -1,135 +1,140 @@
-//! What can go wrong at a client, one enum per verb that fails in its own way.
+//! The error types of the client.
 
 use protocol::ResponseCode;
 use remoting::RemotingError;
 
 use crate::attempt::Attempt;
 
-/// A request to the cluster failed.
+/// An error from a client operation other than sending.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The configuration names no name server.
+    /// No name server address is configured.
     #[error("no name server is configured; set `namesrv` to at least one HOST:PORT")]
     NoNamesrv,
-    /// A group name that no broker takes.
+    /// The group name is invalid.
     #[error("the group name {name:?} is not valid; use 1 to 255 of the characters %|a-zA-Z0-9_-")]
     Group {
-        /// The name.
+        /// The invalid group name.
         name: String,
     },
-    /// No name server knows the topic and no broker offers to create it.
+    /// The topic has no route, and no broker can auto-create it.
     #[error("no route to topic {topic}; create it, or let a broker auto-create topics")]
     TopicUnknown {
-        /// The topic.
+        /// The topic name.
         topic: String,
     },
-    /// The deadline passed before a route was known.
+    /// The send timeout expired while the topic's route was being fetched.
     #[error("no name server told the route to topic {topic} in time")]
     RouteTimeout {
-        /// The topic.
+        /// The topic name.
         topic: String,
     },
-    /// The group has a consumer in this client already.
+    /// This client already has a consumer, or a transactional producer, in the group.
     #[error("group {name} has a consumer in this client; start another client for another one")]
     GroupTaken {
-        /// The group.
+        /// The group name.
         name: String,
     },
-    /// The brokers do not list us among the group's members yet; they are told.
+    /// The brokers do not list this client as a member of the group yet. Another heartbeat has been
+    /// scheduled.
     #[error("the brokers do not list this client in group {group} yet; they have been told again")]
     NotYetAMember {
-        /// The group.
+        /// The group name.
         group: String,
     },
-    /// The route has no address for the broker.
+    /// The topic's route has no address for the broker.
     #[error("no address of broker {broker_name} is known for topic {topic}; is it registered?")]
     BrokerUnknown {
-        /// The broker.
+        /// The broker name.
         broker_name: String,
-        /// The topic.
+        /// The topic whose route was used.
         topic: String,
     },
-    /// The other side answered, and said no.
+    /// The server responded with an error code.
     #[error("{address} answered {code}: {remark}")]
     Refused {
-        /// Who answered.
+        /// The server that responded.
         address: String,
-        /// What.
+        /// The response code.
         code: ResponseCode,
-        /// Why, in its words.
+        /// The server's error message.
         remark: String,
     },
-    /// The other side's answer cannot be understood.
+    /// The server's response, or an ID or handle passed by the caller, is malformed.
     #[error("what {address} gave cannot be read: {reason}")]
     Answer {
-        /// Who answered.
+        /// The source of the malformed data.
         address: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         reason: String,
     },
-    /// The file of a broadcast's offsets cannot be read, written or locked.
+    /// A broadcast consumer's offsets file cannot be read, written or locked.
     #[error("the offsets in {path} cannot be used: {reason}")]
     Offsets {
-        /// The file.
+        /// The path of the file.
         path: String,
-        /// Why not, and what to do.
+        /// The cause, and a suggested fix if there is one.
         reason: String,
     },
-    /// No answer came.
+    /// No response was received, for example because of a timeout or a connection failure.
     #[error(transparent)]
     Remoting(#[from] RemotingError),
 }
 
-/// A message was not sent, or nobody knows.
+/// An error from sending a message.
+///
+/// Only [`SendError::Unknown`] means that the message may have been stored. After any other
+/// variant, the message can be resent without creating a duplicate.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    /// The message itself cannot be sent; nothing was tried.
+    /// The message is invalid. No attempt was made to send it.
     #[error("the message was not sent: {reason}")]
     Message {
-        /// What is wrong with it, and the limit.
+        /// The reason why the message is invalid, including any limit that it exceeds.
         reason: String,
     },
-    /// There is no queue to send to; nothing was tried.
+    /// No destination queue could be determined. No attempt was made to send the message.
     #[error(transparent)]
     Route(#[from] ClientError),
-    /// Every attempt was refused or never left: the message is not stored.
+    /// Every attempt was rejected or could not be sent. The message is not stored.
     #[error("refused with {code}: {remark}{}", tried(attempts))]
     Rejected {
-        /// The last answer's code; [`ResponseCode::SYSTEM_ERROR`] when none ever answered.
+        /// The last response code, or [`ResponseCode::SYSTEM_ERROR`] if no broker responded.
         code: ResponseCode,
-        /// The last answer's text, or why nothing could be sent.
+        /// The last response's error message, or the reason why the request could not be sent.
         remark: String,
-        /// Every attempt, oldest first.
+        /// All attempts, oldest first.
         attempts: Vec<Attempt>,
     },
-    /// At least one attempt may have stored the message, and none was confirmed. Sending it again
-    /// may store it twice.
+    /// No attempt was confirmed, but at least one attempt may have stored the message. Resending
+    /// the message can create a duplicate.
     #[error("not known to be stored: {reason}{}", tried(attempts))]
     Unknown {
-        /// What the last such attempt saw.
+        /// The failure of the last attempt whose outcome is unknown.
         reason: String,
-        /// Every attempt, oldest first.
+        /// All attempts, oldest first.
         attempts: Vec<Attempt>,
     },
 }
 
-/// A request that is a message got no reply.
+/// An error from [`Producer::request`](crate::Producer::request).
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
-    /// It did not get through.
+    /// Sending the request message failed.
     #[error(transparent)]
     Send(#[from] SendError),
-    /// Nobody replied in time. The message may be consumed or not.
+    /// No reply arrived within the timeout. The request may or may not have been consumed.
     #[error("nobody replied to a message of topic {topic} within {timeout:?}")]
     NoReply {
-        /// Where it went.
+        /// The topic to which the request was sent.
         topic: String,
-        /// How long was waited.
+        /// The timeout that expired.
         timeout: std::time::Duration,
     },
 }
 
-/// How often it was tried, if that was more than once.
+/// Formats the number of attempts for an error message, or returns an empty string if there were no
+/// retries.
 fn tried(attempts: &[Attempt]) -> String {
     match attempts.len() {
         0 | 1 => String::new(),
@@ -138,7 +143,7 @@ fn tried(attempts: &[Attempt]) -> String {
 }
 
 impl SendError {
-    /// Every attempt that was made, oldest first.
+    /// Returns all attempts that were made, oldest first.
     pub fn attempts(&self) -> &[Attempt] {
         match self {
             Self::Message { .. } | Self::Route(_) => &[],

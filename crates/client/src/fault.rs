@@ -1,6 +1,6 @@
-//! Which brokers to keep away from after they failed, and which queue to send to next.
+//! Selects send queues in round-robin order while avoiding failed or slow brokers.
 //!
-//! Pure: `now` is an argument.
+//! The module performs no I/O, and the caller supplies the current time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,41 +8,45 @@ use std::time::Duration;
 use message::MessageQueue;
 use runtime::Monotonic;
 
-/// Answers that took so long, in ms, and how long their broker is avoided, in s: RocketMQ's table.
-const SLOWNESS: [(u64, u64); 5] =
+/// RocketMQ's latency table: pairs of a send latency in milliseconds and the number of seconds for
+/// which the broker is then avoided.
+const LATENCY_PENALTIES: [(u64, u64); 5] =
     [(15_000, 600), (3_000, 180), (2_000, 120), (1_000, 60), (550, 30)];
 
-/// How long a broker is to be avoided that answered a send after `latency`; `None` for a quick one.
+/// Returns how long to avoid a broker whose send response took `latency`, or `None` if the response
+/// was fast enough.
 pub fn slowness_pause(latency: Duration) -> Option<Duration> {
     let slow = |(from, _): &&(u64, u64)| latency >= Duration::from_millis(*from);
-    SLOWNESS.iter().find(slow).map(|(_, pause)| Duration::from_secs(*pause))
+    LATENCY_PENALTIES.iter().find(slow).map(|(_, pause)| Duration::from_secs(*pause))
 }
 
-/// Brokers that failed lately, and until when each is avoided.
+/// Tracks the brokers that failed recently and the time until which each is avoided.
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
     until: BTreeMap<String, Monotonic>,
 }
 
 impl Faults {
-    /// Keeps away from `broker` for `pause` from `now` on.
+    /// Marks `broker` as avoided for `pause`, starting at `now`.
     pub fn failed(&mut self, broker: &str, now: Monotonic, pause: Duration) {
         self.until.insert(broker.to_owned(), now + pause);
     }
 
-    /// A success clears the broker.
+    /// Stops avoiding `broker` after a successful send.
     pub fn succeeded(&mut self, broker: &str) {
         self.until.remove(broker);
     }
 
-    /// Whether the broker is not being avoided.
+    /// Returns true if `broker` is not being avoided at `now`.
     pub fn is_usable(&self, broker: &str, now: Monotonic) -> bool {
         self.until.get(broker).is_none_or(|until| *until <= now)
     }
 
-    /// The next queue in turn, by preference: a broker that did not fail lately and is not the one
-    /// this very message just failed on; then any other broker than that one; then any queue,
-    /// because a doubtful broker is better than none. `None` only when there is no queue.
+    /// Selects the next queue in round-robin order, starting at index `turn`. Returns `None` only
+    /// if `queues` is empty.
+    ///
+    /// Prefers a broker that is neither avoided nor `just_failed`, the broker on which this message
+    /// last failed. Falls back to any broker other than `just_failed`, and then to any queue.
     pub fn choose<'a>(
         &self,
         queues: &'a [MessageQueue],
@@ -85,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn without_faults_every_queue_gets_its_turn() {
+    fn selects_round_robin_without_faults() {
         let (all, faults) = (queues(), Faults::default());
         let chosen: Vec<_> =
             (0..8).map(|turn| faults.choose(&all, turn, None, at(0)).unwrap().clone()).collect();
@@ -93,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_broker_is_avoided_until_its_pause_is_over_or_it_succeeds() {
+    fn failed_broker_is_avoided_until_expiry_or_success() {
         let (all, mut faults) = (queues(), Faults::default());
         faults.failed("a", at(10), PAUSE);
         assert_eq!(faults.choose(&all, 0, None, at(39)).unwrap().broker_name, "b");
@@ -104,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slower_an_answer_the_longer_its_broker_is_avoided() {
+    fn avoidance_time_grows_with_latency() {
         let pause = |ms| slowness_pause(Duration::from_millis(ms)).map(|pause| pause.as_secs());
         let pauses = [0, 549, 550, 999, 1_000, 2_500, 3_000, 20_000].map(pause);
         let expected = [0, 0, 30, 30, 60, 120, 180, 600].map(|secs| (secs > 0).then_some(secs));
@@ -112,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn when_all_are_doubtful_a_retry_still_goes_to_another_broker() {
+    fn retry_switches_broker_even_if_all_are_avoided() {
         let (all, mut faults) = (queues(), Faults::default());
         faults.failed("a", at(0), PAUSE);
         faults.failed("b", at(0), PAUSE);

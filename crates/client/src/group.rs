@@ -1,11 +1,11 @@
-//! Names of groups.
+//! Validates producer and consumer group names.
 
 use crate::error::ClientError;
 
-/// The longest name, in bytes.
+/// The maximum length of a group name, in bytes.
 const LEN_MAX: usize = 255;
 
-/// Refuses a name that no broker takes.
+/// Returns an error if brokers would reject the group name.
 pub(crate) fn validate(name: &str) -> Result<(), ClientError> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"%|_-".contains(&byte);
     if name.is_empty() || name.len() > LEN_MAX || !name.bytes().all(is_legal) {

@@ -1,4 +1,4 @@
-//! What brokers ask of us on the connections that we opened.
+//! Handles the requests that brokers send over the client's connections.
 
 use std::sync::Arc;
 
@@ -14,15 +14,15 @@ use crate::registry::Registry;
 use crate::replies::Replies;
 use crate::transaction_check;
 
-/// Serves the requests of brokers.
+/// The service that dispatches requests from brokers.
 pub(crate) struct Inbound {
-    /// Whose rebalance is woken.
+    /// The client's consumers and transaction listeners.
     pub(crate) registry: Arc<Registry>,
-    /// Who waits for replies.
+    /// Request-reply calls that are waiting for their reply.
     pub(crate) replies: Arc<Replies>,
-    /// Wakes the heartbeat: a broker that we newly connect to does not know us.
+    /// Triggers a heartbeat, which registers the client on a newly opened connection.
     pub(crate) heartbeat: Arc<Notify>,
-    /// With what decisions are signed.
+    /// The credentials used to sign the results of transaction checks.
     pub(crate) credentials: Option<Credentials>,
 }
 
@@ -45,32 +45,34 @@ impl Service for Inbound {
             });
         }
         if request.request_code() == RequestCode::NOTIFY_CONSUMER_IDS_CHANGED {
-            // A notice that cannot be read still says that something changed: wake everybody.
+            // If the header is malformed, the affected group is unknown, so rebalance all groups.
             let header = request.header::<NotifyConsumerIdsChangedRequestHeader>();
             let group = header.ok().map(|header| header.consumer_group);
             self.registry.wake_rebalance(group.as_deref());
         }
         if request.request_code() == RequestCode::PUSH_REPLY_MESSAGE_TO_CLIENT {
-            let reply = answer_with(&request, self.replies.arrived(&request));
+            let reply = build_response(&request, self.replies.arrived(&request));
             return Box::pin(async move { Some(reply.into()) });
         }
-        let consumer = asked_group(&request).map(|group| {
-            let consumer = self.registry.asked(group);
+        let consumer = target_group(&request).map(|group| {
+            let consumer = self.registry.admin_handler(group);
             consumer.ok_or_else(|| format!("no consumer of the group {group:?} is here"))
         });
         Box::pin(async move {
-            let answer = match consumer {
-                Some(Ok(consumer)) => answer_with(&request, consumer.asked(request.clone()).await),
-                Some(Err(nobody)) => answer_with(&request, Err(nobody)),
-                None => answer(&request),
+            let response = match consumer {
+                Some(Ok(consumer)) => {
+                    build_response(&request, consumer.handle(request.clone()).await)
+                }
+                Some(Err(error)) => build_response(&request, Err(error)),
+                None => default_response(&request),
             };
-            (!request.is_oneway()).then(|| Reply::from(answer))
+            (!request.is_oneway()).then(|| Reply::from(response))
         })
     }
 }
 
-/// The group whose consumer an operator asks something; `None` for another request.
-fn asked_group(request: &RemotingCommand) -> Option<&str> {
+/// Returns the consumer group that an admin request targets, or `None` for other requests.
+fn target_group(request: &RemotingCommand) -> Option<&str> {
     let field = match request.request_code() {
         RequestCode::RESET_CONSUMER_CLIENT_OFFSET
         | RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT => "group",
@@ -82,8 +84,8 @@ fn asked_group(request: &RemotingCommand) -> Option<&str> {
     Some(request.ext_fields.get(field).unwrap_or_default())
 }
 
-/// The answer to a request that was served, or was not.
-fn answer_with(request: &RemotingCommand, served: Result<Bytes, String>) -> RemotingCommand {
+/// Builds a success response with a body, or a `SYSTEM_ERROR` response with the error message.
+fn build_response(request: &RemotingCommand, served: Result<Bytes, String>) -> RemotingCommand {
     match served {
         Ok(body) => RemotingCommand::response_to(request, ResponseCode::SUCCESS).with_body(body),
         Err(remark) => {
@@ -93,8 +95,8 @@ fn answer_with(request: &RemotingCommand, served: Result<Bytes, String>) -> Remo
     }
 }
 
-/// A question gets an answer, also one that we do not know.
-fn answer(request: &RemotingCommand) -> RemotingCommand {
+/// Acknowledges a rebalance notification, and rejects any other request as unsupported.
+fn default_response(request: &RemotingCommand) -> RemotingCommand {
     if request.request_code() == RequestCode::NOTIFY_CONSUMER_IDS_CHANGED {
         return RemotingCommand::response_to(request, ResponseCode::SUCCESS);
     }

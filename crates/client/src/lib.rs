@@ -1,24 +1,32 @@
-//! Producers, consumers and what they share: routes, heartbeats, rebalance, fault avoidance.
+//! An asynchronous client for hotfire and for Apache RocketMQ 4.9 and 5.x.
 //!
-//! Decisions are pure and stand alone: [`rebalance`] (which queues are mine), [`route`] (what a
-//! topic's route means), [`fault`] (which broker to avoid), [`consumer::progress`] (how far may be
-//! committed), [`consumer::reaction`] (what comes after a pull). The rest asks, waits and acts.
+//! Create a [`Client`] with `Client::connect`, which requires the default `tokio` feature. Then use
+//! [`Client::producer`], [`Client::consumer`] or [`Client::admin`], or construct one of these types
+//! directly:
 //!
-//! A program begins with `Client::connect`, which is there with the feature `tokio` (on by default), and
-//! goes on with one of these:
-//!
-//! | | |
+//! | Type | Purpose |
 //! |---|---|
-//! | [`Producer`], [`TransactionProducer`] | send |
-//! | [`PushConsumer`] | calls a listener with the messages of a group, also in order or to everybody |
-//! | [`MessageStream`] | the same as a stream |
-//! | [`LitePullConsumer`] | is asked for the messages of a group |
-//! | [`PopConsumer`] | gets messages one by one, each for a time |
-//! | [`PullConsumer`] | reads any queue anywhere |
-//! | [`Admin`] | topics, groups and how far they are |
+//! | [`Producer`] | Sends messages |
+//! | [`TransactionProducer`] | Sends messages that depend on a local transaction |
+//! | [`PushConsumer`] | Delivers messages to a listener, optionally in order or as a broadcast |
+//! | [`MessageStream`] | Yields messages as an asynchronous stream |
+//! | [`LitePullConsumer`] | Returns messages when the application polls |
+//! | [`PopConsumer`] | Leases messages for an invisible time and acknowledges each individually |
+//! | [`PullConsumer`] | Reads any queue from any offset |
+//! | [`Admin`] | Manages topics, consumer groups and offsets |
 //!
-//! *Invariant:* a client knows a cluster only by its protocol. It knows no store and no disk; its
-//! verdict on a request without an answer is "unknown", never "it did not happen".
+//! # Delivery semantics
+//!
+//! Consumer groups receive each message at least once, so applications must tolerate duplicates. If
+//! a request gets no response, the client reports its outcome as unknown (see
+//! [`SendError::Unknown`]) and never assumes that the request had no effect.
+//!
+//! # Design
+//!
+//! The client interacts with a cluster only through the wire protocol and does not depend on the
+//! broker's storage. Its decision logic is in modules that perform no I/O: [`rebalance`] (queue
+//! assignment), [`route`] (topic routes), [`fault`] (broker avoidance), [`consumer::progress`]
+//! (committable offsets) and [`consumer::reaction`] (pull response handling).
 
 mod admin;
 mod attempt;
@@ -33,11 +41,10 @@ mod decompress;
 mod delayed;
 mod error;
 pub mod fault;
-mod first_alone;
+mod first_request_gate;
 mod group;
 mod inbound;
 mod lag;
-mod link;
 mod members;
 pub mod pipeline;
 mod producer;
@@ -46,12 +53,13 @@ pub mod rebalance;
 mod registry;
 mod replies;
 pub mod route;
-mod routes;
+mod route_cache;
 mod subscription;
 mod trace;
-mod traces;
+mod trace_buffer;
 mod transaction;
 mod transaction_check;
+mod transport;
 
 pub use message::{self, Compression, Message, MessageExt, MessageQueue, QueueOffset};
 pub use runtime::{self, Boxed, Runtime};

@@ -1,4 +1,5 @@
-//! Which brokers there are, who copies whom, and who is to lead.
+//! Administrative operations on brokers: listing, replication status, promotion and replica group
+//! membership.
 
 use bytes::Bytes;
 use protocol::body::ClusterInfo;
@@ -8,51 +9,52 @@ use protocol::{RemotingCommand, RequestCode};
 use crate::client::Client;
 use crate::error::ClientError;
 
-/// One broker of a cluster.
+/// A broker registered with the name servers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Member {
-    /// Its broker name, which a master and its slaves share.
+    /// The broker name, shared by a master and its slaves.
     pub name: String,
-    /// Its broker id; 0 is the master.
+    /// The broker ID. The master has ID 0.
     pub id: i64,
-    /// Where it is.
+    /// The broker's address, as `HOST:PORT`.
     pub address: String,
 }
 
-/// A change of the brokers of one name that elect their leader. Members have the numbers of `dLegerPeers`,
-/// counted from 1.
+/// A membership change for a replica group (a set of brokers that elect a leader).
+///
+/// Replicas are numbered as in `dLegerPeers`, but starting at 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Takes one in, or says where one is from now on.
+    /// Adds a replica, or updates the address of an existing replica.
     Add {
-        /// Its number.
+        /// The replica's number.
         number: u64,
-        /// Where it listens for the others.
+        /// The address on which the replica accepts connections from its peers.
         address: String,
-        /// Whether it shall copy all messages and never count.
+        /// Whether the replica is a learner, which replicates all messages but is not part of the
+        /// quorum.
         learner: bool,
     },
-    /// Takes one out.
+    /// Removes a replica.
     Remove {
-        /// Its number.
+        /// The replica's number.
         number: u64,
     },
-    /// The one that is asked goes on alone, because a majority is lost for good. What only the others held
-    /// is lost, too.
+    /// Forces the broker that receives the request to continue alone, after a majority of the
+    /// replicas is permanently lost. Messages stored only on the other replicas are lost.
     AcceptLoss,
 }
 
 impl Client {
-    /// All brokers that the name servers know, by name and id.
+    /// Returns all brokers registered with the name server, sorted by name and ID.
     ///
     /// # Errors
-    /// No name server answers.
+    /// Returns an error if no name server responds or the response is malformed.
     pub async fn brokers(&self) -> Result<Vec<Member>, ClientError> {
         let command = RemotingCommand::request_without_header(RequestCode::GET_BROKER_CLUSTER_INFO);
-        let answer = self.0.link.ask_namesrv(&command).await?;
-        let clusters = ClusterInfo::decode(&answer.body).map_err(|error| ClientError::Answer {
-            address: "a name server".into(),
-            reason: error.to_string(),
+        let response = self.0.transport.request_namesrv(&command).await?;
+        let clusters = ClusterInfo::decode(&response.body).map_err(|error| {
+            ClientError::Answer { address: "a name server".into(), reason: error.to_string() }
         })?;
         let brokers = clusters.broker_addr_table.into_iter();
         let members = brokers.flat_map(|(name, broker)| {
@@ -64,29 +66,34 @@ impl Client {
         Ok(members)
     }
 
-    /// What a broker says of its copies: the body of GET_BROKER_HA_STATUS.
+    /// Returns a broker's replication status, as the raw body of the `GET_BROKER_HA_STATUS`
+    /// response.
     ///
     /// # Errors
-    /// It refuses or does not answer.
+    /// Returns an error if the broker rejects the request or does not respond.
     pub async fn copies(&self, address: &str) -> Result<Bytes, ClientError> {
         let command = RemotingCommand::request_without_header(RequestCode::GET_BROKER_HA_STATUS);
-        Ok(self.0.link.ask(address, command).await?.body)
+        Ok(self.0.transport.request(address, command).await?.body)
     }
 
-    /// Makes a slave the master of its name.
+    /// Promotes the slave at `address` to master.
     ///
     /// # Errors
-    /// It refuses, or does not answer: then it may be the master all the same.
+    /// Returns an error if the broker rejects the request or does not respond. Without a response,
+    /// the promotion may still have taken effect.
     pub async fn promote(&self, address: &str) -> Result<(), ClientError> {
         let command = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
-        self.0.link.ask(address, command).await.map(drop)
+        self.0.transport.request(address, command).await.map(drop)
     }
 
-    /// Takes a member in or out where the brokers of a name elect their leader. Any of them may be asked;
-    /// [`Client::copies`] shows when they have decided.
+    /// Requests a membership change in a replica group. `broker` is the address of any replica in
+    /// the group.
+    ///
+    /// The change is applied asynchronously. Use [`Client::copies`] to check whether it has taken
+    /// effect.
     ///
     /// # Errors
-    /// It refuses, or does not answer.
+    /// Returns an error if the broker rejects the request or does not respond.
     pub async fn change_members(
         &self,
         broker: &str,
@@ -108,6 +115,6 @@ impl Client {
             address: address.cloned(),
         };
         let command = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header);
-        self.0.link.ask(broker, command).await.map(drop)
+        self.0.transport.request(broker, command).await.map(drop)
     }
 }

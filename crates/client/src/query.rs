@@ -1,4 +1,4 @@
-//! Messages by key: asked of every broker of a topic, or of one.
+//! Looks up messages by key or by message ID.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,47 +12,49 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use crate::client::Client;
 use crate::decompress::decompress;
 use crate::error::ClientError;
-use crate::link::{accept, unreadable};
 use crate::route::MASTER_ID;
+use crate::transport::{check_success, invalid_response};
 
-/// Which messages are looked for.
+/// The criteria for looking up messages by key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyQuery {
-    /// The topic.
+    /// The topic to search.
     pub topic: String,
-    /// One word of KEYS, or a unique key.
+    /// One of the space-separated keys in the `KEYS` property, or a unique message ID.
     pub key: String,
-    /// Whether it is a unique key (the property UNIQ_KEY): brokers choose how many they give then.
+    /// Whether `key` is a unique message ID (the `UNIQ_KEY` property). If so, the broker chooses
+    /// the result limit.
     pub is_unique: bool,
-    /// The most messages wanted of each broker; none gives more than 64.
+    /// The maximum number of messages per broker. A broker returns at most 64.
     pub count_max: u32,
-    /// Not stored before this, in ms.
+    /// The earliest store time, inclusive, in milliseconds since the Unix epoch.
     pub begin_ms: u64,
-    /// Not stored after this, in ms.
+    /// The latest store time, inclusive, in milliseconds since the Unix epoch.
     pub end_ms: u64,
 }
 
-/// What one broker found.
+/// One broker's result for a [`KeyQuery`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyAnswer {
-    /// The newest messages that match, oldest first.
+    /// The most recent matching messages, oldest first.
     pub messages: Vec<MessageExt>,
-    /// How many more the broker gave that have another key: a RocketMQ broker does where hashes
-    /// are equal. They are left out.
+    /// The number of returned messages that were discarded because their key does not match.
+    /// RocketMQ brokers return such messages on hash collisions.
     pub strangers: usize,
-    /// When the last message in the broker's index was stored, in ms; 0 when nothing was found.
+    /// The store time of the last message in the broker's index, in milliseconds since the Unix
+    /// epoch, or 0 if nothing was found.
     pub index_timestamp: u64,
-    /// Where it stands in the broker's log.
+    /// The physical offset of the last message in the broker's index.
     pub index_physical: u64,
 }
 
 impl Client {
-    /// Messages by key, from all brokers that the topic's route names. Hits of other keys, which a
-    /// RocketMQ broker gives where hashes are equal, are left out.
+    /// Looks up messages by key on all brokers in the topic's route. False matches, which RocketMQ
+    /// brokers return on hash collisions, are removed.
     ///
     /// # Errors
-    /// No route; or the last error, when a broker neither answered nor said that it has none: what
-    /// it has is unknown.
+    /// Returns an error if the topic has no route, or if any broker rejects the query or does not
+    /// respond.
     pub async fn query_message(&self, query: &KeyQuery) -> Result<Vec<MessageExt>, ClientError> {
         let route = self.route_to_read(&query.topic).await?;
         let names: BTreeSet<&str> =
@@ -64,10 +66,10 @@ impl Client {
         Ok(messages)
     }
 
-    /// Messages by key from the broker of one name.
+    /// Looks up messages by key on the named broker. Finding no match is not an error.
     ///
     /// # Errors
-    /// No route to it, no answer, or a refusal; to have none is no error.
+    /// Returns an error if the broker has no route, does not respond, or rejects the query.
     pub async fn query_message_at(
         &self,
         broker_name: &str,
@@ -80,16 +82,16 @@ impl Client {
             topic: query.topic.clone(),
         })?;
         let command = RemotingCommand::request(RequestCode::QUERY_MESSAGE, &header(query));
-        let answer = match self.0.link.ask(address, command).await {
+        let response = match self.0.transport.request(address, command).await {
             Err(ClientError::Refused { code: ResponseCode::QUERY_NOT_FOUND, .. }) => {
                 return Ok(KeyAnswer::default());
             }
-            answered => accept(address, answered?)?,
+            responded => check_success(address, responded?)?,
         };
         let header: QueryMessageResponseHeader =
-            answer.header().map_err(|error| unreadable(address, error))?;
-        let messages = record::decode_all(answer.body);
-        let mut messages = messages.map_err(|error| unreadable(address, error))?;
+            response.header().map_err(|error| invalid_response(address, error))?;
+        let messages = record::decode_all(response.body);
+        let mut messages = messages.map_err(|error| invalid_response(address, error))?;
         let given = messages.len();
         messages.retain(|message| matches(query, message));
         decompress(&mut messages);
@@ -101,15 +103,15 @@ impl Client {
         })
     }
 
-    /// The message of a topic that has this id: its unique key, or the id that says where it is
-    /// stored. `None` when no broker of the topic has it.
+    /// Looks up a message by its unique ID or its offset message ID. Returns `None` if no broker of
+    /// the topic has the message.
     ///
-    /// Both kinds may look alike, 32 hexadecimal digits. So the unique key is asked for first, and
-    /// a place only of a broker that the topic's route names: the id of a stranger is no reason to
-    /// connect to wherever it points.
+    /// Both kinds of ID can be 32 hexadecimal digits, so `id` is tried as a unique ID first. It is
+    /// used as an offset message ID only if its address is in the topic's route, so an untrusted ID
+    /// cannot make the client connect to an arbitrary host.
     ///
     /// # Errors
-    /// As [`Client::query_message`]: what a broker that did not answer has is unknown.
+    /// See [`Client::query_message`].
     pub async fn view_message(
         &self,
         topic: &str,
@@ -135,17 +137,18 @@ impl Client {
         let offset = i64::try_from(offset.0).unwrap_or(i64::MAX);
         let header = ViewMessageRequestHeader { offset, ..ViewMessageRequestHeader::default() };
         let command = RemotingCommand::request(RequestCode::VIEW_MESSAGE_BY_ID, &header);
-        let answer = match self.0.link.ask(address, command).await {
-            // RocketMQ has no code of its own for an offset where no message begins.
+        let response = match self.0.transport.request(address, command).await {
+            // RocketMQ has no dedicated response code for an invalid offset, so match on the
+            // remark.
             Err(ClientError::Refused { code: ResponseCode::SYSTEM_ERROR, remark, .. })
                 if remark.starts_with("can not find message by the offset") =>
             {
                 return Ok(None);
             }
-            answered => answered?,
+            responded => responded?,
         };
         let mut messages =
-            record::decode_all(answer.body).map_err(|error| unreadable(address, error))?;
+            record::decode_all(response.body).map_err(|error| invalid_response(address, error))?;
         decompress(&mut messages);
         Ok(messages.pop().filter(|message| message.message.topic == topic))
     }
@@ -164,7 +167,7 @@ fn header(query: &KeyQuery) -> QueryMessageRequestHeader {
     }
 }
 
-/// Whether a message is one that was looked for.
+/// Returns true if the message has the query's topic and key.
 fn matches(query: &KeyQuery, message: &MessageExt) -> bool {
     let message = &message.message;
     let unique = message.properties.get(message::property::UNIQ_KEY);

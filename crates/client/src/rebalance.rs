@@ -1,7 +1,8 @@
-//! Which queues of a topic are mine, the same on every member of a group.
+//! Strategies that assign a topic's queues to the consumers of a group.
 //!
-//! Pure: every member that sees the same lists comes to the same answer, so nobody has to be asked.
-//! Members of RocketMQ's with the same strategy come to it, too.
+//! The strategies are pure functions of the queue list and the consumer list, so each consumer
+//! computes its own share without coordination. RocketMQ consumers that use the same strategy
+//! compute the same assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,44 +10,51 @@ use std::sync::Arc;
 use md5::{Digest, Md5};
 use message::MessageQueue;
 
-/// Tells where brokers and members are.
+/// Maps brokers and consumers to machine rooms (data centers) for [`Allocation::Nearby`].
 pub trait MachineRooms: Send + Sync + 'static {
-    /// The machine room of the queue's broker.
+    /// Returns the machine room of the queue's broker.
     fn of_queue(&self, queue: &MessageQueue) -> String;
-    /// The machine room of a member, by its client id.
+    /// Returns the machine room of the consumer with the given client ID.
     fn of_client(&self, client_id: &str) -> String;
 }
 
-/// Which member of a group gets which queues: RocketMQ's six strategies. All members of a group need
-/// the same one.
+/// A strategy for assigning queues to consumers. The variants correspond to RocketMQ's six
+/// strategies.
+///
+/// All consumers in a group must use the same strategy.
 #[derive(Clone, Default)]
 pub enum Allocation {
-    /// Contiguous runs of equal length: see [`averagely`].
+    /// Assigns each consumer a contiguous range of queues of nearly equal size. See [`averagely`].
     #[default]
     Averagely,
-    /// One queue for each member in turn, until all are given.
+    /// Assigns queues to consumers in round-robin order.
     ByCircle,
-    /// By consistent hash: when a member comes or leaves, few queues change hands.
+    /// Assigns queues by consistent hashing, so that few queues move when a consumer joins or
+    /// leaves.
     ConsistentHash {
-        /// Places of each member on the ring. More make the shares more equal; RocketMQ has 10.
+        /// The number of virtual nodes per consumer on the hash ring. More nodes give a more even
+        /// distribution. RocketMQ's default is 10.
         virtual_nodes: u32,
     },
-    /// Only queues of brokers in these machine rooms, averagely. Such brokers are named `ROOM@NAME`.
+    /// Evenly assigns only the queues of brokers in these machine rooms. The brokers must be named
+    /// `ROOM@NAME`.
     MachineRoom(BTreeSet<String>),
-    /// To each machine room its own queues; those of rooms without a member are shared by all.
+    /// Assigns queues to consumers in the same machine room. The queues of a room without consumers
+    /// are shared among all consumers.
     Nearby {
-        /// Who is where.
+        /// Resolves the machine rooms of brokers and consumers.
         rooms: Arc<dyn MachineRooms>,
-        /// How the queues of one room are shared.
+        /// The strategy that assigns the queues of each room.
         within: Box<Allocation>,
     },
-    /// Exactly these queues, regardless of the other members. Topics that none of them belongs to, such
-    /// as the group's retry topic, are shared averagely.
+    /// Assigns exactly these queues, regardless of the other consumers. Topics with no queue in the
+    /// list, such as the group's retry topic, use [`Allocation::Averagely`].
     Configured(Vec<MessageQueue>),
 }
 
 impl Allocation {
-    /// The queues that `me` owns, sorted. Empty when `me` is not among the clients.
+    /// Returns the sorted queues assigned to the client ID `me`. The result is empty if `me` is not
+    /// in `clients`.
     pub fn allocate(
         &self,
         queues: &[MessageQueue],
@@ -92,16 +100,16 @@ fn sorted<T: Clone + Ord>(all: &[T]) -> Vec<T> {
     Vec::from_iter(all.iter().cloned().collect::<BTreeSet<T>>())
 }
 
-/// Where each member stands on the ring; a later one takes a place that two have.
+/// Builds the hash ring. If two virtual nodes collide, the later client wins.
 fn ring(clients: &[String], virtual_nodes: u32) -> BTreeMap<u32, &str> {
     let places = |client| (0..virtual_nodes).map(move |number| (client, number));
     let place = |(client, number): (&'_ String, u32)| hash(&format!("{client}-{number}"));
     clients.iter().flat_map(places).map(|at| (place(at), at.0.as_str())).collect()
 }
 
-/// The first member from the queue's place on.
+/// Returns the first client on the ring at or after the queue's hash.
 fn owner<'a>(ring: &BTreeMap<u32, &'a str>, queue: &MessageQueue) -> Option<&'a str> {
-    // As Java writes a queue down.
+    // Hash the same string as Java's `MessageQueue.toString()`.
     let MessageQueue { topic, broker_name, queue_id } = queue;
     let name =
         format!("MessageQueue [topic={topic}, brokerName={broker_name}, queueId={queue_id}]");
@@ -109,7 +117,7 @@ fn owner<'a>(ring: &BTreeMap<u32, &'a str>, queue: &MessageQueue) -> Option<&'a 
     next.map(|(_, client)| *client)
 }
 
-/// The first four bytes of the MD5 sum.
+/// Returns the first four bytes of the MD5 digest as a big-endian integer.
 fn hash(text: &str) -> u32 {
     let [first, second, third, fourth, ..] = Md5::digest(text.as_bytes()).0;
     u32::from_be_bytes([first, second, third, fourth])
@@ -143,10 +151,11 @@ fn nearby(
     mine
 }
 
-/// The queues that `me` owns: both lists are sorted, the queues are dealt in contiguous runs, and
-/// the first `queues % clients` members get one more (the strategy `AVG` of RocketMQ).
+/// Returns the queues assigned to the client ID `me` by RocketMQ's `AVG` strategy. The result is
+/// empty if `me` is not in `clients`.
 ///
-/// Empty when `me` is not among the clients: whoever is not a member owns nothing.
+/// Both lists are sorted, and each client receives a contiguous range of queues. The first `queues
+/// % clients` clients receive one extra queue.
 pub fn averagely(queues: &[MessageQueue], clients: &[String], me: &str) -> Vec<MessageQueue> {
     let mut queues = queues.to_vec();
     queues.sort();
@@ -215,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn circle_and_hash_give_what_rocketmq_4_9_7_gives() {
+    fn circle_and_hash_match_rocketmq_4_9_7() {
         let members = ["10.0.0.1@1", "10.0.0.1@2", "10.0.0.2@1"];
         let hash = Allocation::ConsistentHash { virtual_nodes: 10 };
         let expected = ["a3 b4", "a1 a2 a4 a5 a6 b0 b1 b3 b5 b7", "a0 a7 b2 b6"];
@@ -224,7 +233,8 @@ mod tests {
         assert_eq!(shares(&Allocation::ByCircle, &two_brokers(), &members), expected);
     }
 
-    /// What stands before the first `@` or `-` is the room.
+    /// Uses the broker name as a queue's room, and the prefix before the first `-` as a client's
+    /// room.
     struct ByName;
 
     impl MachineRooms for ByName {
@@ -238,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn queues_stay_in_their_machine_room_while_somebody_is_there() {
+    fn queues_stay_in_their_machine_room_if_it_has_a_consumer() {
         let nearby =
             Allocation::Nearby { rooms: Arc::new(ByName), within: Box::new(Allocation::Averagely) };
         let all = [queue("a", 0), queue("a", 1), queue("b", 0), queue("b", 1)];
@@ -250,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_queues_are_everybodys_and_other_topics_are_shared() {
+    fn configured_queues_go_to_every_consumer_and_other_topics_are_balanced() {
         let retry = |id| MessageQueue::new("%RETRY%g", "a", id);
         let all = [queue("a", 0), queue("a", 1), retry(0), retry(1)];
         let configured = Allocation::Configured(vec![queue("a", 1), queue("gone", 0)]);
@@ -261,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_owns_nothing_and_a_surplus_member_neither() {
+    fn unknown_or_surplus_consumer_gets_no_queues() {
         assert_eq!(averagely(&queues(4), &clients(2), "stranger"), []);
         assert_eq!(averagely(&queues(4), &[], "stranger"), []);
         assert_eq!(averagely(&queues(1), &clients(2), "client-01"), []);

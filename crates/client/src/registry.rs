@@ -1,4 +1,4 @@
-//! Who lives in this client: its producer groups and its consumers, as heartbeats tell brokers.
+//! The registry of a client's producer groups and consumers, from which heartbeats are built.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -9,48 +9,48 @@ use protocol::body::{ConsumerData, HeartbeatData, ProducerData};
 use runtime::Boxed;
 use tokio::sync::Notify;
 
-use crate::transaction_check::Checker;
+use crate::transaction_check::WeakTransactionListener;
 
-/// A consumer, as operators ask it through its broker.
-pub(crate) trait Asked: Send + Sync {
-    /// Does what the request wants; gives the answer's body, or why it is not done.
-    fn asked(self: Arc<Self>, request: RemotingCommand) -> Boxed<'static, Result<Bytes, String>>;
+/// Handles the admin requests that brokers forward to a consumer.
+pub(crate) trait AdminHandler: Send + Sync {
+    /// Executes the request and returns the response body, or an error message.
+    fn handle(self: Arc<Self>, request: RemotingCommand) -> Boxed<'static, Result<Bytes, String>>;
 }
 
-/// What the client knows about one of its consumers.
-pub(crate) struct Member {
-    /// What heartbeats say about it.
+/// The registry's entry for one consumer.
+pub(crate) struct ConsumerEntry {
+    /// The consumer's data for heartbeats.
     pub(crate) data: ConsumerData,
-    /// Wakes its rebalance.
+    /// Triggers the consumer's rebalance.
     pub(crate) rebalance: Arc<Notify>,
-    /// The consumer itself, for what operators ask it.
-    pub(crate) asked: Weak<dyn Asked>,
+    /// The handler for admin requests to the consumer.
+    pub(crate) admin_handler: Weak<dyn AdminHandler>,
 }
 
-/// The producer groups and the consumers of one client.
+/// The producer groups and consumers of one client.
 #[derive(Default)]
 pub(crate) struct Registry(Mutex<Groups>);
 
 #[derive(Default)]
 struct Groups {
-    /// Group → how many producers of it live here.
+    /// The number of producers in each group.
     producers: BTreeMap<String, usize>,
-    consumers: BTreeMap<String, Member>,
-    /// Counts the changes.
+    consumers: BTreeMap<String, ConsumerEntry>,
+    /// Incremented when a producer is added, or a consumer is added or removed.
     version: u64,
-    /// Producer group → who looks its transactions up.
-    transactions: BTreeMap<String, Checker>,
+    /// The transaction listener of each producer group.
+    transactions: BTreeMap<String, WeakTransactionListener>,
 }
 
 impl Registry {
-    /// One more producer of the group.
+    /// Registers a producer in `group`.
     pub(crate) fn add_producer(&self, group: &str) {
         let mut groups = self.groups();
         *groups.producers.entry(group.to_owned()).or_default() += 1;
         groups.version += 1;
     }
 
-    /// One producer less; true when it was the group's last here.
+    /// Unregisters a producer. Returns true if it was this client's last producer in `group`.
     pub(crate) fn remove_producer(&self, group: &str) -> bool {
         let mut groups = self.groups();
         let Some(count) = groups.producers.get_mut(group) else {
@@ -64,9 +64,9 @@ impl Registry {
         last
     }
 
-    /// Adds a consumer; false when the group already has one here, which the protocol cannot tell
-    /// apart from this one.
-    pub(crate) fn add_consumer(&self, group: &str, member: Member) -> bool {
+    /// Registers a consumer. Returns false if `group` already has a consumer in this client,
+    /// because the protocol cannot distinguish two consumers with the same client ID.
+    pub(crate) fn add_consumer(&self, group: &str, member: ConsumerEntry) -> bool {
         let mut groups = self.groups();
         if groups.consumers.contains_key(group) {
             return false;
@@ -76,25 +76,27 @@ impl Registry {
         true
     }
 
-    /// Removes the group's consumer.
+    /// Unregisters the group's consumer.
     pub(crate) fn remove_consumer(&self, group: &str) {
         let mut groups = self.groups();
         groups.consumers.remove(group);
         groups.version += 1;
     }
 
-    /// The group's consumer, for what operators ask it.
-    pub(crate) fn asked(&self, group: &str) -> Option<Arc<dyn Asked>> {
-        self.groups().consumers.get(group)?.asked.upgrade()
+    /// Returns the admin request handler of the group's consumer.
+    pub(crate) fn admin_handler(&self, group: &str) -> Option<Arc<dyn AdminHandler>> {
+        self.groups().consumers.get(group)?.admin_handler.upgrade()
     }
 
-    /// How often somebody came or left; a broker that was told at this version knows everybody.
+    /// Returns the registry version. A broker that received a heartbeat for this version knows all
+    /// of the client's groups.
     pub(crate) fn version(&self) -> u64 {
         self.groups().version
     }
 
-    /// Adds who looks up the transactions of a producer group; false when it has one here.
-    pub(crate) fn add_transactions(&self, group: &str, checker: Checker) -> bool {
+    /// Registers a producer group's transaction listener. Returns false if the group already has a
+    /// live listener.
+    pub(crate) fn add_transactions(&self, group: &str, checker: WeakTransactionListener) -> bool {
         let mut groups = self.groups();
         if groups.transactions.get(group).is_some_and(|old| old.strong_count() > 0) {
             return false;
@@ -103,17 +105,17 @@ impl Registry {
         true
     }
 
-    /// Who looks up the transactions of a producer group.
-    pub(crate) fn transactions(&self, group: &str) -> Option<Checker> {
+    /// Returns a producer group's transaction listener.
+    pub(crate) fn transactions(&self, group: &str) -> Option<WeakTransactionListener> {
         self.groups().transactions.get(group).cloned()
     }
 
-    /// Nobody looks up the transactions of the group here any more.
+    /// Unregisters a producer group's transaction listener.
     pub(crate) fn remove_transactions(&self, group: &str) {
         self.groups().transactions.remove(group);
     }
 
-    /// Wakes the rebalance of one group, or of all.
+    /// Triggers a rebalance of `group`, or of all groups if `None`.
     pub(crate) fn wake_rebalance(&self, group: Option<&str>) {
         for (name, member) in &self.groups().consumers {
             if group.is_none_or(|group| group == name) {
@@ -122,8 +124,11 @@ impl Registry {
         }
     }
 
-    /// The topics that consumers here read, sorted. With a transaction producer also the one that every
-    /// broker has: they have to know it before it sends anything, to ask what became of others' sends.
+    /// Returns the sorted topics that this client's consumers subscribe to.
+    ///
+    /// If the client has a transactional producer, the auto-create template topic is included,
+    /// because its route lists every broker. The producer then receives transaction checks for its
+    /// group even before it sends a message.
     pub(crate) fn subscribed_topics(&self) -> Vec<String> {
         let groups = self.groups();
         let all = groups.consumers.values().flat_map(|member| &member.data.subscription_data_set);
@@ -136,7 +141,7 @@ impl Registry {
         topics
     }
 
-    /// What to tell a broker; `None` when nobody lives here.
+    /// Builds the heartbeat body. Returns `None` if the client has no producers or consumers.
     pub(crate) fn heartbeat(&self, client_id: &str) -> Option<HeartbeatData> {
         let groups = self.groups();
         if groups.producers.is_empty() && groups.consumers.is_empty() {
@@ -151,7 +156,7 @@ impl Registry {
         })
     }
 
-    /// Whether any consumer lives here: then slaves are told of us too.
+    /// Returns true if the client has a consumer. Heartbeats then go to slaves as well as masters.
     pub(crate) fn has_consumers(&self) -> bool {
         !self.groups().consumers.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Replies that brokers push to producers which wait for them.
+//! Matches the replies that brokers push to the pending request-reply calls.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,15 +12,15 @@ use tokio::sync::oneshot;
 
 use crate::decompress::decompress;
 
-/// Who waits for which reply.
+/// The pending request-reply calls, keyed by correlation ID.
 #[derive(Default)]
 pub(crate) struct Replies(Mutex<BTreeMap<String, oneshot::Sender<MessageExt>>>);
 
 impl Replies {
-    /// Gives a reply to whoever waits for it.
+    /// Completes the pending request that matches a pushed reply.
     ///
     /// # Errors
-    /// Why it is of no use here.
+    /// Returns an error message if the reply is malformed or no request is waiting for it.
     pub(crate) fn arrived(&self, push: &RemotingCommand) -> Result<Bytes, String> {
         let reply = read(push)?;
         let id = reply.message.properties.get(property::CORRELATION_ID).unwrap_or_default();
@@ -31,13 +31,13 @@ impl Replies {
         }
     }
 
-    /// By correlation id.
+    /// Locks and returns the map of pending requests.
     pub(crate) fn waiting(&self) -> MutexGuard<'_, BTreeMap<String, oneshot::Sender<MessageExt>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The reply that a broker pushes.
+/// Decodes the message in a `PUSH_REPLY_MESSAGE_TO_CLIENT` request.
 fn read(push: &RemotingCommand) -> Result<MessageExt, String> {
     let header: SendMessageRequestHeader = push.header().map_err(|error| error.to_string())?;
     let properties = Properties::decode(&header.properties);

@@ -1,28 +1,27 @@
-//! What a client makes of a topic's route: queues to send to, queues to read, addresses.
-//!
-//! Pure.
+//! Converts a topic's route data into writable queues, readable queues and broker addresses.
+//! Performs no I/O.
 
 use std::collections::BTreeMap;
 
 use message::{MessageQueue, permission};
 use protocol::body::{QueueData, TopicRouteData};
 
-/// The id of a master in a broker's address table.
+/// The broker ID of a master.
 pub const MASTER_ID: i64 = 0;
 
-/// The route of one topic, digested.
+/// The queues and broker addresses of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    /// Queues to send to: write permission, and a broker whose master is known.
+    /// The writable queues: those with write permission on a broker that has a master.
     pub publish: Vec<MessageQueue>,
-    /// Queues to read: read permission; no master needed.
+    /// The readable queues: those with read permission, whether or not the broker has a master.
     pub subscribe: Vec<MessageQueue>,
-    /// Broker name → broker id → address.
+    /// The broker addresses, keyed by broker name and then by broker ID.
     pub brokers: BTreeMap<String, BTreeMap<i64, String>>,
 }
 
 impl Route {
-    /// Digests what the name server answered about `topic`.
+    /// Builds the route of `topic` from a name server's response.
     pub fn new(topic: &str, data: &TopicRouteData) -> Self {
         let brokers: BTreeMap<String, BTreeMap<i64, String>> = data
             .broker_datas
@@ -42,8 +41,11 @@ impl Route {
         }
     }
 
-    /// The route that a topic will have which does not exist yet: the template's brokers create it
-    /// on the first send, with at most `queues_max` queues each. Nothing to read is there yet.
+    /// Builds the route for a topic that does not exist yet, from the route of the auto-create
+    /// template topic.
+    ///
+    /// Each of the template's brokers creates the topic on the first send, with at most
+    /// `queues_max` queues. The route has no readable queues.
     pub fn from_template(topic: &str, template: &TopicRouteData, queues_max: u32) -> Self {
         let mut data = template.clone();
         for queue in &mut data.queue_datas {
@@ -54,8 +56,8 @@ impl Route {
         Self::new(topic, &data)
     }
 
-    /// Returns `NAME` for the write name `NAME#1`, and any other name unchanged. A write name points to
-    /// a follower of a DLedger group, which forwards sends to the leader.
+    /// Returns `NAME` for the write name `NAME#1`, and any other name unchanged. A write name
+    /// points to a follower of a DLedger group, which forwards sends to the leader.
     pub fn real_name<'a>(&self, broker_name: &'a str) -> &'a str {
         let real = broker_name.rsplit_once('#').map(|(real, _)| real);
         real.filter(|real| self.brokers.contains_key(*real)).unwrap_or(broker_name)
@@ -71,12 +73,13 @@ impl Route {
         self.brokers.keys().map(String::as_str).filter(|name| !self.is_write_name(name))
     }
 
-    /// The address of a broker's master.
+    /// Returns the address of the master named `broker_name`.
     pub fn master(&self, broker_name: &str) -> Option<&str> {
         self.brokers.get(broker_name)?.get(&MASTER_ID).map(String::as_str)
     }
 
-    /// The address to read from: the suggested broker, or the next id, or any of that name.
+    /// Returns the address to read from. Prefers the broker with `suggested_id`, then the next ID,
+    /// and then any broker with that name.
     pub fn reader(&self, broker_name: &str, suggested_id: i64) -> Option<&str> {
         let at = self.brokers.get(broker_name)?;
         at.get(&suggested_id)
@@ -85,7 +88,7 @@ impl Route {
             .map(String::as_str)
     }
 
-    /// Every address in it, in the order of broker names and ids.
+    /// Returns all broker addresses, ordered by broker name and ID.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.brokers.values().flat_map(|at| at.values().map(String::as_str))
     }
@@ -95,7 +98,8 @@ fn permits(queue: &QueueData, wanted: u32) -> bool {
     queue.perm & wanted == wanted
 }
 
-/// Sorted, so that two clients with the same route see the same list.
+/// Expands per-broker queue counts into a sorted list, so that all clients with the same route see
+/// the same order.
 fn queues_of<'a>(
     topic: &str,
     counts: impl Iterator<Item = (&'a String, u32)>,
@@ -140,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_without_a_master_is_read_and_not_sent_to() {
+    fn broker_without_a_master_is_readable_but_not_writable() {
         let data = TopicRouteData {
             queue_datas: vec![queues("b", 6, 2, 1), queues("a", 6, 1, 1), queues("c", 4, 1, 1)],
             broker_datas: vec![broker("a", &[0, 1]), broker("b", &[1]), broker("c", &[0])],
@@ -165,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_follows_the_suggestion_then_the_next_id_then_anyone() {
+    fn reader_prefers_the_suggested_id_then_the_next_id_then_any() {
         let data = TopicRouteData {
             broker_datas: vec![broker("a", &[0, 1]), broker("b", &[1]), broker("c", &[7])],
             ..TopicRouteData::default()
@@ -178,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_to_be_created_has_queues_to_send_to_and_none_to_read() {
+    fn template_route_has_only_writable_queues() {
         let template = TopicRouteData {
             queue_datas: vec![queues("a", 7, 8, 8), queues("b", 7, 8, 2)],
             broker_datas: vec![broker("a", &[0]), broker("b", &[0])],

@@ -1,50 +1,53 @@
-//! What a consumer wants of a topic: its tags, as the broker's filter and as our own, or an SQL
-//! condition, which only the broker looks at.
+//! Topic subscriptions and their filters. Performs no I/O.
 //!
-//! Pure.
+//! Tag filters are applied by the broker and again by the client. SQL92 filters are applied only by
+//! the broker.
 
 use std::collections::BTreeSet;
 
 use protocol::body::SubscriptionData;
 
-/// One topic and what is wanted of it.
+/// A topic and a filter that selects which of its messages to receive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// `*` for all, or tags separated by `||`.
+    /// The tag expression: `*` for all messages, or tags separated by `||`.
     pub tags: String,
-    /// A condition on the messages' properties instead, such as `region = 'eu' AND amount > 100`.
+    /// An SQL92 condition on message properties, such as `region = 'eu' AND amount > 100`. If set,
+    /// the broker uses it instead of `tags`.
     pub condition: Option<String>,
 }
 
 impl Subscription {
-    /// Subscribes to `tags` (`*`, or several with `||` between) of a topic.
+    /// Subscribes to the messages of a topic that match `tags`, which is `*` or a list of tags
+    /// separated by `||`.
     pub fn new(topic: impl Into<String>, tags: impl Into<String>) -> Self {
         Self { topic: topic.into(), tags: tags.into(), condition: None }
     }
 
-    /// Every message of a topic.
+    /// Subscribes to all messages of a topic.
     pub fn all(topic: impl Into<String>) -> Self {
         Self::new(topic, "*")
     }
 
-    /// The messages of a topic for whose properties an SQL92 condition is true. The broker decides
-    /// which they are, and takes the consumer for one without a subscription if it cannot read the
-    /// condition.
+    /// Subscribes to the messages of a topic whose properties satisfy an SQL92 condition.
+    ///
+    /// The broker evaluates the condition. If the broker cannot parse it, the consumer is treated
+    /// as having no subscription.
     pub fn sql(topic: impl Into<String>, condition: impl Into<String>) -> Self {
         Self { condition: Some(condition.into()), ..Self::all(topic) }
     }
 
-    /// The tags by themselves; empty means all.
+    /// Parses the tag expression into a filter.
     pub fn wanted(&self) -> TagFilter {
         let tags = self.tags.split("||").map(str::trim).filter(|tag| !tag.is_empty());
         let tags: BTreeSet<String> = tags.map(str::to_owned).collect();
         TagFilter(if tags.contains("*") { BTreeSet::new() } else { tags })
     }
 
-    /// As a heartbeat says it. `version` is the time of the subscription in ms: brokers keep the
-    /// newest.
+    /// Converts the subscription to its wire format. `version` is the subscription time in
+    /// milliseconds; brokers keep the highest version.
     pub fn data(&self, version: i64) -> SubscriptionData {
         if let Some(condition) = &self.condition {
             return SubscriptionData {
@@ -72,26 +75,28 @@ impl Subscription {
     }
 }
 
-/// Every message of that topic.
+/// Subscribes to all messages of the named topic.
 impl From<&str> for Subscription {
     fn from(topic: &str) -> Self {
         Self::all(topic)
     }
 }
 
-/// Every message of that topic.
+/// Subscribes to all messages of the named topic.
 impl From<String> for Subscription {
     fn from(topic: String) -> Self {
         Self::all(topic)
     }
 }
 
-/// The tags a consumer wants; empty means all. The broker filters by hash, so we look again.
+/// A set of subscribed tags. An empty set matches all messages.
+///
+/// Brokers filter by tag hash, so the client uses this filter to remove hash collisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TagFilter(BTreeSet<String>);
 
 impl TagFilter {
-    /// Whether a message with this tag is wanted.
+    /// Returns true if a message with this tag matches the filter.
     pub fn wants(&self, tag: Option<&str>) -> bool {
         self.0.is_empty() || tag.is_some_and(|tag| self.0.contains(tag))
     }
@@ -109,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_or_nothing_wants_everything() {
+    fn star_or_empty_expression_matches_everything() {
         for all in ["*", "", "  ", "TagA || *"] {
             assert!(Subscription::new("T", all).wanted().wants(None), "{all:?}");
             assert_eq!(Subscription::new("T", all).data(1).sub_string, "*");
@@ -117,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn two_tags_with_one_hash_are_told_apart() {
+    fn distinguishes_tags_with_the_same_hash() {
         assert_eq!(message::java_hash("Aa"), message::java_hash("BB"));
         assert!(!Subscription::new("T", "Aa").wanted().wants(Some("BB")));
     }
 
     #[test]
-    fn a_condition_is_the_brokers_business() {
+    fn sql_condition_is_not_evaluated_by_the_client() {
         let subscription = Subscription::sql("TopicA", "amount > 100");
         assert!(subscription.wanted().wants(None));
         let data = subscription.data(7);

@@ -1,7 +1,7 @@
-//! What became of a message, in the text that RocketMQ's tools read.
+//! Encodes message trace records in the format that RocketMQ's tools read. Performs no I/O.
 //!
-//! Pure. A record's fields have `\u{1}` between them and `\u{2}` behind the last. Each message of the
-//! trace topic holds several records, and has the ids and keys that they are about as its keys.
+//! Fields are separated by `\u{1}`, and each record ends with `\u{2}`. A message in the trace topic
+//! contains several records, and its keys are the IDs and keys of the traced messages.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use message::{Message, MessageExt, property};
 
 const FIELD_END: &str = "\u{1}";
 const RECORD_END: char = '\u{2}';
-/// The region of brokers that name none.
+/// The default region name of a broker.
 const DEFAULT_REGION: &str = "DefaultRegion";
 
-/// One record, or several that belong together, and by what they are found.
+/// The trace records of one operation, and the keys under which they are indexed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Trace {
-    /// The records.
+    /// The encoded records.
     pub(crate) text: String,
-    /// Ids and keys of the messages that they are about.
+    /// The IDs and keys of the traced messages.
     pub(crate) keys: Vec<String>,
 }
 
-/// How a message takes part in a transaction or is delayed, numbered as by RocketMQ.
+/// Returns RocketMQ's trace message type: 0 for normal, 1 for half and 3 for delayed messages.
 fn kind(message: &Message) -> u8 {
     let has = |name| message.properties.get(name).is_some();
     match () {
@@ -31,27 +31,27 @@ fn kind(message: &Message) -> u8 {
     }
 }
 
-/// What all records of one call have in common.
+/// The fields shared by all records of one send or listener call.
 pub(crate) struct Call<'a> {
-    /// The group of the producer or consumer.
+    /// The producer or consumer group name.
     pub(crate) group: &'a str,
-    /// The address of this client.
+    /// This client's IP address.
     pub(crate) host: &'a str,
-    /// The wall clock when the call began, in ms.
+    /// The start time of the call, in milliseconds since the Unix epoch.
     pub(crate) began_ms: u64,
 }
 
-/// Where sent messages are stored.
+/// The broker-side details of a successful send.
 pub(crate) struct StoredAt<'a> {
-    /// The region of the broker.
+    /// The broker's region.
     pub(crate) region: &'a str,
-    /// Its address.
+    /// The broker's address.
     pub(crate) address: &'a str,
-    /// The ids that it gave the messages, with commas between.
+    /// The comma-separated offset message IDs assigned by the broker.
     pub(crate) offset_message_ids: &'a str,
 }
 
-/// Messages were sent and are stored; `is_ok` when as well as the broker is configured to.
+/// Builds the `Pub` records for stored messages. `is_ok` is true if the status is `SendStatus::Ok`.
 pub(crate) fn sent(
     call: &Call<'_>,
     messages: &[Message],
@@ -83,7 +83,8 @@ pub(crate) fn sent(
     Trace { text: records.collect(), keys: keys(messages.iter()) }
 }
 
-/// A listener is called with messages. `request` ties this to [`consumed`].
+/// Builds the `SubBefore` records for the start of a listener call. `request` links them to the
+/// records from [`consumed`].
 pub(crate) fn consuming(call: &Call<'_>, request: &str, messages: &[MessageExt]) -> Trace {
     let records = messages.iter().map(|stored| {
         let region = stored.message.properties.get(property::MSG_REGION);
@@ -103,7 +104,7 @@ pub(crate) fn consuming(call: &Call<'_>, request: &str, messages: &[MessageExt])
     Trace { text: records.collect(), keys: ids_and_keys(messages) }
 }
 
-/// The listener has answered.
+/// Builds the `SubAfter` records for a completed listener call.
 pub(crate) fn consumed(
     call: &Call<'_>,
     request: &str,
@@ -111,7 +112,7 @@ pub(crate) fn consumed(
     took: Duration,
     is_done: bool,
 ) -> Trace {
-    // RocketMQ's numbers: 0 success, 4 failed.
+    // RocketMQ's `ConsumeReturnType` ordinals: 0 is success and 4 is failure.
     let code = if is_done { "0" } else { "4" };
     let ended = call.began_ms + took.as_millis() as u64;
     let records = messages.iter().map(|stored| {
@@ -131,7 +132,7 @@ pub(crate) fn consumed(
     Trace { text: records.collect(), keys: ids_and_keys(messages) }
 }
 
-/// A producer has said what becomes of a half message that the broker at `address` has.
+/// Builds the `EndTransaction` record for a half message stored on the broker at `address`.
 pub(crate) fn ended(call: &Call<'_>, half: &Message, address: &str, state: &str) -> Trace {
     let id = half.unique_key().unwrap_or_default();
     let fields = [
@@ -144,11 +145,11 @@ pub(crate) fn ended(call: &Call<'_>, half: &Message, address: &str, state: &str)
         half.tags().unwrap_or_default(),
         half.keys().unwrap_or_default(),
         address,
-        // A decision.
+        // The message type: transaction commit.
         "2",
         id,
         state,
-        // Nobody had to ask.
+        // `fromTransactionCheck`.
         "false",
     ];
     Trace { text: record(&fields), keys: keys(std::iter::once(half)) }
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn half_and_delayed_messages_are_told_apart() {
+    fn half_and_delayed_messages_have_distinct_types() {
         let half = Message::new("T", "").with_property(property::TRAN_MSG, "true");
         assert_eq!(kind(&half), 1);
         assert_eq!(kind(&Message::new("T", "").with_delay_level(2)), 3);

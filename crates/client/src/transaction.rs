@@ -1,9 +1,4 @@
-//! Messages that are sent only if a local transaction succeeds.
-//!
-//! The message is stored where no consumer sees it. Then the listener runs the local transaction, and
-//! what it says commits the message or takes it back. If the answer gets lost, or the listener does
-//! not know yet, the broker asks any producer of the group, and that one's listener looks the
-//! transaction up.
+//! The transactional producer, and admin operations on pending transactions.
 
 use std::sync::Arc;
 
@@ -17,24 +12,32 @@ use protocol::{RemotingCommand, RequestCode};
 use crate::client::Client;
 use crate::config::ProducerConfig;
 use crate::error::{ClientError, SendError};
-use crate::link::unreadable;
 use crate::producer::{Producer, SendResult, SendStatus};
 use crate::trace::{self, Call};
 use crate::transaction_check::{TransactionListener, TransactionState};
+use crate::transport::invalid_response;
 
-/// What became of a send with a transaction.
+/// The result of [`TransactionProducer::send`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionResult {
-    /// Where the half message is stored.
+    /// The send result of the half message.
     pub half: SendResult,
-    /// What the listener said.
+    /// The outcome of the local transaction.
     pub state: TransactionState,
-    /// Whether the broker confirmed that this decision stands. If not, it asks the listener later, or
-    /// somebody has decided before: a listener that was asked meanwhile, or an operator.
+    /// Whether the broker confirmed that this commit or rollback took effect. If false, either the
+    /// broker will run a transaction check later, or an earlier check or an operator has already
+    /// resolved the transaction.
     pub is_confirmed: bool,
 }
 
-/// A producer whose messages depend on local transactions.
+/// A producer whose messages are delivered only if a local transaction commits.
+///
+/// Each message is first stored as a half message, which consumers cannot see. The
+/// [`TransactionListener`] then runs the local transaction, and its result commits or rolls back
+/// the message.
+///
+/// If that result is lost or is [`TransactionState::Unknown`], the broker later sends a transaction
+/// check to any producer in the group, which calls [`TransactionListener::check`].
 pub struct TransactionProducer {
     client: Client,
     group: String,
@@ -43,11 +46,12 @@ pub struct TransactionProducer {
 }
 
 impl TransactionProducer {
-    /// Starts one. Brokers ask it about undecided messages of its group from now on.
+    /// Starts a transactional producer. From then on, brokers can send it transaction checks for
+    /// the group's pending transactions.
     ///
     /// # Errors
-    /// As [`Producer::start`]; [`ClientError::GroupTaken`] when this client has a transaction producer
-    /// of the group already.
+    /// See [`Producer::start`]. Returns [`ClientError::GroupTaken`] if this client already has a
+    /// transactional producer in the group.
     pub fn start(
         client: &Client,
         group: &str,
@@ -59,33 +63,38 @@ impl TransactionProducer {
         }
         let producer = Producer::start(client, group, config);
         let producer = producer.inspect_err(|_| client.0.registry.remove_transactions(group))?;
-        client.doubt_routes();
+        client.request_route_refresh();
         Ok(Self { client: client.clone(), group: group.to_owned(), producer, listener })
     }
 
-    /// Stores the message, runs the listener's local transaction, and commits the message or takes it
-    /// back as that says.
+    /// Sends a half message, runs the local transaction with [`TransactionListener::execute`], and
+    /// commits or rolls back the message according to the result.
+    ///
+    /// If the half message's status is not [`SendStatus::Ok`], it is rolled back without running
+    /// the local transaction.
     ///
     /// # Errors
-    /// The message could not be stored: the local transaction was not run. After
-    /// [`SendError::Unknown`] it may be stored all the same, and the listener be asked about it.
+    /// Returns an error if sending the half message fails. The local transaction is then not run.
+    /// After [`SendError::Unknown`], the half message may still be stored, and the listener may
+    /// receive a transaction check for it.
     pub async fn send(&self, mut message: Message) -> Result<TransactionResult, SendError> {
         if message.unique_key().is_none() {
             message.properties.set(property::UNIQ_KEY, self.client.unique_id());
         }
         message.properties.set(property::TRAN_MSG, "true");
         message.properties.set(property::PGROUP, self.group.as_str());
-        // A level would delay the half message; a time counts from the commit.
+        // A delay level would delay the half message itself. Timer properties apply after the
+        // commit.
         message.properties.remove(property::DELAY);
         let half = self.producer.send(message.clone()).await?;
         let state = match half.status {
             SendStatus::Ok => self.listener.execute(&message).await,
-            // It may be lost with its broker: the local transaction must not depend on it.
+            // The half message is not known to be durable, so do not run the local transaction.
             _ => TransactionState::RollBack,
         };
         self.trace(&message, &half, state);
         let is_confirmed = match self.end(&half, state).await {
-            Ok(stands) => stands && state != TransactionState::Unknown,
+            Ok(took_effect) => took_effect && state != TransactionState::Unknown,
             Err(error) => {
                 tracing::warn!(%error, ?state, "a transaction's end was not confirmed; its broker asks");
                 false
@@ -94,7 +103,7 @@ impl TransactionProducer {
         Ok(TransactionResult { half, state, is_confirmed })
     }
 
-    /// Leaves the group: brokers ask its other members.
+    /// Leaves the producer group. Brokers then send transaction checks to its other producers.
     pub async fn shutdown(&self) {
         self.client.0.registry.remove_transactions(&self.group);
         self.producer.shutdown().await;
@@ -111,7 +120,7 @@ impl TransactionProducer {
         traces.add(trace::ended(&call, message, &address, state.name()));
     }
 
-    /// Tells the broker; false when another decision stands.
+    /// Sends the outcome to the broker. Returns false if the transaction was already resolved.
     async fn end(&self, half: &SendResult, state: TransactionState) -> Result<bool, ClientError> {
         let (broker, physical) = message_id::decode(&half.offset_message_id).map_err(|error| {
             let address = half.queue.broker_name.clone();
@@ -129,29 +138,36 @@ impl TransactionProducer {
             broker_name: Some(half.queue.broker_name.clone()),
         };
         let command = RemotingCommand::request(RequestCode::END_TRANSACTION, &header);
-        self.client.0.link.ask(&broker.to_string(), command).await.map(|answer| stands(&answer))
+        self.client
+            .0
+            .transport
+            .request(&broker.to_string(), command)
+            .await
+            .map(|response| took_effect(&response))
     }
 }
 
-/// Whether a decision that was answered with success is the one that stands: of a later one the answer
-/// says so.
-fn stands(answer: &RemotingCommand) -> bool {
-    answer.remark.as_deref().is_none_or(str::is_empty)
+/// Returns true if a successful `END_TRANSACTION` response means that this request resolved the
+/// transaction. The broker adds a remark if it was already resolved.
+fn took_effect(response: &RemotingCommand) -> bool {
+    response.remark.as_deref().is_none_or(str::is_empty)
 }
 
 impl Client {
-    /// The undecided transactions of each broker of the cluster, by the broker's name, the oldest
-    /// first: of one producer group, or with one id, if asked for. RocketMQ's brokers refuse it.
+    /// Lists the pending transactions on every broker, oldest first, paired with the broker name.
+    /// `group` and `id` optionally filter by producer group and message ID. RocketMQ brokers do not
+    /// support this request.
     ///
     /// # Errors
-    /// No route, or the first broker that refused or did not answer: what waits there is unknown.
+    /// Returns an error if the route lookup fails, or if any broker rejects the request or does not
+    /// respond.
     pub async fn undecided(
         &self,
         group: Option<&str>,
         id: Option<&str>,
         count_max: u32,
     ) -> Result<Vec<(String, TransactionList)>, ClientError> {
-        // Every broker has this topic.
+        // Every broker has this topic, so its route lists all brokers.
         let route = self.route_to_read(topic::SELF_TEST).await?;
         let mut lists = Vec::new();
         for broker_name in route.broker_names() {
@@ -162,10 +178,11 @@ impl Client {
         Ok(lists)
     }
 
-    /// The undecided transactions of one broker.
+    /// Lists the pending transactions on the broker at `address`.
     ///
     /// # Errors
-    /// It refuses, as RocketMQ's do, or does not answer.
+    /// Returns an error if the broker does not respond or rejects the request, as RocketMQ brokers
+    /// do.
     pub async fn undecided_at(
         &self,
         address: &str,
@@ -179,14 +196,16 @@ impl Client {
             max_num: i32::try_from(count_max).unwrap_or(i32::MAX),
         };
         let command = RemotingCommand::request(RequestCode::LIST_TRANSACTIONS, &header);
-        let answer = self.0.link.ask(address, command).await?;
-        TransactionList::decode(&answer.body).map_err(|error| unreadable(address, error))
+        let response = self.0.transport.request(address, command).await?;
+        TransactionList::decode(&response.body).map_err(|error| invalid_response(address, error))
     }
 
-    /// Decides a transaction in its producers' place. True when it was undecided until now.
+    /// Commits or rolls back a pending transaction on behalf of its producer group. Returns false
+    /// if the transaction was already resolved.
     ///
     /// # Errors
-    /// The broker refused or did not answer: then the decision may stand all the same.
+    /// Returns an error if the broker rejects the request or does not respond. Without a response,
+    /// the request may still have taken effect.
     pub async fn decide(
         &self,
         broker_name: &str,
@@ -202,26 +221,27 @@ impl Client {
             ..EndTransactionRequestHeader::default()
         };
         let command = RemotingCommand::request(RequestCode::END_TRANSACTION, &header);
-        let answer = self.ask_broker(broker_name, command).await?;
-        Ok(stands(&answer))
+        let response = self.request_broker(broker_name, command).await?;
+        Ok(took_effect(&response))
     }
 
-    /// Lets a half message that was set aside be checked again, by its offset message id.
+    /// Resumes transaction checks for a half message that the broker has stopped checking, for
+    /// example because it reached the check limit.
     ///
     /// # Errors
-    /// It is none, or the broker did not answer.
+    /// Returns an error if the ID does not identify such a message or the broker does not respond.
     pub async fn resume_transaction(&self, offset_message_id: &str) -> Result<(), ClientError> {
         let (broker, _) = message_id::decode(offset_message_id)
-            .map_err(|error| unreadable("the caller", error))?;
+            .map_err(|error| invalid_response("the caller", error))?;
         let header = ResumeCheckHalfMessageRequestHeader {
             msg_id: offset_message_id.to_owned(),
             topic: None,
         };
         let command = RemotingCommand::request(RequestCode::RESUME_CHECK_HALF_MESSAGE, &header);
-        self.0.link.ask(&broker.to_string(), command).await.map(drop)
+        self.0.transport.request(&broker.to_string(), command).await.map(drop)
     }
 
-    async fn ask_broker(
+    async fn request_broker(
         &self,
         broker_name: &str,
         command: RemotingCommand,
@@ -231,6 +251,6 @@ impl Client {
             broker_name: broker_name.to_owned(),
             topic: topic::SELF_TEST.to_owned(),
         })?;
-        self.0.link.ask(address, command).await
+        self.0.transport.request(address, command).await
     }
 }

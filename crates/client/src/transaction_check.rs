@@ -1,4 +1,4 @@
-//! What brokers ask producers: what became of a local transaction.
+//! The transaction listener interface, and the handling of transaction checks from brokers.
 
 use std::sync::Weak;
 
@@ -11,19 +11,19 @@ use protocol::{RemotingCommand, RequestCode};
 use remoting::Connection;
 use runtime::Boxed;
 
-/// What a local transaction came to.
+/// The outcome of a local transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionState {
-    /// It succeeded: consumers get the message.
+    /// The transaction succeeded. The message is delivered to consumers.
     Commit,
-    /// It failed, or never was: nobody gets the message.
+    /// The transaction failed or never ran. The message is discarded.
     RollBack,
-    /// Not known yet: the broker asks later.
+    /// The outcome is not known yet. The broker sends a transaction check later.
     Unknown,
 }
 
 impl TransactionState {
-    /// As END_TRANSACTION says it.
+    /// Returns the `commitOrRollback` value for an `END_TRANSACTION` request.
     pub(crate) fn code(self) -> i32 {
         match self {
             Self::Commit => 0x8,
@@ -32,7 +32,7 @@ impl TransactionState {
         }
     }
 
-    /// As traces say it.
+    /// Returns the name used in message traces.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Commit => "COMMIT_MESSAGE",
@@ -42,35 +42,37 @@ impl TransactionState {
     }
 }
 
-/// Runs local transactions and looks them up.
+/// Callbacks that run local transactions and report their outcomes for a
+/// [`TransactionProducer`](crate::TransactionProducer).
 pub trait TransactionListener: Send + Sync + 'static {
-    /// Runs the local transaction that `message` tells of. The message is stored, and nobody sees it
-    /// yet. Keep the message's unique key with the transaction: [`TransactionListener::check`] may be
-    /// asked for it by another process.
+    /// Runs the local transaction for `message`, which has been stored as a half message.
+    ///
+    /// Record the message's unique key with the transaction, because [`TransactionListener::check`]
+    /// may be called for it in another process.
     fn execute<'a>(&'a self, message: &'a Message) -> Boxed<'a, TransactionState>;
-    /// Says what became of the transaction of a message that was stored some time ago, perhaps by
-    /// another member of the group.
+    /// Returns the outcome of the local transaction for a pending half message. The message may
+    /// have been sent by another producer in the group.
     fn check<'a>(&'a self, message: &'a MessageExt) -> Boxed<'a, TransactionState>;
 }
 
-/// Who looks transactions up, as long as its producer lives.
-pub(crate) type Checker = Weak<dyn TransactionListener>;
+/// A weak reference to a transaction listener, valid while its producer exists.
+pub(crate) type WeakTransactionListener = Weak<dyn TransactionListener>;
 
-/// Answers a broker that asks about a half message.
+/// Handles a broker's `CHECK_TRANSACTION_STATE` request and logs any failure.
 pub(crate) async fn check(
-    find: impl Fn(&str) -> Option<Checker>,
+    find: impl Fn(&str) -> Option<WeakTransactionListener>,
     connection: Connection,
     request: RemotingCommand,
     credentials: Option<Credentials>,
 ) {
-    let answered = answer(find, &connection, &request, credentials).await;
-    if let Err(reason) = answered {
+    let result = respond(find, &connection, &request, credentials).await;
+    if let Err(reason) = result {
         tracing::warn!(reason, broker = %connection.peer_addr(), "a transaction was not looked up");
     }
 }
 
-async fn answer(
-    find: impl Fn(&str) -> Option<Checker>,
+async fn respond(
+    find: impl Fn(&str) -> Option<WeakTransactionListener>,
     connection: &Connection,
     request: &RemotingCommand,
     credentials: Option<Credentials>,

@@ -1,22 +1,22 @@
-//! Why a text is no condition.
+//! The error for an invalid filter expression.
 
-/// So much of the text behind the place of an error is shown, in characters.
+/// The maximum number of input characters quoted in an error message.
 const SHOWN_MAX: usize = 20;
 
-/// A text that is no condition, and where.
+/// A syntax error in a filter expression, with its position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("at character {at}{}: {what}", near(.rest))]
 pub struct ParseError {
-    /// The place of the first character that is wrong, from 1.
+    /// The position of the first invalid character, starting at 1.
     pub at: usize,
-    /// What is wrong with it, and what would be right.
+    /// A description of the error, often with a suggested fix.
     pub what: String,
-    /// The text from there on.
+    /// An excerpt of the input, starting at the error position.
     rest: String,
 }
 
 impl ParseError {
-    /// An error at the byte `at` of `text`.
+    /// Creates an error at byte offset `at` of `text`.
     pub(crate) fn new(text: &str, at: usize, what: impl Into<String>) -> Self {
         let (before, rest) = text.split_at(at.min(text.len()));
         Self {

@@ -1,30 +1,30 @@
-//! Whether a message is wanted.
+//! Evaluates an expression tree against a message's properties.
 //!
-//! Three values: true, false, unknown. What is unknown stays so through NOT; a message is wanted only
-//! if its condition is true.
+//! Evaluation uses SQL's three-valued logic: true, false and unknown. `NOT` of unknown is unknown,
+//! and a message matches only if the expression is true.
 
 use std::cmp::Ordering;
 
-use crate::value::{GivenUp, Value, compare, compare_size, negate};
+use crate::value::{ConversionError, Value, compare, compare_order, negate};
 
-/// Where a text is looked for in another one.
+/// The position at which a substring must occur: `CONTAINS`, `STARTSWITH` or `ENDSWITH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum MatchPosition {
     Anywhere,
     Start,
     End,
 }
 
-/// Which orders make a comparison true.
+/// An ordering operator: `<`, `<=`, `>` or `>=`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Size {
+pub(crate) enum OrderOp {
     Less,
     LessOrEqual,
     Greater,
     GreaterOrEqual,
 }
 
-/// A part of a condition.
+/// A node of the expression tree.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Node {
     Null,
@@ -35,33 +35,35 @@ pub(crate) enum Node {
     Text(String),
     Property(String),
     Negate(Box<Node>),
-    /// A property taken for a truth: as a text it is none, so false.
-    Truth(Box<Node>),
+    /// A property used as a condition. It is false if present, because properties are strings, and
+    /// unknown if absent.
+    AsBool(Box<Node>),
     Not(Box<Node>),
     And(Vec<Node>),
     Or(Vec<Node>),
     Equal(Box<[Node; 2]>),
-    Compare(Size, Box<[Node; 2]>),
-    /// Whether the property is one of these texts, or none of them.
+    Compare(OrderOp, Box<[Node; 2]>),
+    /// `IN` or `NOT IN`: tests whether the property equals one of the strings.
     In {
         property: String,
         texts: Vec<String>,
         not: bool,
     },
-    /// Whether a text holds another one, or does not; false where there is no text.
-    Holds {
+    /// A substring test or its negation. Both are false if the operand is not a string.
+    Substring {
         left: Box<Node>,
-        part: Part,
+        part: MatchPosition,
         text: String,
         not: bool,
     },
 }
 
-/// A value, or none; or nothing more is to be known.
-type Evaluated<'a> = Result<Option<Value<'a>>, GivenUp>;
+/// The result of evaluating a node: a value, `None` for unknown, or a conversion error that aborts
+/// the evaluation.
+type Evaluated<'a> = Result<Option<Value<'a>>, ConversionError>;
 
 impl Node {
-    /// What it is for a message with these properties.
+    /// Evaluates the node, using `property` to look up message properties.
     pub(crate) fn evaluate<'a, P: Fn(&str) -> Option<&'a str>>(
         &'a self,
         property: &P,
@@ -76,7 +78,7 @@ impl Node {
             Self::Text(value) => Ok(Some(Value::Text(value))),
             Self::Property(name) => Ok(property(name).map(Value::Text)),
             Self::Negate(of) => Ok(of.evaluate(property)?.and_then(negate)),
-            Self::Truth(of) => match of.evaluate(property)? {
+            Self::AsBool(of) => match of.evaluate(property)? {
                 Some(value) => truth(value == Value::Bool(true)),
                 None => Ok(None),
             },
@@ -89,7 +91,7 @@ impl Node {
             Self::Equal(sides) => {
                 let [left, right] = &**sides;
                 match (left.evaluate(property)?, right.evaluate(property)?) {
-                    // RocketMQ's: two that are both missing are equal.
+                    // As in RocketMQ, two missing values are equal.
                     (None, None) => truth(true),
                     (None, Some(_)) => Ok(None),
                     (Some(_), None) => truth(false),
@@ -100,15 +102,15 @@ impl Node {
                 let [left, right] = &**sides;
                 let Some(left) = left.evaluate(property)? else { return Ok(None) };
                 let Some(right) = right.evaluate(property)? else { return Ok(None) };
-                truth(size.is(compare_size(left, right)?))
+                truth(size.is(compare_order(left, right)?))
             }
             Self::In { property: name, texts, not } => match property(name) {
                 Some(text) => truth(texts.iter().any(|one| one == text) != *not),
                 None => Ok(None),
             },
-            Self::Holds { left, part, text, not } => match left.evaluate(property)? {
+            Self::Substring { left, part, text, not } => match left.evaluate(property)? {
                 Some(Value::Text(whole)) if !text.is_empty() => {
-                    truth(part.holds(whole, text) != *not)
+                    truth(part.is_match(whole, text) != *not)
                 }
                 _ => truth(false),
             },
@@ -116,7 +118,8 @@ impl Node {
     }
 }
 
-/// AND, which ends at the first that is false, or OR, which ends at the first that is true.
+/// Evaluates `AND` (if `ends_at` is false) or `OR` (if it is true), short-circuiting at the first
+/// operand that equals `ends_at`.
 fn join<'a, P: Fn(&str) -> Option<&'a str>>(
     parts: &'a [Node],
     property: &P,
@@ -133,7 +136,7 @@ fn join<'a, P: Fn(&str) -> Option<&'a str>>(
     Ok(joined)
 }
 
-impl Size {
+impl OrderOp {
     fn is(self, order: Ordering) -> bool {
         match self {
             Self::Less => order.is_lt(),
@@ -144,8 +147,8 @@ impl Size {
     }
 }
 
-impl Part {
-    fn holds(self, whole: &str, text: &str) -> bool {
+impl MatchPosition {
+    fn is_match(self, whole: &str, text: &str) -> bool {
         match self {
             Self::Anywhere => whole.contains(text),
             Self::Start => whole.starts_with(text),

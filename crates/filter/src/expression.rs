@@ -1,26 +1,27 @@
-//! A condition as callers have it: read once, evaluated once a message.
+//! The public filter type, which is parsed once and evaluated for each message.
 
 use crate::error::ParseError;
 use crate::evaluate::Node;
 use crate::parse::parse;
 use crate::value::Value;
 
-/// A condition on properties, ready to be evaluated.
+/// A parsed SQL92 filter on message properties.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Expression {
     root: Node,
 }
 
 impl Expression {
-    /// Reads a condition.
+    /// Parses a filter expression.
     ///
     /// # Errors
-    /// What is wrong, and at which character.
+    /// Returns a [`ParseError`] with the position and description of the first syntax error.
     pub fn parse(text: &str) -> Result<Self, ParseError> {
         parse(text).map(|root| Self { root })
     }
 
-    /// Whether a message with these properties is wanted.
+    /// Returns true if a message matches the filter. `property` looks up the message's properties
+    /// by name.
     pub fn matches<'a>(&'a self, property: impl Fn(&str) -> Option<&'a str>) -> bool {
         matches!(self.root.evaluate(&property), Ok(Some(Value::Bool(true))))
     }

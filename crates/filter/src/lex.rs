@@ -1,13 +1,13 @@
-//! Words, numbers, texts and signs.
+//! The lexer, which splits an expression into keywords, identifiers, literals and operators.
 
 use crate::error::ParseError;
 
-/// A part of an expression.
+/// A token of a filter expression.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Token<'a> {
-    /// A word that has a meaning, in capitals.
+    /// A keyword, in uppercase.
     Keyword(&'static str),
-    /// The name of a property.
+    /// A property name.
     Name(&'a str),
     Text(String),
     Int(i32),
@@ -32,10 +32,11 @@ const KEYWORDS: [&str; 12] = [
     "STARTSWITH",
     "ENDSWITH",
 ];
-/// Longer ones first.
-const SIGNS: [&str; 11] = ["<>", "<=", ">=", "=", "<", ">", "(", ")", ",", "+", "-"];
+/// Operators and punctuation. Longer operators come first, so that they match before their
+/// prefixes.
+const OPERATORS: [&str; 11] = ["<>", "<=", ">=", "=", "<", ">", "(", ")", ",", "+", "-"];
 
-/// Splits `text`; each token with the byte where it begins. The last one is [`Token::End`].
+/// Splits `text` into tokens, each paired with its byte offset. The last token is [`Token::End`].
 pub(crate) fn tokens(text: &str) -> Result<Vec<(usize, Token<'_>)>, ParseError> {
     let mut tokens = Vec::new();
     let mut at = 0;
@@ -53,7 +54,7 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<(usize, Token<'_>)>, ParseError> 
         } else if is_name(first) {
             word(rest)
         } else {
-            let sign = SIGNS.iter().find(|sign| rest.starts_with(**sign));
+            let sign = OPERATORS.iter().find(|sign| rest.starts_with(**sign));
             let Some(sign) = sign else { return Err(unknown(text, at, first)) };
             (sign.len(), Token::Sign(sign))
         };
@@ -72,7 +73,8 @@ fn unknown(text: &str, at: usize, first: char) -> ParseError {
     ParseError::new(text, at, what)
 }
 
-/// Goes past white space and comments: `-- to the end of the line` and `/* … */`.
+/// Skips whitespace, `--` line comments and `/* … */` comments. Returns the offset of the next
+/// token.
 fn skip(text: &str, mut at: usize) -> Result<usize, ParseError> {
     loop {
         let rest = &text[at..];
@@ -91,7 +93,7 @@ fn skip(text: &str, mut at: usize) -> Result<usize, ParseError> {
     }
 }
 
-/// A text in quotes; a quote in it is written twice.
+/// Reads a single-quoted string literal, in which `''` is an escaped quote.
 fn quoted(text: &str, at: usize) -> Result<(usize, Token<'_>), ParseError> {
     let mut value = String::new();
     let mut letters = text[at + 1..].char_indices().peekable();
@@ -107,7 +109,7 @@ fn quoted(text: &str, at: usize) -> Result<(usize, Token<'_>), ParseError> {
     Err(ParseError::new(text, at, "this text has no closing quote"))
 }
 
-/// `5`, `5L`, `5.5`, `.5`, `5E10`.
+/// Reads a numeric literal such as `5`, `5L`, `5.5`, `.5` or `5E10`.
 fn number(text: &str, at: usize) -> Result<(usize, Token<'_>), ParseError> {
     let rest = &text[at..];
     let digits = |from: usize| {
@@ -143,7 +145,7 @@ fn number(text: &str, at: usize) -> Result<(usize, Token<'_>), ParseError> {
     Ok((len, i32::try_from(value).map_or(Token::Long(value), Token::Int)))
 }
 
-/// A keyword in any case, or a name.
+/// Reads a case-insensitive keyword or a property name.
 fn word(rest: &str) -> (usize, Token<'_>) {
     let is_part = |letter: char| is_name(letter) || letter.is_ascii_digit();
     let len = rest.find(|letter| !is_part(letter)).unwrap_or(rest.len());
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_token_is_known() {
+    fn recognizes_every_token_type() {
         let text = "$a_1 <> 'it''s' -- no\n aNd /* a * b */ 5L<=2147483648 .5 5. 1e-2 0";
         let wanted = [
             Token::Name("$a_1"),
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_pointed_at() {
+    fn invalid_tokens_report_their_position() {
         for (text, at, what) in [
             ("a = 'x", 5, "no closing quote"),
             ("é", 1, "no meaning"),

@@ -1,15 +1,15 @@
-//! SQL92 conditions on the properties of messages: `region = 'eu' AND price > 9.5`.
+//! SQL92 filters on message properties, such as `region = 'eu' AND price > 9.5`.
 //!
 //! ```text
-//! text ──lex──► tokens ──parse──► Expression ──matches(properties)──► wanted or not
+//! input ──lex──► tokens ──parse──► Expression ──matches(properties)──► true or false
 //! ```
 //!
-//! An [`Expression`] is made once a subscription and evaluated once a message. What it means is
-//! RocketMQ's: its grammar, its three-valued logic, its conversions between texts and numbers. The
-//! module `value` has those, with what they lead to.
+//! An [`Expression`] is parsed once per subscription and evaluated once per message. The grammar,
+//! the three-valued logic and the conversions between strings and numbers follow RocketMQ. The
+//! `value` module documents the conversions.
 //!
-//! *Invariant:* this package is pure. It knows no message, no topic and no broker: properties are
-//! names and texts that the caller looks up.
+//! *Invariant:* this crate performs no I/O and does not depend on message, topic or broker types.
+//! The caller supplies properties through a lookup function.
 
 mod error;
 mod evaluate;

@@ -1,31 +1,31 @@
-//! The grammar, in RocketMQ's order of precedence:
+//! A recursive-descent parser for the following grammar, which has RocketMQ's operator precedence:
 //!
 //! ```text
 //! or         = and ("OR" and)*
 //! and        = equality ("AND" equality)*
 //! equality   = comparison ("=" comparison | "<>" comparison | "IS" ["NOT"] "NULL")*
 //! comparison = unary (("<" | "<=" | ">" | ">=") unary | ["NOT"] "BETWEEN" unary "AND" unary
-//!                    | ["NOT"] "IN" "(" text ("," text)* ")"
-//!                    | ["NOT"] ("CONTAINS" | "STARTSWITH" | "ENDSWITH") text)*
+//!                    | ["NOT"] "IN" "(" string ("," string)* ")"
+//!                    | ["NOT"] ("CONTAINS" | "STARTSWITH" | "ENDSWITH") string)*
 //! unary      = ("+" | "-" | "NOT") unary | literal | name | "(" or ")"
 //! ```
 //!
-//! So `NOT a = 5` is `(NOT a) = 5`, which nothing ever is; it is refused, with the brackets that are
-//! missing.
+//! With this precedence, `NOT a = 5` means `(NOT a) = 5`, which is never true. The parser rejects
+//! it and suggests adding parentheses.
 
 use crate::error::ParseError;
-use crate::evaluate::{Node, Part, Size};
+use crate::evaluate::{MatchPosition, Node, OrderOp};
 use crate::lex::{Token, tokens};
 use crate::value::{Value, compare};
 
-/// How deep brackets, signs and NOT may stand in each other, and how many comparisons may follow
-/// each other without AND or OR: evaluation goes as deep.
+/// The maximum nesting depth of parentheses and unary operators, and the maximum length of a
+/// comparison chain without `AND` or `OR`. It bounds the recursion depth of evaluation.
 const DEPTH_MAX: usize = 100;
 
-/// Reads a whole condition.
+/// Parses a complete expression.
 pub(crate) fn parse(text: &str) -> Result<Node, ParseError> {
     let mut parser = Parser { text, tokens: tokens(text)?, at: 0, depth: 0 };
-    let begin = parser.place();
+    let begin = parser.position();
     let node = parser.or()?;
     let node = parser.condition(node, begin)?;
     match parser.peek() {
@@ -48,19 +48,19 @@ impl<'a> Parser<'a> {
         &self.tokens[self.at].1
     }
 
-    fn place(&self) -> usize {
+    fn position(&self) -> usize {
         self.tokens[self.at].0
     }
 
     fn next(&mut self) -> Token<'a> {
         let token = self.peek().clone();
-        // The last one stays: it is the end.
+        // Never advance past the final `End` token.
         self.at = (self.at + 1).min(self.tokens.len() - 1);
         token
     }
 
-    /// Takes the next token if it is this keyword or sign.
-    fn takes(&mut self, wanted: &str) -> bool {
+    /// Consumes the next token if it is the given keyword or operator. Returns true if it was.
+    fn accept(&mut self, wanted: &str) -> bool {
         let is_it = matches!(self.peek(), Token::Keyword(it) | Token::Sign(it) if *it == wanted);
         if is_it {
             self.next();
@@ -68,16 +68,16 @@ impl<'a> Parser<'a> {
         is_it
     }
 
-    fn wants(&mut self, wanted: &str) -> Result<(), ParseError> {
-        if self.takes(wanted) { Ok(()) } else { Err(self.error(format!("{wanted} is missing"))) }
+    fn expect(&mut self, wanted: &str) -> Result<(), ParseError> {
+        if self.accept(wanted) { Ok(()) } else { Err(self.error(format!("{wanted} is missing"))) }
     }
 
     fn error(&self, what: impl Into<String>) -> ParseError {
-        self.error_at(self.place(), what)
+        self.error_at(self.position(), what)
     }
 
-    fn error_at(&self, place: usize, what: impl Into<String>) -> ParseError {
-        ParseError::new(self.text, place, what)
+    fn error_at(&self, position: usize, what: impl Into<String>) -> ParseError {
+        ParseError::new(self.text, position, what)
     }
 
     fn or(&mut self) -> Parsed {
@@ -94,26 +94,26 @@ impl<'a> Parser<'a> {
         part: impl Fn(&mut Self) -> Parsed,
         join: impl Fn(Vec<Node>) -> Node,
     ) -> Parsed {
-        let begin = self.place();
+        let begin = self.position();
         let first = part(self)?;
-        if !self.takes(by) {
+        if !self.accept(by) {
             return Ok(first);
         }
         let mut parts = vec![self.condition(first, begin)?];
         loop {
-            let begin = self.place();
+            let begin = self.position();
             let next = part(self)?;
             parts.push(self.condition(next, begin)?);
-            if !self.takes(by) {
+            if !self.accept(by) {
                 return Ok(join(parts));
             }
         }
     }
 
-    /// What AND, OR and NOT can take.
+    /// Checks that `node` is a boolean expression and thus a valid operand of `AND`, `OR` or `NOT`.
     fn condition(&self, node: Node, begin: usize) -> Parsed {
         match node {
-            Node::Property(_) => Ok(Node::Truth(Box::new(node))),
+            Node::Property(_) => Ok(Node::AsBool(Box::new(node))),
             Node::Int(_) | Node::Long(_) | Node::Double(_) | Node::Text(_) | Node::Negate(_) => {
                 Err(self.error_at(begin, "this is a value and no condition; compare it"))
             }
@@ -122,17 +122,17 @@ impl<'a> Parser<'a> {
     }
 
     fn equality(&mut self) -> Parsed {
-        let begin = self.place();
+        let begin = self.position();
         let mut left = self.comparison()?;
         for _ in 0..DEPTH_MAX {
-            let sign = self.place();
-            if self.takes("=") {
+            let sign = self.position();
+            if self.accept("=") {
                 left = self.equal(left, begin)?;
-            } else if self.takes("<>") {
+            } else if self.accept("<>") {
                 left = Node::Not(Box::new(self.equal(left, begin)?));
-            } else if self.takes("IS") {
-                let not = self.takes("NOT");
-                self.wants("NULL")?;
+            } else if self.accept("IS") {
+                let not = self.accept("NOT");
+                self.expect("NULL")?;
                 let is_null = Node::Equal(Box::new([left, Node::Null]));
                 left = if not { Node::Not(Box::new(is_null)) } else { is_null };
             } else {
@@ -152,49 +152,49 @@ impl<'a> Parser<'a> {
             let what = "NOT belongs to the value behind it; write NOT (… = …)";
             return Err(self.error_at(begin, what));
         }
-        let behind = self.place();
+        let right_at = self.position();
         let right = self.comparison()?;
-        for (side, place) in [(&left, begin), (&right, behind)] {
+        for (side, position) in [(&left, begin), (&right, right_at)] {
             if *side == Node::Null {
-                return Err(self.error_at(place, "nothing equals NULL; write IS NULL"));
+                return Err(self.error_at(position, "nothing equals NULL; write IS NULL"));
             }
         }
         let is_constant = |node: &Node| {
             matches!(node, Node::Int(_) | Node::Long(_) | Node::Double(_) | Node::Text(_))
         };
         if matches!(left, Node::Bool(_)) && is_constant(&right) {
-            return Err(self.error_at(behind, "this is never TRUE or FALSE"));
+            return Err(self.error_at(right_at, "this is never TRUE or FALSE"));
         }
         Ok(Node::Equal(Box::new([left, right])))
     }
 
     fn comparison(&mut self) -> Parsed {
-        let begin = self.place();
+        let begin = self.position();
         let mut left = self.unary()?;
         for _ in 0..DEPTH_MAX {
-            let size = match self.peek() {
-                Token::Sign("<") => Some(Size::Less),
-                Token::Sign("<=") => Some(Size::LessOrEqual),
-                Token::Sign(">") => Some(Size::Greater),
-                Token::Sign(">=") => Some(Size::GreaterOrEqual),
+            let op = match self.peek() {
+                Token::Sign("<") => Some(OrderOp::Less),
+                Token::Sign("<=") => Some(OrderOp::LessOrEqual),
+                Token::Sign(">") => Some(OrderOp::Greater),
+                Token::Sign(">=") => Some(OrderOp::GreaterOrEqual),
                 _ => None,
             };
-            if let Some(size) = size {
+            if let Some(op) = op {
                 self.next();
-                let behind = self.place();
+                let right_at = self.position();
                 let right = self.unary()?;
-                left = self.compare(size, (left, begin), (right, behind))?;
+                left = self.compare(op, (left, begin), (right, right_at))?;
                 continue;
             }
-            // NOT may also begin the next condition, after AND was forgotten.
+            // `NOT` may instead start another condition after a missing `AND`, so look ahead.
             let not = *self.peek() == Token::Keyword("NOT") && self.is_negated();
             if not {
                 self.next();
             }
             let part = match self.peek() {
-                Token::Keyword("CONTAINS") => Part::Anywhere,
-                Token::Keyword("STARTSWITH") => Part::Start,
-                Token::Keyword("ENDSWITH") => Part::End,
+                Token::Keyword("CONTAINS") => MatchPosition::Anywhere,
+                Token::Keyword("STARTSWITH") => MatchPosition::Start,
+                Token::Keyword("ENDSWITH") => MatchPosition::End,
                 Token::Keyword("BETWEEN") => {
                     self.next();
                     left = self.between(left, begin, not)?;
@@ -209,7 +209,7 @@ impl<'a> Parser<'a> {
             };
             self.next();
             let text = self.quoted()?;
-            left = Node::Holds { left: Box::new(left), part, text, not };
+            left = Node::Substring { left: Box::new(left), part, text, not };
         }
         Err(self.error("too many comparisons follow each other"))
     }
@@ -220,9 +220,9 @@ impl<'a> Parser<'a> {
         matches!(next, Some(Token::Keyword(word)) if negated.contains(word))
     }
 
-    fn compare(&self, size: Size, left: (Node, usize), right: (Node, usize)) -> Parsed {
-        for (side, place) in [&left, &right] {
-            let is_size = matches!(
+    fn compare(&self, op: OrderOp, left: (Node, usize), right: (Node, usize)) -> Parsed {
+        for (side, position) in [&left, &right] {
+            let is_numeric = matches!(
                 side,
                 Node::Int(_)
                     | Node::Long(_)
@@ -230,55 +230,57 @@ impl<'a> Parser<'a> {
                     | Node::Property(_)
                     | Node::Negate(_)
             );
-            if !is_size {
+            if !is_numeric {
                 let what = "only numbers and properties are less or greater than others";
-                return Err(self.error_at(*place, what));
+                return Err(self.error_at(*position, what));
             }
         }
-        Ok(Node::Compare(size, Box::new([left.0, right.0])))
+        Ok(Node::Compare(op, Box::new([left.0, right.0])))
     }
 
-    /// Both ends count.
+    /// Parses the bounds of `BETWEEN`, both of which are inclusive.
     fn between(&mut self, value: Node, begin: usize, not: bool) -> Parsed {
-        let from = self.place();
+        let from = self.position();
         let low = self.unary()?;
-        self.wants("AND")?;
-        let to = self.place();
+        self.expect("AND")?;
+        let to = self.position();
         let high = self.unary()?;
         if let (Some(low), Some(high)) = (number(&low), number(&high))
             && compare(high, low).is_ok_and(std::cmp::Ordering::is_lt)
         {
             return Err(self.error_at(from, "nothing is between these: the first one is greater"));
         }
-        let (value, behind) = ((value.clone(), begin), (value, begin));
+        let (value, right_at) = ((value.clone(), begin), (value, begin));
         let (low, high) = ((low, from), (high, to));
         if not {
-            let parts =
-                [self.compare(Size::Less, value, low)?, self.compare(Size::Greater, behind, high)?];
+            let parts = [
+                self.compare(OrderOp::Less, value, low)?,
+                self.compare(OrderOp::Greater, right_at, high)?,
+            ];
             return Ok(Node::Or(parts.into()));
         }
-        let at_least = self.compare(Size::GreaterOrEqual, value, low)?;
-        Ok(Node::And(vec![at_least, self.compare(Size::LessOrEqual, behind, high)?]))
+        let at_least = self.compare(OrderOp::GreaterOrEqual, value, low)?;
+        Ok(Node::And(vec![at_least, self.compare(OrderOp::LessOrEqual, right_at, high)?]))
     }
 
     fn one_of(&mut self, left: Node, begin: usize, not: bool) -> Parsed {
         let Node::Property(property) = left else {
             return Err(self.error_at(begin, "IN wants a property before it"));
         };
-        self.wants("(")?;
+        self.expect("(")?;
         let mut texts = vec![self.quoted()?];
-        while self.takes(",") {
+        while self.accept(",") {
             texts.push(self.quoted()?);
         }
-        self.wants(")")?;
+        self.expect(")")?;
         Ok(Node::In { property, texts, not })
     }
 
     fn quoted(&mut self) -> Result<String, ParseError> {
-        let place = self.place();
+        let position = self.position();
         match self.next() {
             Token::Text(text) => Ok(text),
-            _ => Err(self.error_at(place, "a text in single quotes is wanted")),
+            _ => Err(self.error_at(position, "a text in single quotes is wanted")),
         }
     }
 
@@ -293,18 +295,18 @@ impl<'a> Parser<'a> {
     }
 
     fn value(&mut self) -> Parsed {
-        let begin = self.place();
+        let begin = self.position();
         Ok(match self.next() {
             Token::Sign("+") => self.unary()?,
             Token::Sign("-") => Node::Negate(Box::new(self.unary()?)),
             Token::Keyword("NOT") => {
-                let behind = self.place();
+                let right_at = self.position();
                 let of = self.unary()?;
-                Node::Not(Box::new(self.condition(of, behind)?))
+                Node::Not(Box::new(self.condition(of, right_at)?))
             }
             Token::Sign("(") => {
                 let node = self.or()?;
-                self.wants(")")?;
+                self.expect(")")?;
                 node
             }
             Token::Keyword("TRUE") => Node::Bool(true),
@@ -323,7 +325,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// A number as it stands there.
+/// Returns the value of a numeric literal, or `None` for any other node.
 fn number(node: &Node) -> Option<Value<'_>> {
     match node {
         Node::Int(value) => Some(Value::Int(*value)),

@@ -1,12 +1,12 @@
-//! Conditions beside messages: what RocketMQ selects is selected, and what it refuses is refused at
-//! the character that is wrong.
+//! Checks that filters match the same messages as in RocketMQ, and that syntax errors report the
+//! correct position.
 
 use std::collections::BTreeMap;
 
 use filter::Expression;
 use proptest::prelude::*;
 
-/// A message with `a` = 5, `b` = eu-west, `c` = 7.5 and `empty` = nothing at all.
+/// Evaluates `condition` for a message with `a` = 5, `b` = eu-west, `c` = 7.5 and `TAGS` = T.
 fn wanted(condition: &str) -> bool {
     let expression =
         Expression::parse(condition).unwrap_or_else(|error| panic!("{condition}: {error}"));
@@ -15,7 +15,7 @@ fn wanted(condition: &str) -> bool {
 }
 
 #[test]
-fn conditions_select_what_they_say() {
+fn true_conditions_match() {
     for condition in [
         "a = 5",
         "a = '5'",
@@ -37,13 +37,13 @@ fn conditions_select_what_they_say() {
         "x = y",
         "a = 6 OR (b = 'eu-west' AND x IS NULL)",
     ] {
-        // RocketMQ: a property that is no whole number gives the condition up beside one.
+        // As in RocketMQ, comparing a non-integer property with an integer aborts the evaluation.
         assert_eq!(wanted(condition), condition != "c > 7 OR c > 7.4", "{condition}");
     }
 }
 
 #[test]
-fn what_is_unknown_is_not_selected_and_neither_is_its_opposite() {
+fn unknown_conditions_and_their_negations_do_not_match() {
     for condition in [
         "x = 5",
         "x <> 5",
@@ -58,7 +58,7 @@ fn what_is_unknown_is_not_selected_and_neither_is_its_opposite() {
         "a",
         "FALSE",
         "-a < 9",
-        // Given up at the first comparison with what is no number.
+        // Evaluation aborts at the first failed numeric conversion.
         "b = 5 OR a = 5",
         "b > 5 OR a = 5",
     ] {
@@ -98,7 +98,7 @@ fn an_error_points_at_the_character() {
 }
 
 #[test]
-fn depth_has_a_bound_and_length_has_none() {
+fn depth_is_limited_but_length_is_not() {
     for nested in ["(", "NOT ", "-", "+"] {
         let condition = format!("{}a", nested.repeat(100_000));
         assert!(Expression::parse(&condition).is_err());
@@ -109,7 +109,7 @@ fn depth_has_a_bound_and_length_has_none() {
 
 proptest! {
     #[test]
-    fn any_text_is_a_condition_or_an_error(
+    fn arbitrary_input_never_panics(
         text in "([abc'()=<>,.0-9+-]| |AND|OR|NOT|IN|IS|NULL|BETWEEN|CONTAINS|é){0,30}",
     ) {
         if let Ok(expression) = Expression::parse(&text) {

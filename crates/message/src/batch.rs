@@ -1,52 +1,58 @@
-//! The body of a batch send: several messages to one queue.
+//! The body format of a batch send, which carries several messages for one queue.
 //!
-//! Each is `total 4 │ magic 4 (0) │ CRC 4 (0) │ flag 4 │ body length 4 │ body │ properties length 2
-//! │ properties`, big-endian, one behind the other.
+//! The body is a sequence of items. All integers are big-endian, and sizes are in bytes:
+//!
+//! ```text
+//! total 4 │ magic 4 (0) │ CRC 4 (0) │ flag 4 │ body length 4 │ body
+//! properties length 2 │ properties
+//! ```
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::message::Message;
 use crate::property;
 
-/// The length of an item without body and properties.
+/// The size of an item, excluding its body and properties.
 const FIXED_LEN: usize = 22;
 
-/// One message of a batch, borrowed.
+/// One message of a batch, borrowed from the encoded batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchItem<'a> {
-    /// The user's flag.
+    /// The application-defined flag.
     pub flag: i32,
-    /// The payload.
+    /// The message body.
     pub body: &'a [u8],
-    /// Its properties string; the request's own is appended to it when it is stored.
+    /// The encoded properties. The broker appends the request's properties when it stores the
+    /// message.
     pub properties: &'a [u8],
 }
 
-/// Why bytes are no batch.
+/// An error from decoding a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The bytes end within an item.
+    /// The batch ends in the middle of an item.
     #[error("the batch ends within an item that starts at byte {at}")]
     Short {
-        /// Where the item starts.
+        /// The byte offset of the item in the batch.
         at: usize,
     },
-    /// A length that contradicts the item's size.
+    /// A length field is inconsistent with the item's size.
     #[error("the {field} length {len} does not fit the item at byte {at} of the batch")]
     Length {
-        /// What it is the length of.
+        /// The part of the item whose length is invalid.
         field: &'static str,
-        /// What it says.
+        /// The invalid length.
         len: i64,
-        /// Where the item starts.
+        /// The byte offset of the item in the batch.
         at: usize,
     },
 }
 
-/// The body of a batch send. Topics are not in it: all messages go where the request says.
+/// Encodes messages as a batch body. Topics are not encoded, because the request header names the
+/// topic for the whole batch.
 ///
 /// # Panics
-/// When a message's properties pass [`property::LEN_MAX`] bytes; see
+/// Panics if a message's properties exceed [`property::LEN_MAX`] bytes. See
 /// [`crate::Properties::check`].
 pub fn encode(messages: &[Message]) -> Bytes {
     let len = |m: &Message| FIXED_LEN + m.body.len() + m.properties.encoded_len();
@@ -65,7 +71,7 @@ pub fn encode(messages: &[Message]) -> Bytes {
     to.freeze()
 }
 
-/// The messages of a batch, in order; ends after the first error. Does not allocate.
+/// Iterates over the messages of a batch without allocating. Iteration ends after the first error.
 pub fn iter(body: &[u8]) -> impl Iterator<Item = Result<BatchItem<'_>, BatchError>> {
     let mut at = 0;
     std::iter::from_fn(move || {
@@ -78,7 +84,7 @@ pub fn iter(body: &[u8]) -> impl Iterator<Item = Result<BatchItem<'_>, BatchErro
     })
 }
 
-/// The item that starts at `at`, and where it ends.
+/// Decodes the item at offset `at`. Returns the item and its end offset.
 fn item(batch: &[u8], at: usize) -> Result<(BatchItem<'_>, usize), BatchError> {
     let short = BatchError::Short { at };
     let rest = &batch[at..];
@@ -112,10 +118,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_item_equals_the_one_a_4_9_client_sent() {
+    fn item_matches_a_rocketmq_4_9_capture() {
         let message = Message::new("TopicA", "batch0").with_keys("b0");
         let encoded = encode(std::slice::from_ref(&message));
-        // The capture's behind its total: magic, CRC, flag, body length, body.
+        // The captured bytes after the total length: magic, CRC, flag, body length and body.
         let golden = "00000000000000000000000000000006626174636830";
         let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(&hex[..8], format!("{:08x}", FIXED_LEN + 6 + 7));
@@ -124,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_that_ends_early_or_says_a_wrong_length_is_named() {
+    fn truncated_item_or_invalid_length_is_reported() {
         let encoded = encode(&[Message::new("t", "a"), Message::new("t", "b").with_tags("x")]);
         let cut = &encoded[..encoded.len() - 1];
         let items: Vec<_> = iter(cut).collect();
@@ -141,7 +147,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_is_read_back(
+        fn batch_round_trips(
             sent in proptest::collection::vec(
                 (any::<i32>(), any::<Vec<u8>>(), "[a-z]{0,9}"), 0..6,
             ),
@@ -167,12 +173,12 @@ mod tests {
         }
 
         #[test]
-        fn reading_is_total(bytes: Vec<u8>) {
+        fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>) {
             prop_assert!(iter(&bytes).count() <= bytes.len());
         }
 
         #[test]
-        fn reading_a_damaged_batch_is_total(at in 0usize..60, byte: u8, cut in 0usize..60) {
+        fn decoding_a_corrupt_batch_never_panics(at in 0usize..60, byte: u8, cut in 0usize..60) {
             let messages = [Message::new("t", "abc").with_tags("x"), Message::new("t", "d")];
             let mut bytes = encode(&messages).to_vec();
             let len = bytes.len();

@@ -1,10 +1,10 @@
-//! Days and dates of the Gregorian calendar. A year is thought to begin in March, so that the leap
-//! day is its last.
+//! Converts between Gregorian dates and days since the Unix epoch. The algorithms treat March as
+//! the first month, so that the leap day is the last day of the year.
 
-/// Milliseconds of a day.
+/// The number of milliseconds in a day.
 pub const DAY_MS: u64 = 86_400_000;
 
-/// Year, month and day of the day that begins this many days after 1970-01-01.
+/// Returns the year, month and day that is `days` days after 1970-01-01.
 #[must_use]
 pub fn date(days: u64) -> (u64, u64, u64) {
     let shifted = days + 719_468;
@@ -17,8 +17,8 @@ pub fn date(days: u64) -> (u64, u64, u64) {
     (era * 400 + year + u64::from(month <= 2), month, day)
 }
 
-/// The days from 1970-01-01 to a date; `None` before it or when there is no such month. A day
-/// beyond the month's end is one of the next month.
+/// Returns the number of days from 1970-01-01 to a date, or `None` if the date is earlier or the
+/// month is invalid. A day beyond the end of the month rolls over into the next month.
 #[must_use]
 pub fn days(year: u64, month: u64, day: u64) -> Option<u64> {
     if !(1..=12).contains(&month) {
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_day_of_four_centuries_reads_back() {
+    fn every_day_of_four_centuries_round_trips() {
         assert_eq!(date(0), (1970, 1, 1));
         assert_eq!(date(19_782), (2024, 2, 29));
         for day in 0..146_097 {

@@ -1,28 +1,28 @@
-//! Delay levels: how long a message of level n waits.
+//! Delay levels, which map a level number to a delivery delay.
 
-/// The levels a broker has unless it is configured otherwise: level 1 is the first.
+/// The broker's default delay levels, starting with level 1.
 pub const STANDARD: &str = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h";
 
-/// The level of a message's first retry; each further one is a level higher.
+/// The delay level of a message's first retry. Each further retry uses the next level.
 pub const FIRST_RETRY_LEVEL: u32 = 3;
 
-/// Delays by level.
+/// A table of delays, indexed by level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Levels(Vec<u64>);
 
-/// Why a text names no levels.
+/// An error from parsing a list of delay levels.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{part:?} is no delay; write a number and s, m, h or d, separated by blanks")]
 pub struct DelayError {
-    /// What could not be read; empty when there is no level at all.
+    /// The invalid entry, or an empty string if the list is empty.
     pub part: String,
 }
 
 impl Levels {
-    /// Reads a list such as [`STANDARD`].
+    /// Parses a whitespace-separated list of delays, such as [`STANDARD`].
     ///
     /// # Errors
-    /// The first part that is no delay.
+    /// Returns an error if the list is empty or an entry is invalid.
     pub fn parse(text: &str) -> Result<Self, DelayError> {
         let levels: Result<Vec<u64>, _> = text.split_whitespace().map(delay_ms).collect();
         match levels {
@@ -31,18 +31,18 @@ impl Levels {
         }
     }
 
-    /// The highest level.
+    /// Returns the highest level.
     pub fn max(&self) -> u32 {
         self.0.len() as u32
     }
 
-    /// The level that a message which asks for `level` gets; `None` for 0: it is not delayed.
+    /// Limits `level` to the highest level. Returns `None` for level 0, which means no delay.
     pub fn clamp(&self, level: u32) -> Option<u32> {
         (level > 0).then(|| level.min(self.max()))
     }
 
-    /// How long a message of `level` waits, in ms; `None` for 0. Levels beyond the highest wait
-    /// as long as it.
+    /// Returns the delay of `level` in milliseconds, or `None` for level 0. Levels above the
+    /// highest level get the highest level's delay.
     pub fn delay_ms(&self, level: u32) -> Option<u64> {
         self.clamp(level).map(|level| self.0[level as usize - 1])
     }
@@ -54,15 +54,15 @@ impl Default for Levels {
     }
 }
 
-/// The level that a message's property asks for; `None` when it asks for none.
+/// Parses the value of a `DELAY` property. Returns `None` unless it is a positive integer.
 pub fn level(property: &str) -> Option<u32> {
     property.trim().parse::<i64>().ok().filter(|level| *level > 0).map(|level| {
-        // Whatever lies beyond is clamped to the highest level anyway.
+        // Saturate, because large values are clamped to the highest level anyway.
         u32::try_from(level).unwrap_or(u32::MAX)
     })
 }
 
-/// The queue of the schedule topic where messages of `level` (from 1) wait.
+/// Returns the ID of the schedule topic's queue that stores messages of `level`. Levels start at 1.
 pub fn queue_id(level: u32) -> u32 {
     level.saturating_sub(1)
 }
@@ -86,19 +86,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_standard_levels_are_those_of_4_9() {
+    fn standard_levels_match_rocketmq_4_9() {
         let levels = Levels::default();
         assert_eq!(levels.max(), 18);
         assert_eq!(levels.delay_ms(1), Some(1_000));
         assert_eq!(levels.delay_ms(4), Some(30_000));
         assert_eq!(levels.delay_ms(18), Some(7_200_000));
-        // The whole ladder of 16 retries lasts 4 h 45 m 40 s.
+        // The delays of all 16 retries add up to 4 h 45 min 40 s.
         let ladder: u64 = (3..19).filter_map(|level| levels.delay_ms(level)).sum();
         assert_eq!(ladder, ((4 * 60 + 45) * 60 + 40) * 1_000);
     }
 
     #[test]
-    fn a_level_beyond_the_highest_is_the_highest_and_none_is_none() {
+    fn levels_are_clamped_and_zero_means_no_delay() {
         let levels = Levels::default();
         assert_eq!(levels.clamp(99), Some(18));
         assert_eq!(levels.clamp(0), None);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_delay_is_named() {
+    fn invalid_delays_are_reported() {
         for part in ["5", "x", "s", "-1s", "99999999999999999999s", "3µ"] {
             assert_eq!(Levels::parse(part), Err(DelayError { part: part.into() }), "{part}");
         }

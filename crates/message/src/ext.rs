@@ -1,4 +1,4 @@
-//! A message as it stands in the log.
+//! A stored message with its storage metadata.
 
 use std::net::SocketAddr;
 
@@ -7,45 +7,46 @@ use crate::message_id;
 use crate::offset::{PhysicalOffset, QueueOffset};
 use crate::sys_flag::SysFlag;
 
-/// A stored message, every field of its record owned. The body is a slice of what it was read from.
+/// A stored message and its metadata. All fields are owned, and the body shares the buffer from
+/// which it was decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageExt {
-    /// What was sent. The body is as stored, perhaps compressed ([`SysFlag::compression`]), until
+    /// The message as it was sent. The body may be compressed (see [`SysFlag::compression`]) until
     /// a client decompresses it and clears the flag.
     pub message: Message,
-    /// The queue of the topic, on the broker it was read from.
+    /// The ID of the message's queue on the broker from which it was read.
     pub queue_id: u32,
-    /// Its place in the queue.
+    /// The message's offset in its queue.
     pub queue_offset: QueueOffset,
-    /// Its place in the log.
+    /// The message's byte offset in the commit log.
     pub physical_offset: PhysicalOffset,
-    /// The length of its record, in bytes.
+    /// The size of the stored record, in bytes.
     pub store_size: u32,
-    /// The checksum of the body as stored, in 31 bits.
+    /// The 31-bit checksum of the stored body.
     pub body_crc: u32,
-    /// The system's flags.
+    /// The system flags.
     pub sys_flag: SysFlag,
-    /// When it was made, in ms by the producer's clock.
+    /// The creation time by the producer's clock, in milliseconds since the Unix epoch.
     pub born_timestamp: u64,
-    /// Who made it.
+    /// The producer's address.
     pub born_host: SocketAddr,
-    /// When it was stored, in ms by the broker's clock.
+    /// The store time by the broker's clock, in milliseconds since the Unix epoch.
     pub store_timestamp: u64,
-    /// The broker that stored it; its advertised address.
+    /// The advertised address of the broker that stored the message.
     pub store_host: SocketAddr,
-    /// How often it was handed back.
+    /// The number of times the message has been redelivered.
     pub reconsume_times: u32,
-    /// Of a committed transaction: where its half message stands.
+    /// For a committed transactional message, the physical offset of its half message.
     pub prepared_transaction_offset: PhysicalOffset,
 }
 
 impl MessageExt {
-    /// The id that says where it is stored.
+    /// Returns the offset message ID, which encodes the broker's address and the physical offset.
     pub fn offset_message_id(&self) -> String {
         message_id::encode(self.store_host, self.physical_offset)
     }
 
-    /// The id that the producer gave it, else the one that says where it is stored.
+    /// Returns the unique ID assigned by the producer, or the offset message ID if there is none.
     pub fn message_id(&self) -> String {
         self.message.unique_key().map_or_else(|| self.offset_message_id(), str::to_owned)
     }

@@ -1,20 +1,21 @@
-//! Consumer groups that belong to the broker itself.
+//! Built-in group names and group name validation.
 
-/// What the names of the broker's own groups begin with.
+/// The name prefix of the broker's system groups.
 pub const SYSTEM_PREFIX: &str = "CID_RMQ_SYS_";
 
-/// The group whose progress on the half and op topics is the transaction check's.
+/// The system group whose offsets in the half and op topics record the progress of transaction
+/// checks.
 pub const TRANSACTION: &str = "CID_RMQ_SYS_TRANS";
 
-/// The producer group that every client instance has for itself.
+/// The producer group that every client instance uses internally.
 pub const CLIENT_INNER_PRODUCER: &str = "CLIENT_INNER_PRODUCER";
 
-/// Whether `group` is one of the broker's own.
+/// Returns true if `group` is a system group.
 pub fn is_system(group: &str) -> bool {
     group.starts_with(SYSTEM_PREFIX)
 }
 
-/// Groups that RocketMQ's tools and gateways consume with: every broker has them from the start.
+/// The consumer groups used by RocketMQ's tools and gateways. They are predefined on every broker.
 pub const BUILT_IN: [&str; 7] = [
     "TOOLS_CONSUMER",
     "FILTERSRV_CONSUMER",
@@ -25,39 +26,39 @@ pub const BUILT_IN: [&str; 7] = [
     "CID_ONSAPI_PULL",
 ];
 
-/// The longest name of a group, in bytes: `%RETRY%` and the name together are a topic, and its
-/// queues lie in a directory of that name, of which a file system takes 255 bytes.
+/// The maximum length of a group name, in bytes. The group's retry topic, `%RETRY%` plus the name,
+/// is used as a directory name, and file systems limit those to 255 bytes.
 pub const LEN_MAX: usize = 248;
 
-/// Why a name is no group.
+/// The reason why a group name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
-    /// It is empty or white space.
+    /// The name is empty or contains only whitespace.
     #[error("the group is blank; name one")]
     Blank,
-    /// It is longer than [`LEN_MAX`].
+    /// The name is longer than [`LEN_MAX`].
     #[error("the group has {len} bytes; at most {LEN_MAX} are allowed")]
     TooLong {
-        /// Its length in bytes.
+        /// The length of the name, in bytes.
         len: usize,
     },
-    /// It holds a character that no directory or table can hold.
+    /// The name contains a character that is unsafe in a directory name or an offset table key.
     #[error("the group holds {character:?}; allowed are %, |, letters, digits, _ and -")]
     Character {
-        /// The first such character.
+        /// The first invalid character.
         character: char,
     },
 }
 
-/// Checks a name before a group is made of it.
+/// Validates a group name before the group is created.
 ///
-/// It is a little more lenient than [`topic::validate`](crate::topic::validate): clients other than
-/// Java's check less, and a group called `orders.eu` works with RocketMQ's broker, which checks
-/// nothing. What is refused could not be stored: white space and control characters, `/`, `\` and
-/// the `@` that separates topic and group in the table of offsets.
+/// This check is more lenient than [`topic::validate`](crate::topic::validate), because non-Java
+/// clients validate less and RocketMQ's broker accepts any name, such as `orders.eu`. Only
+/// characters that cannot be stored are rejected: whitespace, control characters, `/`, `\`, and
+/// `@`, which separates topic and group in the offset table.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns an error if the name is blank, is too long, or contains such a character.
 pub fn validate(group: &str) -> Result<(), GroupError> {
     if group.trim().is_empty() {
         return Err(GroupError::Blank);
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_a_name_that_can_be_stored() {
+    fn only_storable_group_names_are_valid() {
         for good in ["g", "my.group", "a-b_c|9%x", "MQ_INST%g", "组"].into_iter().chain(BUILT_IN) {
             assert_eq!(validate(good), Ok(()), "{good}");
         }

@@ -1,11 +1,12 @@
-//! The nouns: topics, queues, properties, offsets, message ids and the stored record's bytes.
+//! The core data model: messages, topics, queues, properties, offsets, message IDs and the stored
+//! record format.
 //!
-//! *Invariant:* this package is pure. It knows no clock, no file, no socket and no command of the
-//! protocol; everything it needs (a host, a time, a random number) is an argument. Its parsers are
-//! total: any bytes give a value or an error, never a panic.
+//! *Invariant:* this crate performs no I/O and does not depend on the wire protocol. Hosts, times
+//! and random numbers are passed in as arguments. Its parsers never panic; any input produces a
+//! value or an error.
 //!
-//! The formats are RocketMQ 4.9's, byte for byte, with the two-byte topic length ("V2") of 5.x for
-//! topics longer than 127 bytes.
+//! The formats are byte-for-byte compatible with RocketMQ 4.9. Topics longer than 127 bytes use the
+//! V2 record format of RocketMQ 5.x, which has a two-byte topic length.
 
 pub mod batch;
 pub mod calendar;

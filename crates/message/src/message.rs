@@ -1,62 +1,63 @@
-//! A message as a producer makes it.
+//! The message type that producers send.
 
 use bytes::Bytes;
 
 use crate::property::{self, Properties};
 
-/// What a producer sends.
+/// A message to be sent to a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// Where to.
+    /// The destination topic.
     pub topic: String,
-    /// Bits of the user's own.
+    /// An application-defined flag.
     pub flag: i32,
-    /// Names and values that travel along.
+    /// The user and system properties.
     pub properties: Properties,
-    /// The payload; the broker never looks into it.
+    /// The message body. Brokers treat it as opaque.
     pub body: Bytes,
 }
 
 impl Message {
-    /// A message without properties.
+    /// Creates a message without properties.
     pub fn new(topic: impl Into<String>, body: impl Into<Bytes>) -> Self {
         Self { topic: topic.into(), body: body.into(), ..Self::default() }
     }
 
-    /// The tag that consumers filter by.
+    /// Returns the tag, which consumers can filter by.
     pub fn tags(&self) -> Option<&str> {
         self.properties.get(property::TAGS)
     }
 
-    /// The keys, separated by blanks.
+    /// Returns the space-separated lookup keys.
     pub fn keys(&self) -> Option<&str> {
         self.properties.get(property::KEYS)
     }
 
-    /// The id that the producer gave it.
+    /// Returns the unique ID assigned by the producer.
     pub fn unique_key(&self) -> Option<&str> {
         self.properties.get(property::UNIQ_KEY)
     }
 
-    /// The same message with a tag.
+    /// Sets the tag, which consumers can filter by.
     #[must_use]
     pub fn with_tags(self, tags: impl Into<String>) -> Self {
         self.with_property(property::TAGS, tags)
     }
 
-    /// The same message with keys, separated by blanks.
+    /// Sets the space-separated keys by which the message can be looked up.
     #[must_use]
     pub fn with_keys(self, keys: impl Into<String>) -> Self {
         self.with_property(property::KEYS, keys)
     }
 
-    /// The same message, to be delivered after the delay of a level (from 1).
+    /// Delays delivery by the duration of a delay level. Levels start at 1; see
+    /// [`STANDARD`](crate::delay::STANDARD) for the defaults.
     #[must_use]
     pub fn with_delay_level(self, level: u32) -> Self {
         self.with_property(property::DELAY, level.to_string())
     }
 
-    /// The same message with one more property.
+    /// Sets a property, replacing any existing value.
     #[must_use]
     pub fn with_property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.properties.set(name, value);

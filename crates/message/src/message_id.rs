@@ -1,4 +1,5 @@
-//! Message ids: the one that says where a message is stored, and the one its producer gives it.
+//! Message IDs: offset message IDs, which encode a storage location, and producer-assigned unique
+//! IDs.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -6,36 +7,37 @@ use crate::offset::PhysicalOffset;
 
 pub use crate::unique_ids::UniqueIds;
 
-/// The length of the longest offset message id, which holds an IPv6 address.
+/// The maximum length of an offset message ID, which is reached with an IPv6 address.
 pub const LEN_MAX: usize = 56;
 
-/// Why a text is no offset message id.
+/// An error from decoding an offset message ID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageIdError {
-    /// Neither 32 nor 56 characters.
+    /// The ID is neither 32 nor 56 characters long.
     #[error("a message id has 32 or 56 characters, not {len}")]
     Length {
-        /// How many bytes it has.
+        /// The length of the ID, in bytes.
         len: usize,
     },
-    /// A character that is no hexadecimal digit.
+    /// The ID contains a character that is not a hexadecimal digit.
     #[error("byte {at} of the message id is no hexadecimal digit")]
     Digit {
-        /// Where it stands.
+        /// The byte offset of the invalid character.
         at: usize,
     },
-    /// A port beyond 65 535.
+    /// The encoded port is greater than 65,535.
     #[error("{0} in the message id is no port")]
     Port(u32),
 }
 
-/// The id of the message that `host` (the broker's advertised address) stores at `offset`: address,
-/// port and offset in hexadecimal capitals, 32 characters or 56.
+/// Returns the offset message ID for the message at `offset` on the broker with the advertised
+/// address `host`. The ID is the IP address, port and offset in uppercase hexadecimal, and has 32
+/// or 56 characters.
 pub fn encode(host: SocketAddr, offset: PhysicalOffset) -> String {
     write(host, offset, &mut [0; LEN_MAX]).to_owned()
 }
 
-/// [`encode`] into a buffer of the caller's; returns the part that it filled.
+/// Writes the result of [`encode`] into `to` without allocating, and returns the written part.
 pub fn write(host: SocketAddr, offset: PhysicalOffset, to: &mut [u8; LEN_MAX]) -> &str {
     let mut at = 0;
     let mut put = |bytes: &[u8]| {
@@ -53,7 +55,7 @@ pub fn write(host: SocketAddr, offset: PhysicalOffset, to: &mut [u8; LEN_MAX]) -
     std::str::from_utf8(&to[..at]).expect("hexadecimal digits are UTF-8")
 }
 
-/// Four bytes in hexadecimal capitals, all at once.
+/// Converts four bytes to uppercase hexadecimal, computing all eight digits in one 64-bit word.
 fn hex(four: [u8; 4]) -> [u8; 8] {
     const ONES: u64 = 0x0101_0101_0101_0101;
     let word = u64::from(u32::from_be_bytes(four));
@@ -64,10 +66,11 @@ fn hex(four: [u8; 4]) -> [u8; 8] {
     (digits + ONES * u64::from(b'0') + letters * u64::from(b'A' - b'9' - 1)).to_be_bytes()
 }
 
-/// Where the message with this id is stored. Small letters are accepted.
+/// Decodes an offset message ID into the broker address and physical offset. Lowercase digits are
+/// accepted.
 ///
 /// # Errors
-/// What is wrong with the id.
+/// Returns an error if the ID has an invalid length, digit or port.
 pub fn decode(id: &str) -> Result<(SocketAddr, PhysicalOffset), MessageIdError> {
     let len = id.len();
     if len != 32 && len != LEN_MAX {
@@ -98,13 +101,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_equals_the_one_a_4_9_broker_gave() {
+    fn id_matches_rocketmq_4_9() {
         let host = "127.0.0.1:20911".parse().unwrap();
         assert_eq!(encode(host, PhysicalOffset(0)), "7F000001000051AF0000000000000000");
     }
 
     #[test]
-    fn what_is_no_id_is_named() {
+    fn invalid_ids_are_reported() {
         assert_eq!(decode("7F"), Err(MessageIdError::Length { len: 2 }));
         let digit = format!("{}g", "0".repeat(31));
         assert_eq!(decode(&digit), Err(MessageIdError::Digit { at: 31 }));
@@ -115,7 +118,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_id_leads_back_to_host_and_offset(ip: IpAddr, port: u16, offset: u64) {
+        fn id_round_trips(ip: IpAddr, port: u16, offset: u64) {
             let (host, offset) = (SocketAddr::new(ip, port), PhysicalOffset(offset));
             let id = encode(host, offset);
             prop_assert_eq!(id.len(), if host.is_ipv6() { 56 } else { 32 });
@@ -124,7 +127,7 @@ mod tests {
         }
 
         #[test]
-        fn decoding_is_total(text in "\\PC{0,60}|[0-9A-Fa-f]{32}|[0-9A-F]{56}") {
+        fn decoding_never_panics(text in "\\PC{0,60}|[0-9A-Fa-f]{32}|[0-9A-F]{56}") {
             let _ = decode(&text);
         }
     }

@@ -1,14 +1,14 @@
-//! The two offsets, so that one is never taken for the other.
+//! Distinct types for physical offsets and queue offsets, so that they cannot be confused.
 
 use std::fmt;
 
-/// A position in the CommitLog, in bytes since its first byte ever. "Unknown" is not a number:
-/// use an `Option`.
+/// A byte offset in the commit log, counted from the first byte ever written. Use `Option` rather
+/// than a sentinel value for an unknown offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PhysicalOffset(pub u64);
 
-/// A position in one queue, in messages since its first message ever. "Unknown" is not a number:
-/// use an `Option`.
+/// A message's index in its queue, counted from the first message ever written. Use `Option` rather
+/// than a sentinel value for an unknown offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueueOffset(pub u64);
 

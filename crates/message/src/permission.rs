@@ -1,28 +1,28 @@
-//! What a topic allows: three bits of one number.
+//! Topic permission bits.
 
-/// Messages can be pulled.
+/// Consumers can read from the topic.
 pub const READ: u32 = 4;
-/// Messages can be sent.
+/// Producers can write to the topic.
 pub const WRITE: u32 = 2;
-/// Topics that are created on demand may copy this topic's settings.
+/// Auto-created topics can use the topic as their template.
 pub const INHERIT: u32 = 1;
 
-/// Whether `permission` lets consumers read.
+/// Returns true if `permission` includes [`READ`].
 pub fn is_readable(permission: u32) -> bool {
     permission & READ != 0
 }
 
-/// Whether `permission` lets producers write.
+/// Returns true if `permission` includes [`WRITE`].
 pub fn is_writable(permission: u32) -> bool {
     permission & WRITE != 0
 }
 
-/// Whether `permission` lets new topics inherit.
+/// Returns true if `permission` includes [`INHERIT`].
 pub fn is_inherited(permission: u32) -> bool {
     permission & INHERIT != 0
 }
 
-/// The three letters that tools print: `RWX`, with `-` for what is missing.
+/// Formats a permission as the admin tools do: `RWX`, with `-` for each unset bit.
 pub fn to_letters(permission: u32) -> String {
     [(READ, 'R'), (WRITE, 'W'), (INHERIT, 'X')]
         .map(|(bit, letter)| if permission & bit == 0 { '-' } else { letter })
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn each_bit_is_asked_for_alone() {
+    fn each_bit_is_tested_independently() {
         assert!(is_readable(6) && is_writable(6) && !is_inherited(6));
         assert!(!is_readable(2) && !is_writable(4) && is_inherited(1));
     }

@@ -1,20 +1,21 @@
-//! One queue of a topic on one broker.
+//! The identifier of a message queue.
 
 use std::fmt;
 
-/// The name of a queue. Ordered by topic, then broker, then number, as rebalancing needs it.
+/// Identifies one queue of a topic on one broker. Queues sort by topic, broker name and queue ID,
+/// which is the order that rebalancing requires.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageQueue {
-    /// The topic it is a part of.
+    /// The topic name.
     pub topic: String,
-    /// The broker (a name shared by a master and its slaves) that holds it.
+    /// The name of the broker that hosts the queue. A master and its slaves share this name.
     pub broker_name: String,
-    /// Its number on that broker, from 0.
+    /// The queue's index within the topic on that broker, starting at 0.
     pub queue_id: u32,
 }
 
 impl MessageQueue {
-    /// Names a queue.
+    /// Creates a queue identifier.
     pub fn new(topic: impl Into<String>, broker_name: impl Into<String>, queue_id: u32) -> Self {
         Self { topic: topic.into(), broker_name: broker_name.into(), queue_id }
     }

@@ -1,64 +1,64 @@
-//! The flags of a message that the system sets, not the user.
+//! The system flags of a message (RocketMQ's `sysFlag`).
 //!
-//! | bits | meaning |
+//! | Bits | Meaning |
 //! |---|---|
 //! | `0x001` | the body is compressed |
-//! | `0x002` | several tags |
-//! | `0x00c` | transaction: 0 none, 4 prepared, 8 committed, 12 rolled back |
+//! | `0x002` | the message has multiple tags |
+//! | `0x00c` | transaction type: 0 none, 4 prepared, 8 committed, 12 rolled back |
 //! | `0x010` | the born host is IPv6 |
 //! | `0x020` | the store host is IPv6 |
-//! | `0x040`, `0x080` | needs unwrapping, inner batch (5.x) |
-//! | `0x700` | compression: 0 and 3 zlib, 1 LZ4, 2 Zstandard |
+//! | `0x040`, `0x080` | needs unwrapping, inner batch (RocketMQ 5.x) |
+//! | `0x700` | compression type: 0 and 3 zlib, 1 LZ4, 2 Zstandard |
 
-/// The bits of [`SysFlag::transaction`].
+/// The bit mask for [`SysFlag::transaction`].
 const TRANSACTION: u32 = 0xc;
 
-/// The system's flags of one message. Bits this version does not know are kept.
+/// The system flags of a message. Unknown bits are preserved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SysFlag(pub u32);
 
-/// Where a message stands in a transaction.
+/// The transactional state of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionType {
-    /// Not part of one.
+    /// The message is not transactional.
     None,
-    /// A half message: not to be seen yet.
+    /// A half message, which is not yet visible to consumers.
     Prepared,
-    /// Decided: visible.
+    /// A committed message, which is visible to consumers.
     Commit,
-    /// Decided: never visible.
+    /// A rolled-back message, which is never visible to consumers.
     Rollback,
 }
 
-/// How a body is compressed.
+/// The compression algorithm of a message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
-    /// zlib, also when an old client named no type.
+    /// zlib. This is also the algorithm of older clients that do not set a compression type.
     Zlib,
     /// The LZ4 frame format.
     Lz4,
     /// Zstandard frames.
     Zstd,
-    /// A type this version does not know (its number, 4 ..= 7).
+    /// An unsupported compression type, with its number (4 to 7).
     Unknown(u32),
 }
 
 impl SysFlag {
-    /// The body is compressed.
+    /// Set if the body is compressed.
     pub const COMPRESSED: u32 = 0x1;
-    /// Several tags.
+    /// Set if the message has multiple tags.
     pub const MULTI_TAGS: u32 = 0x2;
-    /// The born host has 16 + 4 bytes instead of 4 + 4.
+    /// Set if the born host is IPv6, so that its field has 20 bytes instead of 8.
     pub const BORN_HOST_V6: u32 = 0x10;
-    /// The store host has 16 + 4 bytes instead of 4 + 4.
+    /// Set if the store host is IPv6, so that its field has 20 bytes instead of 8.
     pub const STORE_HOST_V6: u32 = 0x20;
 
-    /// Whether the body is compressed.
+    /// Returns true if the body is compressed.
     pub fn is_compressed(self) -> bool {
         self.0 & Self::COMPRESSED != 0
     }
 
-    /// How the body is compressed; `None` when it is not.
+    /// Returns the compression algorithm, or `None` if the body is not compressed.
     pub fn compression(self) -> Option<Compression> {
         if !self.is_compressed() {
             return None;
@@ -71,19 +71,19 @@ impl SysFlag {
         })
     }
 
-    /// The flags of a message whose body was compressed with zlib by a client of today.
+    /// Marks the body as zlib-compressed, using the explicit type bits that current clients set.
     #[must_use]
     pub fn with_zlib(self) -> Self {
         Self(self.0 & !0x700 | 0x300 | Self::COMPRESSED)
     }
 
-    /// The flags after the body was decompressed.
+    /// Clears the compressed bit, after the body has been decompressed.
     #[must_use]
     pub fn without_compression(self) -> Self {
         Self(self.0 & !Self::COMPRESSED)
     }
 
-    /// Where the message stands in a transaction.
+    /// Returns the transactional state.
     pub fn transaction(self) -> TransactionType {
         match self.0 & TRANSACTION {
             0x4 => TransactionType::Prepared,
@@ -93,7 +93,7 @@ impl SysFlag {
         }
     }
 
-    /// The same flags at another point of a transaction.
+    /// Replaces the transactional state.
     #[must_use]
     pub fn with_transaction(self, transaction: TransactionType) -> Self {
         let bits = match transaction {
@@ -105,17 +105,17 @@ impl SysFlag {
         Self(self.0 & !TRANSACTION | bits)
     }
 
-    /// Whether the born host is stored with 20 bytes.
+    /// Returns true if the born host is an IPv6 address.
     pub fn has_born_host_v6(self) -> bool {
         self.0 & Self::BORN_HOST_V6 != 0
     }
 
-    /// Whether the store host is stored with 20 bytes.
+    /// Returns true if the store host is an IPv6 address.
     pub fn has_store_host_v6(self) -> bool {
         self.0 & Self::STORE_HOST_V6 != 0
     }
 
-    /// The same flags with the two host bits as the addresses need them.
+    /// Sets the two IPv6 bits to match the born host and the store host.
     #[must_use]
     pub fn with_hosts(self, born_is_v6: bool, store_is_v6: bool) -> Self {
         let born = if born_is_v6 { Self::BORN_HOST_V6 } else { 0 };
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_type_replaces_the_one_before_and_nothing_else() {
+    fn with_transaction_changes_only_the_transaction_bits() {
         for bits in [0, 0x31, 0x8] {
             for to in [
                 TransactionType::None,

@@ -1,23 +1,24 @@
-//! The tags code: what the queue entry keeps of a tag, so that brokers can filter without reading.
+//! Tag hash codes. Each consume queue entry stores one, so that brokers can filter by tag without
+//! reading the message.
 
-/// Java's `String.hashCode`: over UTF-16 units, wrapping.
+/// Computes Java's `String.hashCode`, a wrapping hash over UTF-16 code units.
 pub fn java_hash(text: &str) -> i32 {
     java_hash_onto(0, text.as_bytes())
 }
 
-/// The code of a tag: its hash, sign-extended; 0 for no tag.
+/// Returns the tag's sign-extended hash code. An empty tag has code 0.
 pub fn tags_code(tags: &str) -> i64 {
     i64::from(java_hash(tags))
 }
 
-/// [`tags_code`] of a tag still in the bytes of a properties string. Bytes that are no UTF-8 count
-/// as U+FFFD, as Java decodes them. Does not allocate.
+/// Computes [`tags_code`] from raw bytes without allocating. Invalid UTF-8 is hashed as U+FFFD, as
+/// Java would decode it.
 pub fn tags_code_of(tags: &[u8]) -> i64 {
     i64::from(java_hash_onto(0, tags))
 }
 
-/// [`java_hash`] of a text whose first part has the hash `hash` and whose second part is `text`,
-/// still in bytes and decoded as [`tags_code_of`] does. Does not allocate.
+/// Continues a [`java_hash`] computation: given the `hash` of a prefix, returns the hash of that
+/// prefix followed by `text`. The bytes are decoded as in [`tags_code_of`], without allocating.
 pub fn java_hash_onto(hash: i32, text: &[u8]) -> i32 {
     if text.is_ascii() {
         return hash_ascii_onto(hash, text);
@@ -29,7 +30,7 @@ pub fn java_hash_onto(hash: i32, text: &[u8]) -> i32 {
     hash_units_onto(hash, units)
 }
 
-/// Four at a time: each step of the sum waits for the one before, and there are as many as bytes.
+/// Hashes ASCII four bytes per step, which shortens the chain of dependent multiplications.
 fn hash_ascii_onto(hash: i32, text: &[u8]) -> i32 {
     let (fours, rest) = text.as_chunks::<4>();
     let hash = fours.iter().fold(hash, |hash, four| {
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_equal_those_a_4_9_broker_stored() {
+    fn codes_match_rocketmq_4_9() {
         for (tag, code) in
             [("TagA", 2598919), ("TagB", 2598920), ("TagD", 2598922), ("TagT", 2598938), ("d", 100)]
         {
@@ -63,22 +64,22 @@ mod tests {
 
     #[test]
     fn the_hash_is_over_utf_16_and_wraps_below_zero() {
-        // U+1F600 is the pair d83d de00: 0xd83d * 31 + 0xde00.
+        // U+1F600 is the UTF-16 surrogate pair 0xd83d 0xde00.
         assert_eq!(java_hash("\u{1f600}"), 0xd83d * 31 + 0xde00);
-        // The well-known string whose hash is the smallest number.
+        // This well-known string hashes to `i32::MIN`.
         assert_eq!(java_hash("polygenelubricants"), i32::MIN);
         assert_eq!(tags_code("polygenelubricants"), -2_147_483_648);
     }
 
     proptest! {
         #[test]
-        fn the_bytes_give_the_code_of_the_text_they_decode_to(bytes: Vec<u8>) {
+        fn hashing_bytes_equals_hashing_the_decoded_string(bytes: Vec<u8>) {
             let text = String::from_utf8_lossy(&bytes);
             prop_assert_eq!(tags_code_of(&bytes), tags_code(&text));
         }
 
         #[test]
-        fn a_hash_goes_on_where_another_ended(first in "\\PC{0,9}", second in "\\PC{0,9}") {
+        fn hash_can_be_computed_incrementally(first in "\\PC{0,9}", second in "\\PC{0,9}") {
             let whole = java_hash(&format!("{first}{second}"));
             prop_assert_eq!(java_hash_onto(java_hash(&first), second.as_bytes()), whole);
         }

@@ -1,39 +1,39 @@
-//! Topic names: which exist from the start, which are derived from a group, which are legal.
+//! Topic names: system topics, topics derived from group names, and name validation.
 
-/// The template for topics that are created on demand.
+/// The template topic whose configuration auto-created topics inherit.
 pub const AUTO_CREATE: &str = "TBW102";
-/// Where delayed messages wait, one queue for each level.
+/// The topic that stores pending delayed messages, with one queue per delay level.
 pub const SCHEDULE: &str = "SCHEDULE_TOPIC_XXXX";
-/// Where half messages of transactions wait for their decision.
+/// The topic that stores the half messages of transactions.
 pub const TRANS_HALF: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
-/// Where it is noted which half messages are decided.
+/// The topic that records which half messages have been committed or rolled back.
 pub const TRANS_OP_HALF: &str = "RMQ_SYS_TRANS_OP_HALF_TOPIC";
-/// Where half messages end that nobody decided on.
+/// The topic that receives half messages whose transaction checks never produced an outcome.
 pub const TRANS_CHECK_MAX_TIME: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
-/// Made for a broker that tests itself; nobody may send to it.
+/// The topic reserved for broker self-tests. Producers cannot send to it.
 pub const SELF_TEST: &str = "SELF_TEST_TOPIC";
-/// For benchmarks; present from the start.
+/// The predefined topic for benchmarks.
 pub const BENCHMARK: &str = "BenchmarkTest";
-/// Where it is noted that a consumer was moved because its offset was out of range.
+/// The topic that records corrections of out-of-range consumer offsets.
 pub const OFFSET_MOVED_EVENT: &str = "OFFSET_MOVED_EVENT";
-/// Where clients put message traces.
+/// The topic to which clients write message traces.
 pub const TRACE: &str = "RMQ_SYS_TRACE_TOPIC";
-/// Where messages with an arbitrary delivery time wait.
+/// The topic that stores pending messages with an arbitrary delivery time.
 pub const TIMER: &str = "rmq_sys_wheel_timer";
 
-/// Before a group: the topic of its retries.
+/// The prefix that turns a group name into its retry topic.
 pub const RETRY_PREFIX: &str = "%RETRY%";
-/// Before a group: the topic of its dead letters.
+/// The prefix that turns a group name into its dead-letter topic.
 pub const DLQ_PREFIX: &str = "%DLQ%";
-/// Behind a cluster's name: the topic of replies to requests.
+/// The suffix that turns a cluster name into its reply topic.
 pub const REPLY_SUFFIX: &str = "_REPLY_TOPIC";
-/// What other topics of the broker's own begin with.
+/// The name prefix of system topics that are not listed in [`SYSTEM`].
 pub const SYSTEM_PREFIX: &str = "rmq_sys_";
 
-/// The longest topic that producers may send to, in bytes (all legal ones are ASCII).
+/// The maximum length, in bytes, of a topic that producers can send to. Valid names are ASCII.
 pub const LEN_MAX: usize = 127;
 
-/// Topics of the broker's own that always exist or are made when first needed.
+/// The system topics, which are predefined or created on first use.
 pub const SYSTEM: [&str; 9] = [
     AUTO_CREATE,
     SCHEDULE,
@@ -46,55 +46,55 @@ pub const SYSTEM: [&str; 9] = [
     TRACE,
 ];
 
-/// Why a name is no topic.
+/// The reason why a topic name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicError {
-    /// It is empty or white space.
+    /// The name is empty or contains only whitespace.
     #[error("the topic is blank; name one")]
     Blank,
-    /// It is longer than [`LEN_MAX`].
+    /// The name is longer than [`LEN_MAX`].
     #[error("the topic has {len} bytes; at most {LEN_MAX} are allowed")]
     TooLong {
-        /// Its length in bytes.
+        /// The length of the name, in bytes.
         len: usize,
     },
-    /// It holds a character that is not allowed.
+    /// The name contains a character that is not allowed.
     #[error("the topic holds {character:?}; allowed are %, |, letters, digits, _ and -")]
     Character {
-        /// The first such character.
+        /// The first invalid character.
         character: char,
     },
 }
 
-/// The topic of `group`'s retries.
+/// Returns the name of a consumer group's retry topic.
 pub fn retry(group: &str) -> String {
     format!("{RETRY_PREFIX}{group}")
 }
 
-/// The topic of `group`'s dead letters.
+/// Returns the name of a consumer group's dead-letter topic.
 pub fn dead_letter(group: &str) -> String {
     format!("{DLQ_PREFIX}{group}")
 }
 
-/// The topic of replies within `cluster`.
+/// Returns the name of a cluster's reply topic.
 pub fn reply(cluster: &str) -> String {
     format!("{cluster}{REPLY_SUFFIX}")
 }
 
-/// Whether `topic` holds some group's retries.
+/// Returns true if `topic` is a retry topic.
 pub fn is_retry(topic: &str) -> bool {
     topic.starts_with(RETRY_PREFIX)
 }
 
-/// Whether `topic` holds some group's dead letters.
+/// Returns true if `topic` is a dead-letter topic.
 pub fn is_dead_letter(topic: &str) -> bool {
     topic.starts_with(DLQ_PREFIX)
 }
 
-/// Checks a name as the broker does before it stores to it.
+/// Validates a topic name with the rules that the broker applies to sends.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns an error if the name is blank, contains an invalid character, or is too long.
 pub fn validate(topic: &str) -> Result<(), TopicError> {
     if topic.trim().is_empty() {
         return Err(TopicError::Blank);
@@ -109,12 +109,12 @@ pub fn validate(topic: &str) -> Result<(), TopicError> {
     Ok(())
 }
 
-/// Whether `topic` is the broker's own and users may neither create nor delete it.
+/// Returns true if `topic` is a system topic, which users can neither create nor delete.
 pub fn is_system(topic: &str) -> bool {
     SYSTEM.contains(&topic) || topic.starts_with(SYSTEM_PREFIX)
 }
 
-/// Whether producers must not send to `topic`, because only the broker writes there.
+/// Returns true if only the broker itself may write to `topic`.
 pub fn is_closed_to_producers(topic: &str) -> bool {
     const CLOSED: [&str; 7] = [
         SCHEDULE,
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_checked_as_the_broker_of_4_9_does() {
+    fn validation_matches_rocketmq_4_9() {
         assert_eq!(validate("%RETRY%a-b_c|9"), Ok(()));
         assert_eq!(validate(&"a".repeat(127)), Ok(()));
         assert_eq!(validate(&"a".repeat(128)), Err(TopicError::TooLong { len: 128 }));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn the_brokers_own_topics_are_known() {
+    fn recognizes_system_topics() {
         assert!(is_system("TBW102") && is_system("rmq_sys_anything") && !is_system("TopicA"));
         assert!(is_closed_to_producers(SCHEDULE) && !is_closed_to_producers(AUTO_CREATE));
     }

@@ -1,15 +1,18 @@
-//! The ids that a client gives its messages (property `UNIQ_KEY`).
+//! Generates the unique message IDs that clients store in the `UNIQ_KEY` property.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use crate::calendar::{self, DAY_MS};
 
-/// Makes ids for one client: address, process and a random number, then the time since the month
-/// began and a counter, in hexadecimal capitals (32 characters, 56 with an IPv6 address).
+/// A generator of unique message IDs for one client.
 ///
-/// Two ids differ as long as one client makes fewer than 65 536 within a millisecond, also when
-/// the clock is set back.
+/// An ID consists of the IP address, the process ID, a random number, the time since the start of
+/// the month, and a counter. It is written in uppercase hexadecimal and has 32 characters, or 56
+/// with an IPv6 address.
+///
+/// IDs are unique as long as a client generates fewer than 65,536 per millisecond, even if the
+/// clock moves backwards.
 #[derive(Debug)]
 pub struct UniqueIds {
     prefix: String,
@@ -17,8 +20,8 @@ pub struct UniqueIds {
 }
 
 impl UniqueIds {
-    /// The ids of the client at `ip` in process `pid`. `random` tells two clients of one process
-    /// apart.
+    /// Creates a generator for a client at `ip` in process `pid`. `random` distinguishes clients in
+    /// the same process.
     pub fn new(ip: IpAddr, pid: u32, random: u32) -> Self {
         let mut prefix = match ip {
             IpAddr::V4(ip) => hex(&ip.octets()),
@@ -29,7 +32,7 @@ impl UniqueIds {
         Self { prefix, counter: AtomicU16::new(0) }
     }
 
-    /// The next id. `now_ms` is the wall clock, in ms since 1970.
+    /// Returns a new ID. `now_ms` is the current time in milliseconds since the Unix epoch.
     pub fn next_id(&self, now_ms: u64) -> String {
         let since = (now_ms - month_start_ms(now_ms)) as u32;
         let count = self.counter.fetch_add(1, Ordering::Relaxed);
@@ -37,7 +40,7 @@ impl UniqueIds {
     }
 }
 
-/// When the month of `now_ms` began, in UTC.
+/// Returns the start of the UTC month that contains `now_ms`.
 fn month_start_ms(now_ms: u64) -> u64 {
     let days = now_ms / DAY_MS;
     let (_, _, day) = calendar::date(days);
@@ -55,8 +58,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_month_is_that_of_the_calendar() {
-        // 2026-11-20T10:00:00Z lies 19 days and 10 hours into its month.
+    fn month_start_follows_the_calendar() {
+        // 2026-11-20T10:00:00Z is 19 days and 10 hours after the start of its month.
         assert_eq!(1_795_168_800_000 - month_start_ms(1_795_168_800_000), 19 * DAY_MS + 36_000_000);
         // 2024-02-29 and 2024-03-01.
         assert_eq!(month_start_ms(1_709_164_800_000), 1_706_745_600_000);
@@ -65,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_laid_out_as_the_java_clients_is() {
+    fn id_layout_matches_the_java_client() {
         let ids = UniqueIds::new("192.0.0.2".parse().unwrap(), 0x1_0267, 0xe45f_fd2b);
         assert_eq!(ids.next_id(DAY_MS + 1), "C00000020267E45FFD2B05265C010000".to_owned());
         let after = ids.next_id(DAY_MS + 1);

@@ -1,4 +1,5 @@
-//! The stored record, against bytes that a real 4.9.8 broker wrote and against any bytes at all.
+//! Tests the record format against bytes written by a RocketMQ 4.9.8 broker and against arbitrary
+//! input.
 
 use std::net::SocketAddr;
 
@@ -9,7 +10,7 @@ use message::record::{
 use message::{PhysicalOffset, QueueOffset, SysFlag};
 use proptest::prelude::*;
 
-/// A whole record as captured: TopicA, queue 2, body "hello", keys "k1 k2", tag TagA.
+/// A complete captured record: topic `TopicA`, queue 2, body "hello", keys "k1 k2" and tag `TagA`.
 const CAPTURED: &str = "000000bbdaa320a73610a6860000000200000000000000000000000000000000\
     0000000000000000000001a1f83ebe757f00000100008896000001a1f83ebf167f000001000051af00000000\
     00000000000000000000000568656c6c6f06546f706963410055\
@@ -17,8 +18,8 @@ const CAPTURED: &str = "000000bbdaa320a73610a68600000002000000000000000000000000
     3633303030303002434c5553544552\
     0164656661756c74436c757374657202544147530154616741";
 
-/// The first record of a fresh store, as far as it was noted: its head, its body and its tail. The
-/// values of UNIQ_KEY and of what stood before TAGS were not; 32 and 38 letters stand for them.
+/// The captured start of the first record in a new store. The values of `UNIQ_KEY` and of the
+/// property before `TAGS` were not captured, so the test substitutes 32 and 38 filler characters.
 const FIRST_HEAD: &str = "000000dbdaa320a77036e992000000000000000000000000000000000000000000000000\
     00000000000001a1f8480cbc7f0000010000976c000001a1f8480d057f00000100002a9f\
     0000000000000000000000000000000668656c6c6f3006546f706963410074636f6c6f720172656402";
@@ -91,7 +92,7 @@ fn the_first_record_of_a_fresh_store_is_written_and_read() {
 }
 
 #[test]
-fn the_body_stands_where_the_view_says_and_is_not_copied() {
+fn decoding_does_not_copy_the_body() {
     let captured = Bytes::from(bytes_of(CAPTURED));
     let two = Bytes::from([&captured[..], &captured[..]].concat());
     let messages = decode_all(two.clone()).unwrap();
@@ -106,7 +107,7 @@ fn the_body_stands_where_the_view_says_and_is_not_copied() {
 }
 
 #[test]
-fn what_is_no_record_is_named() {
+fn invalid_records_are_reported() {
     let captured = bytes_of(CAPTURED);
     let short = View::parse(&captured[..100]);
     assert_eq!(short, Err(RecordError::Short { needed: 187, have: 100 }));
@@ -130,7 +131,7 @@ fn what_is_no_record_is_named() {
     assert_eq!(with(101, 0x54), Err(length("record", 187, 186)));
     assert_eq!(with(53, 1), Err(RecordError::Port(0x1_8896)));
     assert_eq!(with(94, 0xff), Err(RecordError::Topic));
-    // The IPv6 bit moves every later field.
+    // Setting the IPv6 bit shifts all later fields.
     assert!(with(39, 0x10).is_err());
 }
 
@@ -139,7 +140,7 @@ fn length(field: &'static str, len: i64, total: u32) -> RecordError {
 }
 
 #[test]
-fn a_flipped_bit_of_the_body_is_noticed_and_an_empty_body_has_no_checksum() {
+fn checksum_detects_a_flipped_bit_and_ignores_empty_bodies() {
     let mut bytes = bytes_of(CAPTURED);
     bytes[90] ^= 4;
     assert!(!View::parse(&bytes).unwrap().crc_holds());
@@ -155,7 +156,7 @@ fn properties_in_many_parts_are_written_whole() {
 }
 
 #[test]
-fn the_head_is_handed_out_without_a_copy_of_the_body() {
+fn with_parts_does_not_copy_the_body() {
     let body = b"hello";
     fields("t", body, &[b"a\x01b"]).with_parts(|parts| {
         assert!(parts.iter().any(|part| part.as_ptr() == body.as_ptr()));
@@ -194,7 +195,7 @@ prop_compose! {
     }
 }
 
-/// The fields of a view again, to be written.
+/// Re-encodes a parsed record.
 fn rewritten(view: &View<'_>) -> Vec<u8> {
     Fields {
         queue_id: view.queue_id,
@@ -218,7 +219,7 @@ fn rewritten(view: &View<'_>) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_and_written_again(record in any_record(), behind: Vec<u8>) {
+    fn record_round_trips(record in any_record(), behind: Vec<u8>) {
         let followed = [&record[..], &behind].concat();
         let view = View::parse(&followed).unwrap();
         prop_assert_eq!(view.store_size as usize, record.len());
@@ -235,18 +236,18 @@ proptest! {
     }
 
     #[test]
-    fn parsing_any_bytes_is_total(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
+    fn parsing_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
         let _ = View::parse(&bytes);
         let _ = decode_all(Bytes::from(bytes));
     }
 
     #[test]
-    fn parsing_a_damaged_record_is_total_and_stays_within(
+    fn parsing_a_corrupt_record_stays_in_bounds(
         record in any_record(),
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
+        corruptions in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut bytes = record;
-        for (at, byte) in damage {
+        for (at, byte) in corruptions {
             let at = at.index(bytes.len());
             bytes[at] = byte;
         }

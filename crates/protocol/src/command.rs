@@ -1,4 +1,4 @@
-//! A request or a response, whole.
+//! The decoded form of a request or response.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -13,43 +13,44 @@ use crate::response_code::ResponseCode;
 use crate::serialize_type::SerializeType;
 use crate::version::VERSION;
 
-/// What travels in one frame.
+/// A request or response, carried in one frame.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RemotingCommand {
-    /// A [`RequestCode`], or a [`ResponseCode`] when [`RemotingCommand::is_response`].
+    /// A [`RequestCode`], or a [`ResponseCode`] if [`RemotingCommand::is_response`] is true.
     pub code: i32,
-    /// The sender's language.
+    /// The sender's implementation language.
     pub language: Language,
-    /// The sender's release, see [`crate::version`]. Peers look at it in responses too.
+    /// The sender's version number (see [`crate::version`]). Peers also check it in responses.
     pub version: i32,
-    /// Matches a response to its request; each direction of a connection counts on its own.
+    /// The request ID, which matches a response to its request. Each direction of a connection
+    /// numbers its requests independently.
     pub opaque: i32,
-    /// Bit 0: a response. Bit 1: a oneway request.
+    /// Flag bits: bit 0 marks a response, and bit 1 marks a one-way request.
     pub flag: i32,
-    /// Why a request failed, for people. Never empty: an empty one decodes as none.
+    /// A human-readable error message. An empty remark decodes as `None`.
     pub remark: Option<String>,
-    /// The custom header.
+    /// The fields of the custom header.
     pub ext_fields: ExtFields,
-    /// The body; "no body" and an empty one are the same on the wire.
+    /// The body. The wire format does not distinguish an empty body from a missing body.
     pub body: Bytes,
-    /// The form of the header, in which the answer goes too.
+    /// The header serialization. A response uses the same serialization as its request.
     pub serialize_type: SerializeType,
 }
 
 impl RemotingCommand {
-    /// Set in [`RemotingCommand::flag`] of a response.
+    /// The bit in [`RemotingCommand::flag`] that marks a response.
     pub const RESPONSE_FLAG: i32 = 1;
-    /// Set in [`RemotingCommand::flag`] of a request that nobody answers.
+    /// The bit in [`RemotingCommand::flag`] that marks a one-way request, which gets no response.
     pub const ONEWAY_FLAG: i32 = 2;
 
-    /// A request. Its `opaque` is 0 until the connection that sends it gives it one.
+    /// Creates a request. Its `opaque` is 0 until the sending connection assigns a value.
     pub fn request(code: RequestCode, header: &impl CommandHeader) -> Self {
         let mut request = Self::request_without_header(code);
         header.encode_for(code, &mut request.ext_fields);
         request
     }
 
-    /// A request that has no custom header.
+    /// Creates a request without a custom header.
     pub fn request_without_header(code: RequestCode) -> Self {
         Self {
             code: code.0,
@@ -64,7 +65,7 @@ impl RemotingCommand {
         }
     }
 
-    /// The answer to `request`: same opaque, same form of header.
+    /// Creates a response with the `opaque` and header serialization of `request`.
     pub fn response_to(request: &Self, code: ResponseCode) -> Self {
         Self {
             code: code.0,
@@ -75,66 +76,67 @@ impl RemotingCommand {
         }
     }
 
-    /// With that body.
+    /// Sets the body.
     pub fn with_body(self, body: impl Into<Bytes>) -> Self {
         Self { body: body.into(), ..self }
     }
 
-    /// With that remark.
+    /// Sets the remark. An empty string clears it.
     pub fn with_remark(self, remark: impl Into<String>) -> Self {
         Self { remark: Some(remark.into()).filter(|text| !text.is_empty()), ..self }
     }
 
-    /// With the fields of that header added.
+    /// Adds the fields of `header` to the custom header.
     pub fn with_header(mut self, header: &impl CommandHeader) -> Self {
         header.encode(&mut self.ext_fields);
         self
     }
 
-    /// As a request that nobody answers.
+    /// Marks the request as one-way, so that it gets no response.
     pub fn into_oneway(self) -> Self {
         Self { flag: self.flag | Self::ONEWAY_FLAG, ..self }
     }
 
-    /// Whether this answers a request.
+    /// Returns true if this command is a response.
     pub fn is_response(&self) -> bool {
         self.flag & Self::RESPONSE_FLAG != 0
     }
 
-    /// Whether this request must not be answered.
+    /// Returns true if this is a one-way request, which must not get a response.
     pub fn is_oneway(&self) -> bool {
         self.flag & Self::ONEWAY_FLAG != 0
     }
 
-    /// The code of a request.
+    /// Returns the code as a [`RequestCode`].
     pub fn request_code(&self) -> RequestCode {
         RequestCode(self.code)
     }
 
-    /// The code of a response.
+    /// Returns the code as a [`ResponseCode`].
     pub fn response_code(&self) -> ResponseCode {
         ResponseCode(self.code)
     }
 
-    /// The custom header.
+    /// Decodes the custom header as `H`.
     ///
     /// # Errors
-    /// A field is missing or malformed.
+    /// Returns an error if a field is missing or malformed.
     pub fn header<H: CommandHeader>(&self) -> Result<H, HeaderError> {
         H::decode(&self.ext_fields)
     }
 
-    /// Appends the whole frame.
+    /// Appends the complete frame to `to`.
     pub fn encode(&self, to: &mut BytesMut) {
         self.encode_head(self.body.len(), to);
         to.put_slice(&self.body);
     }
 
-    /// Appends the frame up to its body of `body_len` bytes, which must follow on the wire.
+    /// Appends the frame prefix and header for a body of `body_len` bytes. The caller must write
+    /// the body next.
     ///
-    /// A header that no frame can carry (16 MiB or more, so nothing a handler means to say) is
-    /// replaced by one without fields; a response then says SYSTEM_ERROR. The caller keeps the
-    /// whole frame within [`crate::frame::FRAME_SIZE_MAX`], or the peer closes the connection.
+    /// A header of 16 MiB or more cannot be framed. It is replaced with a header without fields,
+    /// and the code of a response becomes `SYSTEM_ERROR`. The caller must keep the whole frame
+    /// within [`crate::frame::FRAME_SIZE_MAX`], or the peer closes the connection.
     pub fn encode_head(&self, body_len: usize, to: &mut BytesMut) {
         let start = to.len();
         self.encode_header(self.as_head(), body_len, to);
@@ -172,7 +174,7 @@ impl RemotingCommand {
         prefix::put(&mut to[start..], self.serialize_type, header_len, body_len);
     }
 
-    /// Decodes a header; `body` goes with it.
+    /// Decodes `header` and combines it with `body` into a command.
     pub(crate) fn decode(
         serialize_type: SerializeType,
         header: &[u8],

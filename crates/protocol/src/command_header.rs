@@ -1,55 +1,56 @@
-//! Typed views of a command's ext fields, and the macro that declares them.
+//! Typed custom headers, and the macro that declares them.
 
 use crate::ext_fields::ExtFields;
 use crate::request_code::RequestCode;
 
-/// A custom header: the typed form of a command's ext fields.
+/// A typed representation of a command's extension fields.
 pub trait CommandHeader: Sized {
-    /// Writes the fields.
+    /// Writes the header's fields to `to`.
     fn encode(&self, to: &mut ExtFields);
 
-    /// Writes the fields under the names that requests of `code` use. Only the send family has
-    /// two sets of names; everyone else writes the one it has.
+    /// Writes the fields with the names that requests of `code` use. Only send requests have two
+    /// sets of names, so the default implementation calls `encode`.
     fn encode_for(&self, _code: RequestCode, to: &mut ExtFields) {
         self.encode(to);
     }
 
-    /// Reads the fields; unknown ones are ignored.
+    /// Decodes the header, ignoring unknown fields.
     ///
     /// # Errors
-    /// A field is missing or is no value of its type.
+    /// Returns an error if a required field is missing or a value is invalid.
     fn decode(from: &ExtFields) -> Result<Self, HeaderError>;
 }
 
-/// Why ext fields are not the wanted header. Answer SYSTEM_ERROR with it as the remark.
+/// An error from decoding a custom header. Servers should respond with `SYSTEM_ERROR` and use this
+/// error as the remark.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HeaderError {
-    /// The field must be there.
+    /// A required field is missing.
     #[error("the header field {field} is missing; send it")]
     Missing {
-        /// Its name on the wire.
+        /// The field's name on the wire.
         field: &'static str,
     },
-    /// The field's text is no such value.
+    /// A field's value cannot be parsed as the field's type.
     #[error("the header field {field} is {value:?}; send {expected}")]
     Invalid {
-        /// Its name on the wire.
+        /// The field's name on the wire.
         field: &'static str,
-        /// What was sent, at most some 100 letters of it.
+        /// The received value, truncated to 100 characters.
         value: String,
-        /// What would be accepted.
+        /// A description of the expected type.
         expected: &'static str,
     },
 }
 
-/// A type that a header field can have.
+/// A type that can be used as a header field.
 pub trait FieldValue: Sized {
-    /// Writes `self` under `name`, or nothing when there is nothing to say.
+    /// Writes `self` as the field `name`. An absent optional value writes nothing.
     fn write(&self, name: &'static str, to: &mut ExtFields);
-    /// Reads the field.
+    /// Reads the field `name`.
     ///
     /// # Errors
-    /// It is missing (unless the type is an `Option`), or is no such value.
+    /// Returns an error if the value is invalid, or if the field is missing and not an `Option`.
     fn read(name: &'static str, from: &ExtFields) -> Result<Self, HeaderError>;
 }
 
@@ -76,7 +77,8 @@ impl FieldValue for bool {
         to.set(name, if *self { "true" } else { "false" });
     }
 
-    /// As Java's `Boolean.parseBoolean`, whatever is not "true" is false; but for the 1 that C++ clients write.
+    /// Parses like Java's `Boolean.parseBoolean`, which treats anything but "true" as false. "1" is
+    /// also true, because C++ clients send it.
     fn read(name: &'static str, from: &ExtFields) -> Result<Self, HeaderError> {
         required(name, from).map(|text| text.eq_ignore_ascii_case("true") || text == "1")
     }
@@ -106,7 +108,8 @@ impl<T: FieldValue> FieldValue for Option<T> {
         }
     }
 
-    /// A missing field and, for anything but text, an empty one (C++ clients send such) is `None`.
+    /// Returns `None` for a missing field. An empty value, which C++ clients send, is also `None`
+    /// if it is not valid for `T`.
     fn read(name: &'static str, from: &ExtFields) -> Result<Self, HeaderError> {
         match from.get(name) {
             None => Ok(None),
@@ -116,7 +119,7 @@ impl<T: FieldValue> FieldValue for Option<T> {
     }
 }
 
-/// Reads a field that may be missing.
+/// Reads a field, returning `absent` if it is missing.
 pub(crate) fn read_or<T: FieldValue>(
     name: &'static str,
     from: &ExtFields,
@@ -125,8 +128,8 @@ pub(crate) fn read_or<T: FieldValue>(
     Ok(Option::<T>::read(name, from)?.unwrap_or(absent))
 }
 
-/// Declares a header: a documented struct whose fields name their wire name, and its
-/// [`CommandHeader`]. `or VALUE` after a wire name says what a missing field means.
+/// Declares a header struct and implements [`CommandHeader`] for it. Each field specifies its wire
+/// name, optionally followed by `or VALUE`, the default for a missing field.
 macro_rules! command_header {
     ($(#[$meta:meta])* $name:ident {
         $($(#[$field_meta:meta])* $field:ident: $kind:ty = $wire:literal $(or $absent:expr)?,)*
@@ -155,7 +158,7 @@ macro_rules! command_header {
     };
 }
 
-/// One field of [`command_header!`], with or without a value for when it is missing.
+/// Reads one field for [`command_header!`], with an optional default value.
 macro_rules! read_field {
     ($kind:ty, $wire:literal, $from:expr) => {
         <$kind as $crate::command_header::FieldValue>::read($wire, $from)?

@@ -1,20 +1,21 @@
-//! Why a header could not be decoded.
+//! The error for a malformed command header.
 
 use crate::ext_fields::ExtFields;
 
-/// A header that is none. The connection is beyond repair: close it.
+/// An error from decoding a command header. It is not recoverable, so the connection must be
+/// closed.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// Not JSON, or not the JSON of a header.
+    /// The header is not valid JSON or does not have the expected structure.
     #[error("the JSON header is malformed: {0}; close the connection")]
     Json(#[source] serde_json::Error),
-    /// A length points beyond the header.
+    /// A field extends past the end of a binary header.
     #[error("the binary header ends inside its {0}; close the connection")]
     Short(&'static str),
-    /// A length is negative.
+    /// A length in a binary header is negative.
     #[error("the binary header has a negative length of {0}; close the connection")]
     Negative(&'static str),
-    /// More fields than any client sends.
+    /// The header has more than [`ExtFields::COUNT_MAX`] fields.
     #[error("the header has more than {} fields; close the connection", ExtFields::COUNT_MAX)]
     TooManyFields,
 }

@@ -1,57 +1,57 @@
-//! A command's custom header: names and values, both strings, in the order they were written.
+//! A command's extension fields (`extFields`), which make up its custom header.
 
 use std::fmt::{Display, Write};
 use std::ops::Range;
 
-/// Room for the fields of most headers, and for their bytes.
-const USUAL_COUNT: usize = 16;
-const USUAL_LEN: usize = 320;
+/// The initial capacities, in fields and in bytes, which are enough for most headers.
+const INITIAL_FIELD_CAPACITY: usize = 16;
+const INITIAL_BYTE_CAPACITY: usize = 320;
 
-/// Insertion-ordered names and values. A name stands once: inserting it again replaces the value.
+/// A string map that preserves insertion order. Inserting an existing name replaces its value.
 ///
-/// Lookup is linear: real headers have at most some thirty fields, and [`ExtFields::COUNT_MAX`]
-/// bounds what a decoder accepts.
+/// Lookup is linear, because real headers have at most about 30 fields. [`ExtFields::COUNT_MAX`]
+/// limits the number that a decoder accepts.
 #[derive(Clone, Default)]
 pub struct ExtFields {
-    /// All that was inserted, in one allocation.
+    /// All inserted names and values, concatenated in one allocation.
     text: String,
-    /// Where each name and its value are in `text`.
+    /// The ranges of each name and value in `text`.
     fields: Vec<(Range<usize>, Range<usize>)>,
 }
 
 impl ExtFields {
-    /// The most fields that a decoded header may have.
+    /// The maximum number of fields in a decoded header.
     pub const COUNT_MAX: usize = 1024;
 
-    /// No fields.
+    /// Creates an empty map.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The value of `name`.
+    /// Returns the value of `name`.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.position(name).map(|at| &self.text[self.fields[at].1.clone()])
     }
 
-    /// Sets `name`, replacing an earlier value in its place.
+    /// Sets the value of `name`. An existing field keeps its position.
     pub fn insert(&mut self, name: impl Into<String>, value: impl Into<String>) {
         self.set(&name.into(), &value.into());
     }
 
-    /// [`ExtFields::insert`] of texts that are borrowed.
+    /// Sets a field like [`ExtFields::insert`], but from borrowed strings.
     pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.set_with(name, |text| text.push_str(value));
     }
 
-    /// The same for a number, which needs no `String` of its own.
+    /// Sets a field to a formatted number without allocating a temporary `String`.
     pub(crate) fn set_number(&mut self, name: &str, value: impl Display) {
         self.set_with(name, |text| write!(text, "{value}").expect("a String takes any text"));
     }
 
     fn set_with(&mut self, name: &str, push_value: impl FnOnce(&mut String)) {
         if self.fields.is_empty() {
-            self.fields.reserve(USUAL_COUNT);
-            self.text.reserve(USUAL_LEN);
+            self.fields.reserve(INITIAL_FIELD_CAPACITY);
+            self.text.reserve(INITIAL_BYTE_CAPACITY);
         }
         let start = self.text.len();
         push_value(&mut self.text);
@@ -65,23 +65,23 @@ impl ExtFields {
         }
     }
 
-    /// Removes `name` and tells its value.
+    /// Removes `name` and returns its value.
     pub fn remove(&mut self, name: &str) -> Option<String> {
         let (_, value) = self.fields.remove(self.position(name)?);
         Some(self.text[value].to_owned())
     }
 
-    /// Names and values in order.
+    /// Iterates over the names and values in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.fields.iter().cloned().map(|(name, value)| (&self.text[name], &self.text[value]))
     }
 
-    /// How many fields there are.
+    /// Returns the number of fields.
     pub fn len(&self) -> usize {
         self.fields.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if there are no fields.
     pub fn is_empty(&self) -> bool {
         self.fields.is_empty()
     }
@@ -129,7 +129,7 @@ mod tests {
     use super::ExtFields;
 
     #[test]
-    fn a_name_stands_once_and_order_is_kept() {
+    fn names_are_unique_and_order_is_preserved() {
         let mut fields: ExtFields = [("b", "1"), ("a", "2"), ("b", "3")].into_iter().collect();
         assert_eq!(fields.iter().collect::<Vec<_>>(), [("b", "3"), ("a", "2")]);
         assert_eq!((fields.get("a"), fields.get("c"), fields.len()), (Some("2"), None, 2));

@@ -1,7 +1,7 @@
-//! Frames: the outer layout of everything on a connection (protocol.md §1.1).
+//! Splits a connection's byte stream into frames (protocol.md §1.1).
 //!
 //! ```text
-//! u32 total = 4 + header + body · u8 serialise type · u24 header length · header · body
+//! u32 total = 4 + header + body · u8 serialization type · u24 header length · header · body
 //! ```
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -11,45 +11,48 @@ use crate::error::DecodeError;
 use crate::prefix::PREFIX_SIZE;
 use crate::serialize_type::SerializeType;
 
-/// The greatest frame, all of it; both sides close the connection over a greater one.
+/// The maximum size of a frame, including its prefix. Both peers close the connection if a frame is
+/// larger.
 pub const FRAME_SIZE_MAX: usize = 16 * 1024 * 1024;
 
-/// A complete frame, its header not looked into.
+/// A complete frame whose header has not been decoded yet.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Frame {
-    /// The form of the header.
+    /// The header serialization.
     pub serialize_type: SerializeType,
-    /// The header's bytes.
+    /// The encoded header.
     pub header: Bytes,
-    /// The body's bytes.
+    /// The body, which may be empty.
     pub body: Bytes,
 }
 
-/// Why the stream holds no frame. There is no way to find the next one: close the connection.
+/// An invalid frame prefix. The next frame boundary cannot be found, so the connection must be
+/// closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The first word is no length of a frame: negative, too great, or without room for a header.
+    /// The frame length is negative, above the limit, or too small for the header length.
     #[error("a frame of length {0} is announced (at most {FRAME_SIZE_MAX}); close the connection")]
     Total(i32),
-    /// The header would be longer than its frame.
+    /// The header length exceeds the frame length.
     #[error("a header of {header} bytes is announced in {total}; close the connection")]
     Header {
-        /// The announced header.
+        /// The declared header length, in bytes.
         header: usize,
-        /// What the frame has room for.
+        /// The number of bytes that the frame has for its header and body.
         total: usize,
     },
-    /// The header is in no known form.
+    /// The serialization type is unknown.
     #[error("the serialise type {0} is unknown (0 JSON, 1 ROCKETMQ); close the connection")]
     Type(u8),
 }
 
-/// Takes the first frame out of what was read, without copying; `None` when it is not complete.
-/// Garbage is refused as soon as its eight bytes of prefix are there, so a reader never makes
-/// room for it.
+/// Removes the first frame from `from` without copying. Returns `None` if the frame is incomplete.
+///
+/// The eight-byte prefix is validated as soon as it arrives, so a reader never allocates space for
+/// an invalid frame.
 ///
 /// # Errors
-/// The stream holds no frame.
+/// Returns an error if the frame prefix is invalid.
 pub fn next_frame(from: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     let Some(prefix) = Prefix::read(from)? else { return Ok(None) };
     if from.len() < 4 + prefix.total {
@@ -58,25 +61,25 @@ pub fn next_frame(from: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     let mut body = from.split_to(4 + prefix.total).freeze();
     body.advance(PREFIX_SIZE);
     let header = body.split_to(prefix.header);
-    // An empty view would keep the whole read buffer alive for nothing.
+    // An empty slice would keep the whole read buffer alive.
     let body = if body.is_empty() { Bytes::new() } else { body };
     Ok(Some(Frame { serialize_type: prefix.serialize_type, header, body }))
 }
 
-/// How many bytes the frame at the front of `from` has in all; `None` while that is unknown.
-/// For a reader that wants to make room.
+/// Returns the total size of the frame at the start of `from`, so that a reader can reserve space.
+/// Returns `None` if the prefix is incomplete.
 ///
 /// # Errors
-/// The stream holds no frame.
+/// Returns an error if the frame prefix is invalid.
 pub fn frame_size(from: &[u8]) -> Result<Option<usize>, FrameError> {
     Ok(Prefix::read(from)?.map(|prefix| 4 + prefix.total))
 }
 
 struct Prefix {
-    /// Bytes after the first word, in `4..=FRAME_SIZE_MAX - 4`.
+    /// The number of bytes after the length field, in `4..=FRAME_SIZE_MAX - 4`.
     total: usize,
     serialize_type: SerializeType,
-    /// Bytes of the header, at most `total - 4`.
+    /// The header length, at most `total - 4`.
     header: usize,
 }
 
@@ -100,10 +103,10 @@ impl Prefix {
 }
 
 impl Frame {
-    /// Decodes the header.
+    /// Decodes the frame into a command.
     ///
     /// # Errors
-    /// The header is malformed; the connection is beyond repair.
+    /// Returns an error if the header is malformed. The connection must then be closed.
     pub fn decode(&self) -> Result<RemotingCommand, DecodeError> {
         RemotingCommand::decode(self.serialize_type, &self.header, self.body.clone())
     }

@@ -1,4 +1,4 @@
-//! What a header says, between the command and the two forms it is written in.
+//! The serialization-independent header representation shared by commands and the two codecs.
 
 use crate::ext_fields::ExtFields;
 use crate::language::Language;
@@ -15,7 +15,7 @@ pub(crate) struct Head {
     pub(crate) ext_fields: ExtFields,
 }
 
-/// A header to be encoded.
+/// A borrowed header that is to be encoded.
 #[derive(Clone, Copy)]
 pub(crate) struct HeadRef<'a> {
     pub(crate) code: i32,

@@ -1,8 +1,8 @@
-//! Which language the peer is written in (protocol.md §1.4).
+//! The code that identifies a peer's implementation language (protocol.md §1.4).
 
 use std::fmt;
 
-/// A language code; a number beyond the table is kept, and called `OTHER` in JSON.
+/// A language code. Unknown codes are preserved, and are written as `OTHER` in JSON headers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Language(pub u8);
 
@@ -12,25 +12,25 @@ const NAMES: [&str; 14] = [
 ];
 
 impl Language {
-    /// What hotfire says of itself: the one value every old tool knows.
+    /// Java. hotfire reports this code, because it is the only code that all older tools recognize.
     pub const JAVA: Self = Self(0);
-    /// C++ clients; they alone want the array form of a reset body.
+    /// C++. Only these clients expect an array in an offset reset body.
     pub const CPP: Self = Self(1);
-    /// Unknown.
+    /// An unknown language.
     pub const OTHER: Self = Self(7);
-    /// Go clients; they want object keys in a reset body.
+    /// Go. These clients expect queue objects as the keys of an offset reset body.
     pub const GO: Self = Self(9);
-    /// Known to peers since 4.9.4.
+    /// Rust, which RocketMQ recognizes since 4.9.4.
     pub const RUST: Self = Self(12);
-    /// Known to peers since 5.3.
+    /// Node.js, which RocketMQ recognizes since 5.3.
     pub const NODE_JS: Self = Self(13);
 
-    /// The name in JSON headers.
+    /// Returns the name used in JSON headers.
     pub fn name(self) -> &'static str {
         NAMES.get(usize::from(self.0)).copied().unwrap_or("OTHER")
     }
 
-    /// The language of that name; an unknown name is [`Language::OTHER`].
+    /// Returns the language with the given name, or [`Language::OTHER`] if the name is unknown.
     pub fn from_name(name: &str) -> Self {
         let at = NAMES.iter().position(|known| *known == name);
         at.and_then(|at| u8::try_from(at).ok()).map_or(Self::OTHER, Self)
@@ -48,7 +48,7 @@ mod tests {
     use super::{Language, NAMES};
 
     #[test]
-    fn names_and_numbers_agree_and_strangers_are_other() {
+    fn names_match_codes_and_unknown_languages_are_other() {
         for (number, name) in (0u8..).zip(NAMES) {
             assert_eq!(Language(number).name(), name);
             assert_eq!(Language::from_name(name), Language(number));

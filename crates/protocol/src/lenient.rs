@@ -1,32 +1,32 @@
-//! fastjson's liberties, undone: a text pass that turns what Java prints and accepts into JSON.
+//! Rewrites the non-standard JSON that Java's fastjson writes and accepts into standard JSON.
 //!
-//! | Liberty | Example | Becomes |
+//! | Extension | Example | Result |
 //! |---|---|---|
-//! | bare keys (Q2) | `{0:"a"}` | `{"0":"a"}` |
-//! | object keys (Q3) | `{{"queueId":3}:0}` | `{"{\"queueId\":3}":0}` |
+//! | unquoted keys (quirk Q2) | `{0:"a"}` | `{"0":"a"}` |
+//! | objects as keys (quirk Q3) | `{{"queueId":3}:0}` | `{"{\"queueId\":3}":0}` |
 //! | single quotes | `{'0':'a'}` | `{"0":"a"}` |
 //! | lone surrogates | `"\ud800"` | `"\ufffd"` |
 //! | control characters in strings | a raw newline | `\u000a` |
 //!
-//! Whatever else is wrong stays wrong; the JSON parser that reads the result says so.
+//! Other syntax errors are left unchanged for the JSON parser to report.
 
 use std::borrow::Cow;
 
-/// The bytes as text, broken UTF-8 mended as Java does it. Nearly always there is nothing to mend,
-/// and to look for that at once is several times as fast as to look for what is broken.
+/// Converts bytes to a string, replacing invalid UTF-8 with U+FFFD as Java does. Strict validation
+/// runs first, because it is several times faster and almost always succeeds.
 pub(crate) fn text(bytes: &[u8]) -> Cow<'_, str> {
     std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
-/// Deeper nesting is refused here; the JSON parser would refuse it anyway.
+/// The maximum nesting depth. The JSON parser would also reject deeper nesting.
 const DEPTH_MAX: usize = 128;
 
-/// The text as JSON, or `None` when it cannot be understood as such. The result is at most some
-/// six times as long as the text.
-pub(crate) fn mend(text: &str) -> Option<String> {
-    let mut pass = Pass { text, at: 0, out: String::with_capacity(text.len() + 64) };
+/// Rewrites `text` as standard JSON, or returns `None` if that is not possible. The result is at
+/// most about six times as long as the input.
+pub(crate) fn normalize(text: &str) -> Option<String> {
+    let mut pass = Normalizer { text, at: 0, out: String::with_capacity(text.len() + 64) };
     let mut open: Vec<u8> = Vec::new();
-    // Whether the next token is a key: behind `{`, and behind `,` inside an object.
+    // True if the next token is a key, that is, after `{` or after `,` inside an object.
     let mut key = false;
     while let Some(byte) = pass.peek() {
         match byte {
@@ -57,25 +57,26 @@ pub(crate) fn mend(text: &str) -> Option<String> {
     open.is_empty().then_some(pass.out)
 }
 
-/// Where the pass stands, and what it has written.
-struct Pass<'a> {
+/// The input position and output of a normalization pass.
+struct Normalizer<'a> {
     text: &'a str,
     at: usize,
     out: String,
 }
 
-impl<'a> Pass<'a> {
+impl<'a> Normalizer<'a> {
     fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
 
-    /// Copies one ASCII byte.
+    /// Copies one ASCII byte to the output.
     fn keep(&mut self) {
         self.out.push(char::from(self.text.as_bytes()[self.at]));
         self.at += 1;
     }
 
-    /// Takes a run of text up to punctuation or space; at least one character.
+    /// Consumes at least one character, and then everything up to the next punctuation or
+    /// whitespace.
     fn run(&mut self) -> &'a str {
         let rest = &self.text[self.at..];
         let first = rest.chars().next().map_or(0, char::len_utf8);
@@ -95,7 +96,8 @@ impl<'a> Pass<'a> {
         self.out.push_str(run);
     }
 
-    /// An object in the place of a key becomes the string of its text.
+    /// Converts an object that is used as a key into a JSON string that contains the object's
+    /// source.
     fn object_key(&mut self) -> Option<()> {
         let bytes = self.text.as_bytes();
         let start = self.at;
@@ -141,7 +143,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Copies a string, in double quotes whatever it came in.
+    /// Copies a single- or double-quoted string as a double-quoted string.
     fn string(&mut self, quote: u8) -> Option<()> {
         self.at += 1;
         self.out.push('"');
@@ -158,7 +160,8 @@ impl<'a> Pass<'a> {
         Some(())
     }
 
-    /// Copies the escape whose backslash has been taken; half a surrogate pair is replaced.
+    /// Copies an escape sequence whose backslash has been consumed. A lone surrogate is replaced
+    /// with U+FFFD.
     fn escape(&mut self) -> Option<()> {
         let letter = self.text[self.at..].chars().next()?;
         self.at += letter.len_utf8();
@@ -202,10 +205,10 @@ impl<'a> Pass<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::mend;
+    use super::normalize;
 
     #[test]
-    fn every_liberty_of_the_table_becomes_json() {
+    fn every_fastjson_extension_is_normalized() {
         let cases = [
             (r#"{0:"a",-1:{2:3}}"#, r#"{"0":"a","-1":{"2":3}}"#),
             (
@@ -221,21 +224,21 @@ mod tests {
             ("{ a : null , b : [ true ] }\n", "{ \"a\" : null , \"b\" : [ true ] }\n"),
         ];
         for (given, wanted) in cases {
-            assert_eq!(mend(given).as_deref(), Some(wanted));
+            assert_eq!(normalize(given).as_deref(), Some(wanted));
         }
     }
 
     #[test]
-    fn json_stays_as_it_is() {
+    fn standard_json_is_unchanged() {
         for text in [r#"{"a":[1,-2.5e3,true,null,"x\"\\\n\u00e9"],"b":{}}"#, "[]", "中"] {
-            assert_eq!(mend(text).as_deref(), Some(text));
+            assert_eq!(normalize(text).as_deref(), Some(text));
         }
     }
 
     #[test]
-    fn what_never_ends_is_refused() {
+    fn unterminated_input_is_rejected() {
         for text in ["{", "[\"a", "{{\"a\":1", "}", "[\"\\u12", &"[".repeat(200)] {
-            assert_eq!(mend(text), None, "{text}");
+            assert_eq!(normalize(text), None, "{text}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The wire: commands, headers, bodies and frames. Pure.
+//! RocketMQ's wire protocol: frames, commands, headers and bodies.
 //!
-//! *Invariant:* this package knows bytes and what they say, not where they come from: no socket,
-//! no clock, no task. Every decoder is total: whatever the bytes, the answer is a value or an
-//! error, never a panic, and never an allocation beyond the bound of a frame.
+//! *Invariant:* this crate only converts between bytes and values. It uses no sockets, clocks or
+//! tasks. For any input, every decoder returns a value or an error, never panics, and limits its
+//! allocations in proportion to the maximum frame size.
 
 pub mod body;
 mod codec;

@@ -1,4 +1,4 @@
-//! Decimal integers into a buffer, without a detour through `String`.
+//! Formats decimal integers directly into a buffer, without allocating a `String`.
 
 use bytes::{BufMut, BytesMut};
 
@@ -20,7 +20,8 @@ pub(crate) fn put_integer(value: i64, to: &mut BytesMut) {
     }
 }
 
-/// Always writes whole words: a copy of a length that varies costs more than the digits.
+/// Appends a positive number. It always writes whole 8-byte words and then truncates, because a
+/// variable-length copy costs more than computing the digits.
 fn put_positive(value: u64, to: &mut BytesMut) {
     let digits = digits(value % EIGHT_DIGITS);
     let mut leading_zeros = 0;
@@ -33,9 +34,11 @@ fn put_positive(value: u64, to: &mut BytesMut) {
     to.truncate(to.len() - leading_zeros);
 }
 
-/// The eight digits of a number, one a byte, the first lowest.
+/// Returns the eight decimal digits of `value`, one per byte, with the first digit in the lowest
+/// byte.
 fn digits(value: u64) -> u64 {
-    // Each step halves all parts at once; multiplying and shifting divides by 100, then by 10.
+    // Each step splits all lanes in half at once. The multiply-and-shift pairs divide by 100 and
+    // then by 10.
     let fours = (value / 10_000) | ((value % 10_000) << 32);
     let high = ((fours * 10_486) >> 20) & 0x0000_007f_0000_007f;
     let pairs = high | ((fours - high * 100) << 16);

@@ -1,14 +1,14 @@
-//! The eight bytes before a header: total length, serialise type, header length.
+//! The eight-byte frame prefix: total length, serialization type and header length.
 
 use crate::serialize_type::SerializeType;
 
-/// Bytes of the prefix.
+/// The size of the prefix, in bytes.
 pub(crate) const PREFIX_SIZE: usize = 8;
 
-/// The longest header that the 24 bits can name, exclusive.
+/// The exclusive upper bound of the 24-bit header length.
 pub(crate) const HEADER_SIZE_END: usize = 1 << 24;
 
-/// Fills in the prefix at the front of `frame`.
+/// Writes the prefix into the first eight bytes of `frame`.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "header_len has 24 bits; a body beyond u32 fits no memory that frames come from"

@@ -1,20 +1,20 @@
-//! What names a delayed message that is to be taken back: base64url of
-//! `v1 TOPIC BROKER DUE_MS MESSAGE_ID`, with blanks between.
+//! The handle that identifies a delayed message for `RECALL_MESSAGE`. It is the base64url encoding
+//! of the space-separated string `v1 TOPIC BROKER DUE_MS MESSAGE_ID`.
 
-/// The parts of a handle.
+/// A decoded recall handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecallHandle {
-    /// The topic that the message is meant for.
+    /// The message's destination topic.
     pub topic: String,
-    /// The broker where it waits.
+    /// The name of the broker that stores the message.
     pub broker_name: String,
-    /// When it is due, in ms.
+    /// The delivery time, in milliseconds since the Unix epoch.
     pub due_ms: u64,
-    /// The id that its producer gave it.
+    /// The unique ID assigned by the producer.
     pub message_id: String,
 }
 
-/// A text that is no handle.
+/// The error for a string that is not a valid recall handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the recall handle is invalid; take the one that the answer to the send named")]
 pub struct RecallHandleError;
@@ -22,7 +22,7 @@ pub struct RecallHandleError;
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 impl RecallHandle {
-    /// The text that clients keep.
+    /// Encodes the handle as the string that is returned to clients.
     pub fn encode(&self) -> String {
         let Self { topic, broker_name, due_ms, message_id } = self;
         let plain = format!("v1 {topic} {broker_name} {due_ms} {message_id}");
@@ -38,10 +38,10 @@ impl RecallHandle {
         text
     }
 
-    /// Reads such a text, with or without its padding.
+    /// Decodes a handle, with or without Base64 padding.
     ///
     /// # Errors
-    /// It is none.
+    /// Returns an error if `text` is not a valid handle.
     pub fn decode(text: &str) -> Result<Self, RecallHandleError> {
         let (mut plain, mut bits, mut count) = (Vec::new(), 0_u32, 0);
         for char in text.trim_end_matches('=').bytes() {
@@ -54,7 +54,7 @@ impl RecallHandle {
             }
         }
         let plain = String::from_utf8(plain).map_err(|_| RecallHandleError)?;
-        // Whoever sends the message chooses its id: it may hold blanks.
+        // The producer chooses the message ID, so the ID may contain spaces.
         let parts: Vec<&str> = plain.splitn(5, ' ').collect();
         let ["v1", topic, broker_name, due_ms, message_id] = parts[..] else {
             return Err(RecallHandleError);
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handle_reads_back_and_anything_else_is_none() {
+    fn handle_round_trips_and_invalid_input_is_rejected() {
         for message_id in ["A", "AB", "7F0000010001", "é?>", "order 17", ""] {
             let handle = RecallHandle {
                 topic: "T".into(),

@@ -1,12 +1,12 @@
-//! How a request ended: every response code (protocol.md §1.7).
+//! The response codes (protocol.md §1.7).
 
 use std::fmt;
 
-/// The number of a response. Any `i32` is a value; only those of the table have a name.
+/// A response code. Any `i32` is allowed, but only known codes have a name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ResponseCode(pub i32);
 
-/// Declares the constants and the name table from one list, so that they cannot drift.
+/// Generates the constants and the name lookup from a single list, so that they stay consistent.
 macro_rules! response_codes {
     ($($name:ident = $number:literal, $meaning:literal;)*) => {
         impl ResponseCode {
@@ -15,10 +15,10 @@ macro_rules! response_codes {
                 pub const $name: Self = Self($number);
             )*
 
-            /// Every code that has a name.
+            /// All known codes, in ascending order.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// RocketMQ's name of the code; `None` for a number outside the table.
+            /// Returns the code's name in RocketMQ, or `None` if the code is unknown.
             pub fn name(self) -> Option<&'static str> {
                 match self.0 {
                     $($number => Some(stringify!($name)),)*
@@ -30,59 +30,59 @@ macro_rules! response_codes {
 }
 
 response_codes! {
-    RPC_TIME_OUT = -1006, "Inner RPC of a 5.x server timed out.";
-    RPC_SEND_TO_CHANNEL_FAILED = -1004, "Inner RPC of a 5.x server could not be sent.";
-    RPC_ADDR_IS_NULL = -1002, "Inner RPC of a 5.x server had no address.";
-    RPC_UNKNOWN = -1000, "Inner RPC of a 5.x server failed.";
-    SUCCESS = 0, "Done.";
-    SYSTEM_ERROR = 1, "Failed; the remark says why.";
-    SYSTEM_BUSY = 2, "Refused by overload; nothing was done.";
-    REQUEST_CODE_NOT_SUPPORTED = 3, "Nobody here serves that code.";
-    TRANSACTION_FAILED = 4, "A transaction could not be ended.";
-    FLUSH_DISK_TIMEOUT = 10, "Stored, but not seen on disk in time.";
-    SLAVE_NOT_AVAILABLE = 11, "Stored, but no slave is in reach.";
-    FLUSH_SLAVE_TIMEOUT = 12, "Stored, but no slave had it in time.";
-    MESSAGE_ILLEGAL = 13, "Body or properties are too large, or malformed.";
-    SERVICE_NOT_AVAILABLE = 14, "Not writeable now: disk full, slave, shutting down.";
-    VERSION_NOT_SUPPORTED = 15, "The peer is too old.";
-    NO_PERMISSION = 16, "Topic, group or broker forbids it.";
-    TOPIC_NOT_EXIST = 17, "No such topic, or nobody alive serves it.";
-    TOPIC_EXIST_ALREADY = 18, "The topic exists.";
-    PULL_NOT_FOUND = 19, "No message at that offset yet.";
-    PULL_RETRY_IMMEDIATELY = 20, "Nothing matched in the scanned range; go on at nextBeginOffset.";
-    PULL_OFFSET_MOVED = 21, "The offset is outside the queue; go on at nextBeginOffset.";
-    QUERY_NOT_FOUND = 22, "No such offset, key or message.";
+    RPC_TIME_OUT = -1006, "An internal RPC of a 5.x server timed out.";
+    RPC_SEND_TO_CHANNEL_FAILED = -1004, "An internal RPC of a 5.x server could not be sent.";
+    RPC_ADDR_IS_NULL = -1002, "An internal RPC of a 5.x server had no address.";
+    RPC_UNKNOWN = -1000, "An internal RPC of a 5.x server failed.";
+    SUCCESS = 0, "The request succeeded.";
+    SYSTEM_ERROR = 1, "The request failed. The remark contains the reason.";
+    SYSTEM_BUSY = 2, "The server is overloaded and did not execute the request.";
+    REQUEST_CODE_NOT_SUPPORTED = 3, "The server does not support the request code.";
+    TRANSACTION_FAILED = 4, "A transaction could not be committed or rolled back.";
+    FLUSH_DISK_TIMEOUT = 10, "The message is stored, but was not flushed to disk in time.";
+    SLAVE_NOT_AVAILABLE = 11, "The message is stored, but no slave is available to replicate it.";
+    FLUSH_SLAVE_TIMEOUT = 12, "The message is stored, but no slave acknowledged it in time.";
+    MESSAGE_ILLEGAL = 13, "The message's body or properties are too large or malformed.";
+    SERVICE_NOT_AVAILABLE = 14, "The broker is not writable: full disk, slave role or shutdown.";
+    VERSION_NOT_SUPPORTED = 15, "The peer's version is too old.";
+    NO_PERMISSION = 16, "The topic, group or broker does not permit the operation.";
+    TOPIC_NOT_EXIST = 17, "The topic does not exist, or no live broker hosts it.";
+    TOPIC_EXIST_ALREADY = 18, "The topic already exists.";
+    PULL_NOT_FOUND = 19, "No message has been stored at the requested offset yet.";
+    PULL_RETRY_IMMEDIATELY = 20, "No scanned message matched. Continue at `nextBeginOffset`.";
+    PULL_OFFSET_MOVED = 21, "The offset is out of range. Continue at `nextBeginOffset`.";
+    QUERY_NOT_FOUND = 22, "The requested offset, key or message was not found.";
     SUBSCRIPTION_PARSE_FAILED = 23, "The filter expression is malformed.";
     SUBSCRIPTION_NOT_EXIST = 24, "The group is not connected, or not subscribed to the topic.";
-    SUBSCRIPTION_NOT_LATEST = 25, "The broker knows only an older subscription.";
-    SUBSCRIPTION_GROUP_NOT_EXIST = 26, "No such group, and none is created.";
-    FILTER_DATA_NOT_EXIST = 27, "No compiled filter for that group.";
+    SUBSCRIPTION_NOT_LATEST = 25, "The broker has only an older version of the subscription.";
+    SUBSCRIPTION_GROUP_NOT_EXIST = 26, "The group does not exist and was not auto-created.";
+    FILTER_DATA_NOT_EXIST = 27, "The broker has no compiled filter for the group.";
     FILTER_DATA_NOT_LATEST = 28, "The compiled filter is older than the subscription.";
     INVALID_PARAMETER = 29, "A header field is out of range (5.3.2+).";
-    TRANSACTION_SHOULD_COMMIT = 200, "Reserved.";
-    TRANSACTION_SHOULD_ROLLBACK = 201, "Reserved.";
-    TRANSACTION_STATE_UNKNOW = 202, "Reserved (upstream's spelling).";
-    TRANSACTION_STATE_GROUP_WRONG = 203, "Reserved.";
-    NO_BUYER_ID = 204, "Units: no buyer id.";
-    NOT_IN_CURRENT_UNIT = 205, "Units: served elsewhere.";
-    CONSUMER_NOT_ONLINE = 206, "No member of that group is connected.";
-    CONSUME_MSG_TIMEOUT = 207, "A client did not answer in time.";
-    NO_MESSAGE = 208, "No message.";
-    POLLING_FULL = 209, "5.x: too many held polls. 4.9: an ACL change failed.";
-    POLLING_TIMEOUT = 210, "5.x: a held poll ended. 4.9: an ACL deletion failed.";
-    BROKER_NOT_EXIST = 211, "5.x: no such broker. 4.9: a white list change failed.";
-    BROKER_DISPATCH_NOT_COMPLETE = 212, "5.x: dispatch lags.";
-    BROADCAST_CONSUMPTION = 213, "5.x: the group broadcasts, its offsets live on the clients.";
-    FLOW_CONTROL = 215, "Retry a pull soon (4.9.5+).";
-    NOT_LEADER_FOR_QUEUE = 501, "5.x static topics: another broker leads.";
-    ILLEGAL_OPERATION = 604, "Not allowed.";
-    GO_AWAY = 1500, "5.3.1+: the server shuts down; reconnect and retry once.";
-    USER_NOT_EXIST = 3001, "5.3: no such user.";
-    POLICY_NOT_EXIST = 3002, "5.3: no such policy.";
+    TRANSACTION_SHOULD_COMMIT = 200, "Reserved by RocketMQ.";
+    TRANSACTION_SHOULD_ROLLBACK = 201, "Reserved by RocketMQ.";
+    TRANSACTION_STATE_UNKNOW = 202, "Reserved by RocketMQ, which also uses this spelling.";
+    TRANSACTION_STATE_GROUP_WRONG = 203, "Reserved by RocketMQ.";
+    NO_BUYER_ID = 204, "Unit mode: the message has no buyer ID.";
+    NOT_IN_CURRENT_UNIT = 205, "Unit mode: the request belongs to another unit.";
+    CONSUMER_NOT_ONLINE = 206, "No consumer of the group is connected.";
+    CONSUME_MSG_TIMEOUT = 207, "A client did not respond in time.";
+    NO_MESSAGE = 208, "No message was found.";
+    POLLING_FULL = 209, "5.x: too many long polls are pending. 4.9: an ACL update failed.";
+    POLLING_TIMEOUT = 210, "5.x: a long poll timed out. 4.9: an ACL deletion failed.";
+    BROKER_NOT_EXIST = 211, "5.x: the broker does not exist. 4.9: an allowlist update failed.";
+    BROKER_DISPATCH_NOT_COMPLETE = 212, "5.x: dispatching to the consume queues is lagging.";
+    BROADCAST_CONSUMPTION = 213, "5.x: the group broadcasts, so its clients store the offsets.";
+    FLOW_CONTROL = 215, "The pull was throttled and should be retried shortly (4.9.5+).";
+    NOT_LEADER_FOR_QUEUE = 501, "5.x: another broker is the leader of this static topic queue.";
+    ILLEGAL_OPERATION = 604, "The operation is not allowed.";
+    GO_AWAY = 1500, "5.3.1+: the server is shutting down. Reconnect and retry once.";
+    USER_NOT_EXIST = 3001, "5.3: the user does not exist.";
+    POLICY_NOT_EXIST = 3002, "5.3: the ACL policy does not exist.";
 }
 
 impl ResponseCode {
-    /// Whether a send with this answer was stored: 0, 10, 11 and 12 are.
+    /// Returns true if this code means that a sent message was stored (codes 0, 10, 11 and 12).
     pub fn is_stored(self) -> bool {
         matches!(
             self,

@@ -1,22 +1,22 @@
-//! Any JSON value, taken for the text or the number that it stands for.
+//! Lenient conversion of any JSON value to a string or an integer.
 
 use std::fmt;
 
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// A JSON value where a peer should have written a string or a number.
+/// A JSON value in a position where a string or a number is expected.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Scalar {
     Null,
     Bool(bool),
     Integer(i64),
-    /// Anything else, as its text: strings, decimals, great integers, objects and arrays.
+    /// Any other value in string form: strings, floats, out-of-range integers, objects and arrays.
     Text(String),
 }
 
 impl Scalar {
-    /// The value as text; `None` for null.
+    /// Converts the value to a string. Returns `None` for null.
     pub(crate) fn into_text(self) -> Option<String> {
         match self {
             Self::Null => None,
@@ -26,7 +26,7 @@ impl Scalar {
         }
     }
 
-    /// The value as an integer, if it is one or the text of one.
+    /// Returns the value if it is an integer or a string that contains an integer.
     pub(crate) fn integer(&self) -> Option<i64> {
         match self {
             Self::Integer(value) => Some(*value),

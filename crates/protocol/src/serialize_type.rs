@@ -1,18 +1,18 @@
-//! How a header is written: the top byte of a frame's second word.
+//! The header serialization type, stored in the fifth byte of a frame.
 
-/// The form of a header. A reply uses the form of its request: C++ and Node clients cannot read
-/// the binary one.
+/// The serialization of a command header. A response uses the same serialization as its request,
+/// because C++ and Node.js clients cannot read binary headers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SerializeType {
-    /// A JSON object; what everyone speaks unless told otherwise.
+    /// A JSON object, which is the default in all clients.
     #[default]
     Json = 0,
-    /// RocketMQ's binary form.
+    /// RocketMQ's binary format.
     RocketMq = 1,
 }
 
 impl SerializeType {
-    /// The type of that number, if there is one.
+    /// Returns the type for a wire value, or `None` if the value is unknown.
     pub fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             0 => Some(Self::Json),
@@ -21,7 +21,7 @@ impl SerializeType {
         }
     }
 
-    /// The byte on the wire.
+    /// Returns the wire value.
     pub fn to_byte(self) -> u8 {
         match self {
             Self::Json => 0,

@@ -1,14 +1,15 @@
-//! Finding the end of a JSON string eight bytes at a time.
+//! SWAR (SIMD within a register) helpers that scan JSON strings and parse digits eight bytes at a
+//! time.
 
 const ONES: u64 = 0x0101_0101_0101_0101;
 const HIGHS: u64 = 0x8080_8080_8080_8080;
 
-/// Where a run of plain characters ends.
+/// The end of a run of unescaped string characters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Stop {
     /// The index of the first quote, backslash or control character.
     pub(crate) at: usize,
-    /// Whether everything before it is ASCII, and so needs no look at its UTF-8.
+    /// True if all preceding bytes are ASCII, so that UTF-8 validation can be skipped.
     pub(crate) is_ascii: bool,
 }
 
@@ -21,7 +22,7 @@ pub(crate) fn string_stop(bytes: &[u8]) -> Option<Stop> {
         let word = u64::from_le_bytes(*chunk);
         let hits = stops(word);
         if hits != 0 {
-            // The lowest hit's own bit is that of its byte; those below it are the bytes before.
+            // Mask off the first match and all later bytes, to check only the bytes before it.
             let before = word & ((hits & hits.wrapping_neg()) - 1);
             let is_ascii = (highs | before) & HIGHS == 0;
             return Some(Stop { at: at * 8 + hits.trailing_zeros() as usize / 8, is_ascii });
@@ -33,24 +34,25 @@ pub(crate) fn string_stop(bytes: &[u8]) -> Option<Stop> {
     Some(Stop { at: bytes.len() - tail.len() + at, is_ascii })
 }
 
-/// The number that eight decimal digits are; `None` when they are not all digits.
+/// Parses eight ASCII digits. Returns `None` if any byte is not a digit.
 #[inline]
 pub(crate) fn eight_digits(text: [u8; 8]) -> Option<u64> {
     let word = u64::from_le_bytes(text);
-    // A digit is 0x30 to 0x39: its high half is 3, and still is after adding 6.
+    // A byte is a digit (0x30 to 0x39) if its high nibble is 3 both before and after adding 6.
     let halves = |word: u64| word & (ONES * 0xf0);
     if halves(word) != ONES * 0x30 || halves(word.wrapping_add(ONES * 6)) != ONES * 0x30 {
         return None;
     }
-    // Neighbours add up to pairs, pairs to fours, fours to the whole; the first digit is lowest.
+    // Combine digits into pairs, pairs into fours, and fours into the result. The first digit is in
+    // the lowest byte.
     let pairs = (word & (ONES * 0x0f)).wrapping_mul(10 << 8 | 1) >> 8;
     let fours = (pairs & 0x00ff_00ff_00ff_00ff).wrapping_mul(100 << 16 | 1) >> 16;
     let whole = (fours & 0x0000_ffff_0000_ffff).wrapping_mul(10_000 << 32 | 1) >> 32;
     Some(whole)
 }
 
-/// High bits where a byte is a stop. A borrow may raise one too many, but only above a true one,
-/// and the lowest is the one that counts.
+/// Sets the high bit of each byte that is a quote, backslash or control character. A borrow can
+/// cause false positives, but only above a true match, so the lowest set bit is always correct.
 fn stops(word: u64) -> u64 {
     let zero = |word: u64| word.wrapping_sub(ONES) & !word & HIGHS;
     let quote = zero(word ^ (ONES * u64::from(b'"')));
@@ -64,7 +66,7 @@ mod tests {
     use super::{Stop, eight_digits, string_stop};
 
     #[test]
-    fn the_first_stop_is_found_wherever_it_is_and_whatever_is_around_it() {
+    fn finds_the_first_stop_at_any_position() {
         let plain = |byte: &u8| *byte >= 0x20 && *byte != b'"' && *byte != b'\\';
         for around in (0..=255u8).filter(plain) {
             for stop in [0u8, 1, 0x1f, b'"', b'\\'] {
@@ -81,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_behind_the_stop_says_nothing_about_what_is_before() {
+    fn bytes_after_the_stop_do_not_affect_is_ascii() {
         for at in 0..12 {
             let mut bytes = [b'x'; 12];
             bytes[at] = b'"';
@@ -91,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn eight_digits_are_a_number_and_nothing_else_is() {
+    fn eight_digits_accepts_only_digits() {
         for (text, value) in
             [(b"00000000", 0), (b"12345678", 12_345_678), (b"99999999", 99_999_999)]
         {

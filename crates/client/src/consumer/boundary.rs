@@ -1,16 +1,19 @@
-//! Which message a search by time means.
+//! The boundary type for offset lookups by timestamp.
 
-/// Which message a search by time means when none was stored at exactly that time, or several were.
+/// Selects which offset a lookup by timestamp returns if no message, or more than one message, was
+/// stored at exactly that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Boundary {
-    /// The first at this time or later; the queue's end when there is none.
+    /// The first message stored at or after the timestamp, or the end of the queue if there is
+    /// none.
     Lower,
-    /// The last at this time or earlier; the queue's start when there is none.
+    /// The last message stored at or before the timestamp, or the start of the queue if there is
+    /// none.
     Upper,
 }
 
 impl Boundary {
-    /// Its name in a request.
+    /// Returns the name used in request headers.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Lower => "LOWER",

@@ -1,4 +1,4 @@
-//! Commits how far a member has come: every few seconds, and a last time when it gives a queue up.
+//! Commits a consumer's offsets periodically, and one final time when it releases a queue.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use message::QueueOffset;
 
 use super::local_offsets::LocalOffsets;
-use super::member::{Assigned, Member};
+use super::member::{AssignedQueue, Member};
 use crate::error::ClientError;
 
-/// Commits what changed, again and again, until the member stops.
+/// Commits offsets every `commit_interval` until the consumer stops.
 pub(crate) async fn run(member: Arc<Member>) {
     loop {
         member.client.0.clock.sleep(member.config.commit_interval).await;
@@ -17,21 +17,21 @@ pub(crate) async fn run(member: Arc<Member>) {
             save(&member, local).await;
             continue;
         }
-        // A broker that does not answer is not waited for once per queue.
-        let mut silent = BTreeSet::new();
+        // After a commit fails, skip that broker's other queues to avoid one timeout per queue.
+        let mut failed_brokers = BTreeSet::new();
         for assigned in member.owned() {
             let broker = assigned.queue.broker_name.clone();
-            if !silent.contains(&broker) && !commit(&member, &assigned).await {
-                silent.insert(broker);
+            if !failed_brokers.contains(&broker) && !commit(&member, &assigned).await {
+                failed_brokers.insert(broker);
             }
         }
     }
 }
 
-/// Writes down how far a member of a broadcast has come, in one go.
+/// Saves all offsets of a broadcast consumer to its local file in a single write.
 async fn save(member: &Member, local: &LocalOffsets) {
     let owned = member.owned();
-    let at = |it: &Arc<Assigned>| Some((it.queue.clone(), it.ceiling()?));
+    let at = |it: &Arc<AssignedQueue>| Some((it.queue.clone(), it.ceiling()?));
     let all: Vec<_> = owned.iter().filter(|it| !it.dropped.is_stopped()).filter_map(at).collect();
     match local.save(all.clone()).await {
         Ok(()) => all.iter().for_each(|(queue, at)| member.observer.committed(queue, *at)),
@@ -39,18 +39,22 @@ async fn save(member: &Member, local: &LocalOffsets) {
     }
 }
 
-/// Commits the queue's ceiling if it is another than the last or if the last was long ago; false
-/// when it could not be done.
+/// Commits the queue's offset if it has changed or `recommit_interval` has elapsed. Returns false
+/// if the commit failed.
 ///
-/// Scenario: 1. a member commits 9 and the broker says yes; 2. the broker's power fails before it
-/// wrote that down, and it comes back with 8; 3. no further message comes. Had 9 not been said
-/// again, the group would stand at 8 for ever, and whoever takes the queue over would repeat.
-pub(crate) async fn commit(member: &Member, assigned: &Assigned) -> bool {
+/// Unchanged offsets are recommitted because a broker can lose an acknowledged commit. For example,
+/// a consumer commits 9, and the broker loses power before persisting it and restarts with 8. If no
+/// further message arrives, the group's offset would stay at 8, and the queue's next owner would
+/// receive a duplicate.
+pub(crate) async fn commit(member: &Member, assigned: &AssignedQueue) -> bool {
     try_commit(member, assigned).await.is_ok()
 }
 
-/// The same, and why it could not be done.
-pub(crate) async fn try_commit(member: &Member, assigned: &Assigned) -> Result<(), ClientError> {
+/// Commits like [`commit`], but returns the error on failure.
+pub(crate) async fn try_commit(
+    member: &Member,
+    assigned: &AssignedQueue,
+) -> Result<(), ClientError> {
     let mut committed = assigned.committed.lock().await;
     let Some(ceiling) = assigned.ceiling() else {
         return Ok(());
@@ -67,11 +71,12 @@ pub(crate) async fn try_commit(member: &Member, assigned: &Assigned) -> Result<(
     done
 }
 
-/// The last commit, of a queue that is dropped, so that whoever takes over begins there. A member
-/// that learns late that it lost the queue may be behind its new owner: what the broker has is not
-/// made less.
-pub(crate) async fn commit_last(member: &Member, assigned: &Assigned) {
-    // Waits for a commit on its way, which must not arrive behind this one.
+/// Makes the final commit for a released queue, so that its next owner resumes from that offset.
+///
+/// A consumer that notices a rebalance late can lag behind the new owner, so the commit is skipped
+/// if it would move the stored offset backwards.
+pub(crate) async fn commit_final(member: &Member, assigned: &AssignedQueue) {
+    // Wait for any in-flight commit, which must not reach the broker after this final commit.
     let _one = assigned.committed.lock().await;
     let Some(ceiling) = assigned.ceiling() else {
         return;
@@ -80,18 +85,18 @@ pub(crate) async fn commit_last(member: &Member, assigned: &Assigned) {
         Some(local) => local.get(&assigned.queue).await,
         None => member.client.committed(&member.config.group, &assigned.queue).await,
     };
-    // A broker of RocketMQ also says 0 for a queue that the group has no offset for.
+    // RocketMQ brokers also return 0 if the group has no offset for the queue.
     if let Ok(theirs) = known
         && theirs.is_none_or(|theirs| theirs < ceiling || theirs.0 == 0)
     {
-        // Whoever gets the queue next begins where the group stands, further back if this fails.
+        // If this commit fails, the next owner starts from the previously committed offset.
         let _ = send(member, assigned, ceiling).await;
     }
 }
 
 async fn send(
     member: &Member,
-    assigned: &Assigned,
+    assigned: &AssignedQueue,
     ceiling: QueueOffset,
 ) -> Result<(), ClientError> {
     let (group, queue) = (&member.config.group, &assigned.queue);

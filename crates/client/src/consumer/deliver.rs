@@ -1,4 +1,5 @@
-//! Hands messages to the listener until they are done with, or back with their broker.
+//! Concurrent (unordered) delivery: passes messages to the listener until they succeed or are sent
+//! back to the broker.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,26 +7,28 @@ use std::sync::atomic::Ordering;
 use runtime::sync::{Either, race};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::hand_back;
 use super::listener::{ConsumeStatus, Delivery};
-use super::member::{Assigned, Member};
-use super::on_panic::OnPanic;
+use super::member::{AssignedQueue, Member};
 use super::ordered_queue::Batch;
+use super::panic_guard::PanicGuard;
 use super::progress::Taken;
 use super::reaction;
+use super::send_back;
 
-/// Delivers the batch. What fails goes back to its broker; what that does not take, or is not to
-/// have, is delivered again from here, with growing pauses, for as long as the queue is ours. The
-/// permit is given back during the pauses.
+/// Delivers a batch to the listener.
+///
+/// Failed messages are sent back to the broker. If sending back fails or is disabled, they are
+/// retried locally with exponential backoff for as long as this consumer owns the queue. The
+/// concurrency permit is released during the backoff.
 pub(crate) async fn run(
     member: Arc<Member>,
-    assigned: Arc<Assigned>,
+    assigned: Arc<AssignedQueue>,
     batch: Batch,
     permit: OwnedSemaphorePermit,
 ) {
     let Batch { mut taken, mut messages } = batch;
-    // While they waited for the permit an operator may have moved us elsewhere.
-    assigned.keep_held(&mut taken, &mut messages);
+    // The offset may have been reset while the batch was waiting for a permit.
+    assigned.retain_in_flight(&mut taken, &mut messages);
     if taken.is_empty() {
         return;
     }
@@ -34,10 +37,11 @@ pub(crate) async fn run(
     deliver(member, assigned, taken, Arc::new(delivery), Some(permit), 0).await;
 }
 
-/// After a panic of the listener, which ended its task: a failure like others.
-fn go_on(
+/// Handles a listener panic as a failed delivery. The panic ended the delivery task, so this
+/// function spawns a new task.
+fn recover_from_panic(
     member: Arc<Member>,
-    assigned: Arc<Assigned>,
+    assigned: Arc<AssignedQueue>,
     taken: Vec<Taken>,
     delivery: Arc<Delivery>,
     tries: u32,
@@ -49,10 +53,11 @@ fn go_on(
     tasks.detach("consume after a panic", delivery);
 }
 
-/// Without a permit the listener has just failed.
+/// Runs the delivery and retry loop. If `permit` is `None`, the listener has just panicked and the
+/// loop starts with failure handling.
 async fn deliver(
     member: Arc<Member>,
-    assigned: Arc<Assigned>,
+    assigned: Arc<AssignedQueue>,
     mut taken: Vec<Taken>,
     mut delivery: Arc<Delivery>,
     mut permit: Option<OwnedSemaphorePermit>,
@@ -65,7 +70,7 @@ async fn deliver(
             assigned.last_consume.store(member.client.0.clock.now_ms(), Ordering::Relaxed);
             let (at, same) = (taken.clone(), delivery.clone());
             let (to, from) = (member.clone(), assigned.clone());
-            let guard = OnPanic::new(move || go_on(to, from, at, same, tries));
+            let guard = PanicGuard::new(move || recover_from_panic(to, from, at, same, tries));
             let status = member.call(&delivery).await;
             guard.disarm();
             status
@@ -79,7 +84,7 @@ async fn deliver(
         }
         if member.config.hand_back && !member.config.broadcast {
             let failed = Arc::make_mut(&mut delivery);
-            hand_all_back(&member, &assigned, &mut taken, failed).await;
+            send_batch_back(&member, &assigned, &mut taken, failed).await;
             if taken.is_empty() {
                 return;
             }
@@ -95,23 +100,24 @@ async fn deliver(
             Either::Left(()) => return,
             Either::Right(again) => permit = again,
         }
-        assigned.keep_held(&mut taken, &mut Arc::make_mut(&mut delivery).messages);
+        assigned.retain_in_flight(&mut taken, &mut Arc::make_mut(&mut delivery).messages);
         if permit.is_none() || taken.is_empty() {
             return;
         }
     }
 }
 
-/// Gives a batch back. What a broker has taken is done with here; the rest is left.
-async fn hand_all_back(
+/// Sends each message of a batch back to the broker. Accepted messages are marked as finished, and
+/// the others remain in `taken` and `delivery`.
+async fn send_batch_back(
     member: &Member,
-    assigned: &Assigned,
+    assigned: &AssignedQueue,
     taken: &mut Vec<Taken>,
     delivery: &mut Delivery,
 ) {
     let mut left = Vec::new();
     for (at, message) in taken.drain(..).zip(std::mem::take(&mut delivery.messages)) {
-        match hand_back::give(member, &assigned.queue, &message).await {
+        match send_back::send_for_retry(member, &assigned.queue, &message).await {
             Ok(()) => {
                 member.observer.handed_back(&assigned.queue, &message);
                 assigned.finish(&[at]);
@@ -126,7 +132,7 @@ async fn hand_all_back(
     (*taken, delivery.messages) = left.into_iter().unzip();
 }
 
-/// Waits before another try, and for a permit to make it.
+/// Waits for the retry backoff and then acquires a concurrency permit.
 async fn pause(member: &Member, tries: u32) -> Option<OwnedSemaphorePermit> {
     let config = &member.config;
     let pause =

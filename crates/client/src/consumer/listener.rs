@@ -1,37 +1,44 @@
-//! What a user of a push consumer provides: the listener, and what it is called with.
+//! The listener interface that applications implement to receive messages from a push consumer.
 
 use message::{MessageExt, MessageQueue};
 use runtime::Boxed;
 
-/// What became of a delivery.
+/// The result that a [`MessageListener`] returns for a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsumeStatus {
-    /// Done: the messages will not be delivered to this group again, unless progress is lost.
+    /// The messages were processed. They are not redelivered to this group unless the consumer
+    /// fails to commit their offsets or the commit is lost.
     Success,
-    /// Not done: deliver the same messages again, later; after 16 failures they are dead letters.
+    /// Processing failed, and the messages are redelivered later. By default, they become dead
+    /// letters after 16 retries; see [`PushConfig::retries_max`](crate::PushConfig::retries_max).
     Later,
 }
 
-/// Messages of one queue, handed over in one call.
+/// A batch of messages from one queue.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// The queue they were pulled from.
+    /// The queue that the messages were pulled from.
     pub queue: MessageQueue,
-    /// At least one, with rising offsets.
+    /// The messages, in ascending offset order. Never empty.
     pub messages: Vec<MessageExt>,
-    /// How often the group failed on these before; of several, on the one that failed most.
+    /// The number of earlier failed deliveries to this group. For a batch, this is the highest
+    /// count of any of its messages.
     pub failures: u32,
 }
 
-/// Consumes messages. A closure that takes a [`Delivery`] and returns a future is one:
-/// `|delivery: Delivery| async move { … ConsumeStatus::Success }`.
+/// A callback that processes the messages received by a [`PushConsumer`](crate::PushConsumer).
 ///
-/// Calls run concurrently, also for one queue, up to the consumer's bound. Each message is handed
-/// over at least once; again after a failure, after a change of the group's members, or when
-/// progress was lost with a process. A call still running when the consumer shuts down may be
-/// dropped.
+/// The trait is implemented for closures that take a [`Delivery`] and return a future: `|delivery:
+/// Delivery| async move { … ConsumeStatus::Success }`.
+///
+/// Unless consumption is ordered, calls run concurrently, even for the same queue, up to
+/// [`PushConfig::concurrency_max`](crate::PushConfig::concurrency_max).
+///
+/// Delivery is at least once. A message can be redelivered after a failure, after a rebalance, or
+/// after a crash loses uncommitted offsets. A call that is still running when the consumer shuts
+/// down may be cancelled.
 pub trait MessageListener: Send + Sync + 'static {
-    /// Consumes the delivery.
+    /// Processes a batch of messages. A panic is treated as [`ConsumeStatus::Later`].
     fn consume<'a>(&'a self, delivery: &'a Delivery) -> Boxed<'a, ConsumeStatus>;
 }
 

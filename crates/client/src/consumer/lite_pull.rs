@@ -1,4 +1,4 @@
-//! A member of a group that is asked for messages.
+//! A group consumer that the application polls for messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,47 +8,59 @@ use runtime::Boxed;
 
 use super::commit;
 use super::listener::{ConsumeStatus, Delivery, MessageListener};
-use super::member::{Assigned, Member};
+use super::member::{AssignedQueue, Member};
 use super::push::PushConsumer;
 use crate::client::Client;
 use crate::config::PushConfig;
 use crate::error::ClientError;
 use crate::subscription::Subscription;
 
-/// A member of a consumer group that asks for messages when it wants some. The queues are shared
-/// among the members and read ahead; what is asked for is mostly there already.
+/// A consumer that the application polls for messages, like RocketMQ's `DefaultLitePullConsumer`.
 ///
-/// With [`auto_commit`](PushConfig::auto_commit), asking again says that what came before is done
-/// with. Without, the group's offsets move by [`LitePullConsumer::commit`] alone. Failed messages are
-/// the caller's business: [`LitePullConsumer::seek`] goes back to them. To read certain queues
-/// regardless of the other members, name them in an [`Allocation::Configured`](crate::Allocation).
+/// Queues are balanced across the consumers of the group. Messages are prefetched in the
+/// background, so [`LitePullConsumer::poll`] usually returns without a network round trip.
+///
+/// # Offsets
+///
+/// With [`auto_commit`](PushConfig::auto_commit), each poll marks all previously returned messages
+/// as consumed. Otherwise, offsets advance only when the application calls
+/// [`LitePullConsumer::commit`]. Failed messages are not retried automatically; use
+/// [`LitePullConsumer::seek`] to read them again.
+///
+/// # Manual assignment
+///
+/// To read specific queues regardless of the group's other consumers, list them in
+/// [`Allocation::Configured`](crate::Allocation::Configured).
 pub struct LitePullConsumer(PushConsumer);
 
-/// Nobody is called.
-struct Nobody;
+/// A placeholder listener that is not used for polled messages.
+struct NoopListener;
 
-impl MessageListener for Nobody {
+impl MessageListener for NoopListener {
     fn consume<'a>(&'a self, _: &'a Delivery) -> Boxed<'a, ConsumeStatus> {
         Box::pin(std::future::ready(ConsumeStatus::Later))
     }
 }
 
 impl LitePullConsumer {
-    /// Joins the group. Of the settings, those about calls of a listener and about failures mean
-    /// nothing here; `batch_max` is the most messages that one answer has.
+    /// Starts a consumer and joins the group.
+    ///
+    /// The options for listener calls, ordering and retries are ignored. `batch_max` limits the
+    /// number of messages returned by one poll.
     ///
     /// # Errors
-    /// As [`PushConsumer::start`].
+    /// See [`PushConsumer::start`].
     pub fn start(
         client: &Client,
         config: PushConfig,
         subscriptions: Vec<Subscription>,
     ) -> Result<Self, ClientError> {
         let config = PushConfig { orderly: false, ..config };
-        PushConsumer::join(client, config, subscriptions, Arc::new(Nobody), true).map(Self)
+        PushConsumer::join(client, config, subscriptions, Arc::new(NoopListener), true).map(Self)
     }
 
-    /// The next messages of some queue; `None` when there are none for `timeout`.
+    /// Returns the next batch of messages from any assigned queue, or `None` if no message arrives
+    /// within `timeout`.
     pub async fn poll(&self, timeout: Duration) -> Option<Delivery> {
         let member = self.member();
         if member.config.auto_commit {
@@ -57,11 +69,11 @@ impl LitePullConsumer {
         member.client.0.clock.timeout(timeout, member.next_polled()).await.ok()
     }
 
-    /// Commits that everything which was handed over is done with.
+    /// Commits the offsets of all messages returned by [`LitePullConsumer::poll`] so far.
     ///
     /// # Errors
-    /// The first broker that refused or did not answer; the other offsets are committed. It is tried
-    /// again every few seconds.
+    /// Returns the first error if a broker rejects a commit or does not respond. The other queues
+    /// are still committed, and failed commits are retried in the background every few seconds.
     pub async fn commit(&self) -> Result<(), ClientError> {
         self.settle();
         let mut result = Ok(());
@@ -72,35 +84,37 @@ impl LitePullConsumer {
         result
     }
 
-    /// The queues that it reads at the moment, sorted.
+    /// Returns the queues currently assigned to this consumer, sorted.
     pub fn owned(&self) -> Vec<MessageQueue> {
         self.0.owned()
     }
 
-    /// The offset of the next message that it will hand over of a queue; `None` when it does not read
-    /// the queue, or does not know yet where to begin.
+    /// Returns the offset of the next message that will be returned from `queue`. Returns `None` if
+    /// the queue is not assigned to this consumer or its start offset is not known yet.
     pub fn position(&self, queue: &MessageQueue) -> Option<QueueOffset> {
         self.assigned(queue)?.with(|progress| progress.ceiling())
     }
 
-    /// Goes on at `to` in a queue. False when it does not read the queue.
+    /// Sets the offset from which `queue` is read next. Returns false if the queue is not assigned
+    /// to this consumer.
     pub fn seek(&self, queue: &MessageQueue, to: QueueOffset) -> bool {
         let assigned = self.assigned(queue);
         assigned.map(|assigned| assigned.move_to(to)).is_some()
     }
 
-    /// Hands over nothing of these queues until [`LitePullConsumer::resume`], as long as it has them.
+    /// Stops returning messages from `queues` until [`LitePullConsumer::resume`] is called. The
+    /// paused state of a queue is cleared if a rebalance revokes it.
     pub fn pause(&self, queues: &[MessageQueue]) {
         self.set_paused(queues, true);
     }
 
-    /// Hands over messages of these queues again.
+    /// Resumes returning messages from queues that were paused.
     pub fn resume(&self, queues: &[MessageQueue]) {
         self.set_paused(queues, false);
     }
 
-    /// Leaves the group, so that the others take over. With `auto_commit` this says that what was
-    /// handed over is done with.
+    /// Leaves the group, so that its other consumers take over the queues. With `auto_commit`, all
+    /// returned messages are committed first.
     pub async fn shutdown(self) {
         if self.member().config.auto_commit {
             self.settle();
@@ -112,14 +126,14 @@ impl LitePullConsumer {
         let owned = self.member().owned();
         let meant = owned.iter().filter(|assigned| queues.contains(&assigned.queue));
         meant.for_each(|assigned| assigned.set_paused(is_paused));
-        self.member().polled_again();
+        self.member().wake_pollers();
     }
 
     fn settle(&self) {
         self.member().owned().iter().for_each(|assigned| assigned.settle());
     }
 
-    fn assigned(&self, queue: &MessageQueue) -> Option<Arc<Assigned>> {
+    fn assigned(&self, queue: &MessageQueue) -> Option<Arc<AssignedQueue>> {
         self.member().owned().into_iter().find(|assigned| assigned.queue == *queue)
     }
 

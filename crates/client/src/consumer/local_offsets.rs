@@ -1,7 +1,7 @@
-//! How far a member of a broadcast has come, in a file of its own.
+//! Stores a broadcast consumer's offsets in a local file.
 //!
-//! The file is RocketMQ's `offsets.json`. Another process that has the same one open would overwrite
-//! it, so that it is locked.
+//! The file has the format of RocketMQ's `offsets.json`. It is protected by a lock file, so that
+//! two processes cannot overwrite each other's offsets.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::error::ClientError;
 
-/// The offsets of one group at one client.
+/// The locally stored offsets of one group in one client instance.
 pub(crate) struct LocalOffsets {
     disk: Disk,
     dir: String,
@@ -21,23 +21,23 @@ pub(crate) struct LocalOffsets {
 }
 
 struct Open {
-    /// As in the file.
+    /// The current contents of the file.
     offsets: BTreeMap<MessageQueue, i64>,
     _lock: DiskLock,
 }
 
 impl LocalOffsets {
-    /// Those in `dir/INSTANCE/GROUP/offsets.json`; nothing is read yet.
+    /// Creates a store for `dir/INSTANCE/GROUP/offsets.json`. The file is opened on first use.
     pub(crate) fn new(disk: Disk, dir: &str, instance_name: &str, group: &str) -> Self {
         let name = if instance_name.is_empty() { "DEFAULT" } else { instance_name };
         let dir = format!("{dir}/{}/{}", file_name(name), file_name(group));
         Self { disk, dir, open: Mutex::new(None) }
     }
 
-    /// Where the queue goes on; `None` when it was never read.
+    /// Returns the saved offset of `queue`, or `None` if no offset has been saved.
     ///
     /// # Errors
-    /// The file cannot be read, or somebody else has it.
+    /// Returns an error if the file cannot be read or is locked by another client.
     pub(crate) async fn get(
         &self,
         queue: &MessageQueue,
@@ -46,10 +46,10 @@ impl LocalOffsets {
         Ok(open.offsets.get(queue).map(|offset| QueueOffset(u64::try_from(*offset).unwrap_or(0))))
     }
 
-    /// Writes these offsets down; they are durable when it returns.
+    /// Saves the given offsets. They are durable when this method returns.
     ///
     /// # Errors
-    /// As for [`LocalOffsets::get`], or the file cannot be written.
+    /// Returns an error if the file cannot be read, locked or written.
     pub(crate) async fn save(
         &self,
         changes: Vec<(MessageQueue, QueueOffset)>,
@@ -68,7 +68,7 @@ impl LocalOffsets {
         Ok(())
     }
 
-    /// Lets others have the file.
+    /// Releases the file lock.
     pub(crate) async fn close(&self) {
         *self.open.lock().await = None;
     }
@@ -110,7 +110,8 @@ impl LocalOffsets {
     }
 }
 
-/// A name as a part of a path: it must not lead elsewhere.
+/// Replaces unsafe characters, so that the name is a single path component that cannot escape its
+/// directory.
 fn file_name(name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "%|_-@#".contains(c);
     name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect()
@@ -121,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_stays_below_its_directory() {
+    fn file_name_cannot_escape_its_directory() {
         assert_eq!(file_name("../a/b:9"), "___a_b_9");
         assert_eq!(file_name("%RETRY%g-1"), "%RETRY%g-1");
     }

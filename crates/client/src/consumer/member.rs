@@ -1,4 +1,4 @@
-//! One member of a group and the queues it owns at the moment.
+//! The shared state of a group consumer and of each queue assigned to it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use super::listener::{ConsumeStatus, Delivery, MessageListener};
 use super::local_offsets::LocalOffsets;
-use super::observer::{GroupObserver, Unwatched};
+use super::observer::{GroupObserver, NoopObserver};
 use super::ordered_queue::{Batch, OrderedQueue};
 use super::progress::{Progress, Taken};
 use crate::client::Client;
@@ -19,70 +19,73 @@ use crate::config::PushConfig;
 use crate::subscription::{Subscription, TagFilter};
 use crate::trace::{self, Call};
 
-/// What the tasks of a push consumer share.
+/// The state shared by the tasks of one group consumer.
 pub(crate) struct Member {
     pub(crate) client: Client,
     pub(crate) config: PushConfig,
     pub(crate) subscriptions: Vec<Subscription>,
-    /// What is wanted of each topic.
+    /// The tag filter for each subscribed topic.
     pub(crate) filters: BTreeMap<String, TagFilter>,
-    /// The version of the subscriptions.
+    /// The subscription version sent in heartbeats and pulls.
     pub(crate) version: i64,
     pub(crate) listener: Arc<dyn MessageListener>,
-    /// One for each call of the listener.
+    /// Limits concurrency; each listener call takes one permit.
     pub(crate) permits: Arc<Semaphore>,
-    /// Wakes the dealing of queues.
+    /// Triggers a rebalance.
     pub(crate) rebalance: Arc<Notify>,
-    /// Is told what happens.
+    /// Receives rebalance, position and commit events.
     pub(crate) observer: Arc<dyn GroupObserver>,
-    /// The offsets of a broadcast; otherwise the brokers have them.
+    /// The local offset store of a broadcast consumer. Other consumers store offsets on the
+    /// brokers.
     pub(crate) local: Option<LocalOffsets>,
-    /// Held while locks of queues are renewed or given back: a renewal that overtakes the end of a lock
-    /// would keep the queue from its next owner for a minute.
+    /// Serializes lock renewals and unlocks. A renewal that arrived after an unlock would block the
+    /// queue's next owner for a minute.
     pub(crate) locking: tokio::sync::Mutex<()>,
-    /// Raised when what is not done with is simply left to others, and is no failure.
+    /// Set during shutdown, when unfinished messages are left to other consumers instead of being
+    /// treated as failed.
     pub(crate) is_leaving: Stop,
-    /// Whether messages are asked for, and no listener is called.
+    /// True if the application polls for messages instead of providing a listener.
     pub(crate) is_polled: bool,
-    /// What waits to be asked for.
-    polled: Mutex<VecDeque<(Arc<Assigned>, Batch)>>,
+    /// Prefetched batches that have not been polled yet.
+    polled: Mutex<VecDeque<(Arc<AssignedQueue>, Batch)>>,
     polled_changed: Notify,
-    assigned: Mutex<BTreeMap<MessageQueue, Arc<Assigned>>>,
-    /// By topic, the queues that there were when the member first saw its route.
+    assigned: Mutex<BTreeMap<MessageQueue, Arc<AssignedQueue>>>,
+    /// The queues that each topic had when this consumer first fetched its route.
     first_seen: Mutex<BTreeMap<String, Vec<MessageQueue>>>,
 }
 
-/// One queue that a member owns.
-pub(crate) struct Assigned {
+/// The state of one queue that is assigned to this consumer.
+pub(crate) struct AssignedQueue {
     pub(crate) queue: MessageQueue,
-    /// Raised when the member gives the queue up: it is neither pulled nor committed from then on,
-    /// but for the one last commit.
+    /// Set when the queue is revoked. Pulls and periodic commits then stop, and only the final
+    /// commit follows.
     pub(crate) dropped: Stop,
-    /// Wakes the pull loop when something in flight was finished.
+    /// Wakes the pull loop when an in-flight message finishes.
     pub(crate) freed: Notify,
-    /// Ends a pull that waits, for it is not wanted any more.
+    /// Cancels the current pull after a seek or offset reset.
     pub(crate) moved: Notify,
-    /// When a pull was last answered and when the listener was last called, in ms.
+    /// The times of the last pull response and the last listener call, in milliseconds since the
+    /// Unix epoch.
     pub(crate) last_pull: AtomicU64,
     pub(crate) last_consume: AtomicU64,
-    /// What was committed last, and when. Held while committing: two commits on their way at once
-    /// might arrive in either order.
+    /// The last committed offset and the time of that commit. The lock is held during a commit,
+    /// because concurrent commits could reach the broker out of order.
     pub(crate) committed: tokio::sync::Mutex<Option<(QueueOffset, Monotonic)>>,
-    /// The order of its messages, if they are consumed in order.
+    /// The batch queue and lock state for ordered consumption, or `None` if unordered.
     pub(crate) ordered: Option<OrderedQueue>,
-    /// Whether nothing of it is handed to who asks for messages.
+    /// True if polls skip this queue.
     is_paused: AtomicBool,
-    /// Where messages are asked for: up to where they are done with. It is committed then, and not
-    /// how far they are handed over.
+    /// For a polled consumer, the offset up to which the application has confirmed processing. This
+    /// offset is committed instead of the poll position.
     settled: Option<Mutex<Option<QueueOffset>>>,
-    /// `None` until it is known where to begin.
+    /// The pull position and in-flight messages, or `None` until the start offset is known.
     progress: Mutex<Option<Progress>>,
-    /// The epoch of the next progress.
+    /// The epoch for the next `Progress` that is created.
     epoch: AtomicU64,
 }
 
 impl Member {
-    /// A member that owns nothing yet.
+    /// Creates the state for a consumer with no assigned queues.
     pub(crate) fn new(
         client: Client,
         config: PushConfig,
@@ -103,7 +106,7 @@ impl Member {
             filters: subscriptions.iter().map(|at| (at.topic.clone(), at.wanted())).collect(),
             version: client.subscription_version(),
             permits: Arc::new(Semaphore::new(config.concurrency_max)),
-            observer: config.observer.clone().unwrap_or_else(|| Arc::new(Unwatched)),
+            observer: config.observer.clone().unwrap_or_else(|| Arc::new(NoopObserver)),
             client,
             config,
             subscriptions,
@@ -114,35 +117,35 @@ impl Member {
         }
     }
 
-    /// The topic has these queues now.
-    pub(crate) fn sees(&self, topic: &str, queues: &[MessageQueue]) {
+    /// Records the topic's queues if this is the first time the consumer sees the topic.
+    pub(crate) fn record_initial_queues(&self, topic: &str, queues: &[MessageQueue]) {
         let mut seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
         if !seen.contains_key(topic) {
             seen.insert(topic.to_owned(), queues.to_vec());
         }
     }
 
-    /// Whether the queue appeared after the member had first seen its topic.
+    /// Returns true if the queue was created after this consumer first saw its topic.
     pub(crate) fn is_new(&self, queue: &MessageQueue) -> bool {
         let seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.get(&queue.topic).is_some_and(|queues| !queues.contains(queue))
     }
 
-    /// The names of the queues that it owns and is not giving up, sorted.
+    /// Returns the assigned queues, sorted, excluding queues that are being released.
     pub(crate) fn queues(&self) -> Vec<MessageQueue> {
         let owned = self.owned();
         let kept = owned.iter().filter(|assigned| !assigned.dropped.is_stopped());
         kept.map(|assigned| assigned.queue.clone()).collect()
     }
 
-    /// The queues that it owns, sorted, also those that it is giving up.
-    pub(crate) fn owned(&self) -> Vec<Arc<Assigned>> {
+    /// Returns the state of all assigned queues, sorted, including queues that are being released.
+    pub(crate) fn owned(&self) -> Vec<Arc<AssignedQueue>> {
         self.assigned().values().cloned().collect()
     }
 
-    /// Takes a queue over.
-    pub(crate) fn own(&self, queue: &MessageQueue) -> Arc<Assigned> {
-        let assigned = Arc::new(Assigned {
+    /// Adds a queue to the assignment and returns its state.
+    pub(crate) fn add_queue(&self, queue: &MessageQueue) -> Arc<AssignedQueue> {
+        let assigned = Arc::new(AssignedQueue {
             queue: queue.clone(),
             dropped: Stop::new(),
             freed: Notify::new(),
@@ -160,12 +163,12 @@ impl Member {
         assigned
     }
 
-    /// Gives a queue up.
-    pub(crate) fn disown(&self, queue: &MessageQueue) {
+    /// Removes a queue from the assignment.
+    pub(crate) fn remove_queue(&self, queue: &MessageQueue) {
         self.assigned().remove(queue);
     }
 
-    /// Calls the listener.
+    /// Calls the listener, and records message traces if tracing is enabled.
     pub(crate) async fn call(&self, delivery: &Delivery) -> ConsumeStatus {
         let shared = &self.client.0;
         let Some(traces) = &shared.traces else {
@@ -182,22 +185,22 @@ impl Member {
         status
     }
 
-    /// Adds messages of a queue to what is asked for.
-    pub(crate) fn add_polled(&self, assigned: &Arc<Assigned>, batch: Batch) {
+    /// Adds a prefetched batch to the poll buffer.
+    pub(crate) fn add_polled(&self, assigned: &Arc<AssignedQueue>, batch: Batch) {
         self.polled().push_back((assigned.clone(), batch));
         self.polled_changed.notify_one();
     }
 
-    /// Who waits for messages looks again.
-    pub(crate) fn polled_again(&self) {
+    /// Wakes a waiting poll so that it rechecks the buffer.
+    pub(crate) fn wake_pollers(&self) {
         self.polled_changed.notify_one();
     }
 
-    /// The next messages for who asks, once there are some.
+    /// Waits for the next prefetched batch from a queue that is not paused.
     pub(crate) async fn next_polled(&self) -> Delivery {
         loop {
             if let Some(delivery) = self.take_polled() {
-                // Whoever else waits may find more.
+                // Wake the next waiting poll, because the buffer may contain more batches.
                 self.polled_changed.notify_one();
                 return delivery;
             }
@@ -210,11 +213,11 @@ impl Member {
         loop {
             let at = polled.iter().position(|(at, _)| !at.is_paused.load(Ordering::Relaxed))?;
             let (assigned, Batch { mut taken, mut messages }) = polled.remove(at)?;
-            assigned.keep_held(&mut taken, &mut messages);
+            assigned.retain_in_flight(&mut taken, &mut messages);
             if taken.is_empty() || assigned.dropped.is_stopped() {
                 continue;
             }
-            // It counts as handed over; what is committed is another matter.
+            // Advance the poll position. The offset to commit is tracked separately in `settled`.
             assigned.finish(&taken);
             let failures = messages.iter().map(|message| message.reconsume_times).max();
             let (queue, failures) = (assigned.queue.clone(), failures.unwrap_or(0));
@@ -222,24 +225,25 @@ impl Member {
         }
     }
 
-    fn polled(&self) -> MutexGuard<'_, VecDeque<(Arc<Assigned>, Batch)>> {
+    fn polled(&self) -> MutexGuard<'_, VecDeque<(Arc<AssignedQueue>, Batch)>> {
         self.polled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn assigned(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, Arc<Assigned>>> {
+    fn assigned(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, Arc<AssignedQueue>>> {
         self.assigned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Assigned {
-    /// It is known where to begin. Returns where it does: an operator may have been quicker.
+impl AssignedQueue {
+    /// Initializes the position to `from`, unless an offset reset has already set it. Returns the
+    /// resulting position.
     pub(crate) fn begin(&self, from: QueueOffset) -> QueueOffset {
         let next = self.progress().get_or_insert_with(|| self.progress_from(from)).next();
         self.settled().as_mut().map(|settled| settled.get_or_insert(next));
         next
     }
 
-    /// Where it begins is not known any more. What is in flight does not count.
+    /// Clears the position and invalidates all in-flight messages.
     pub(crate) fn forget(&self) {
         if let Some(old) = self.progress().take() {
             self.epoch.store(old.epoch() + 1, Ordering::Relaxed);
@@ -250,7 +254,8 @@ impl Assigned {
         Progress::in_epoch(from, self.epoch.load(Ordering::Relaxed))
     }
 
-    /// Up to where the group is done with the queue: what may be committed.
+    /// Returns the highest offset that is safe to commit, or `None` if the start offset is not
+    /// known yet.
     pub(crate) fn ceiling(&self) -> Option<QueueOffset> {
         match self.settled() {
             Some(settled) => *settled,
@@ -258,27 +263,28 @@ impl Assigned {
         }
     }
 
-    /// Everything that was handed to who asked is done with.
+    /// Marks all polled messages as processed, so that their offsets can be committed.
     pub(crate) fn settle(&self) {
         if let (Some(at), Some(mut settled)) = (self.with(|it| it.ceiling()), self.settled()) {
             *settled = Some(at);
         }
     }
 
-    /// Hands over nothing, or something again, to who asks.
+    /// Sets whether polls skip this queue.
     pub(crate) fn set_paused(&self, is_paused: bool) {
         self.is_paused.store(is_paused, Ordering::Relaxed);
     }
 
-    /// Keeps the messages that are still in flight: what a restart forgot is pulled again, or gone.
-    pub(crate) fn keep_held(&self, taken: &mut Vec<Taken>, messages: &mut Vec<MessageExt>) {
+    /// Removes messages that a position change has invalidated from `taken` and `messages`. Those
+    /// messages are either pulled again or skipped.
+    pub(crate) fn retain_in_flight(&self, taken: &mut Vec<Taken>, messages: &mut Vec<MessageExt>) {
         let held = |taken: &Taken| self.with(|progress| progress.holds(*taken)) == Some(true);
         let mut at = taken.iter().map(held).collect::<Vec<_>>().into_iter();
         messages.retain(|_| at.next() == Some(true));
         taken.retain(held);
     }
 
-    /// Goes on at `to`, because an operator wants it.
+    /// Moves the position to `to`, for a seek or an offset reset.
     pub(crate) fn move_to(&self, to: QueueOffset) {
         self.progress().get_or_insert_with(|| self.progress_from(to)).move_to(to);
         if let Some(mut settled) = self.settled() {
@@ -288,14 +294,14 @@ impl Assigned {
         self.freed.notify_one();
     }
 
-    /// Looks at or changes the progress, once there is one.
+    /// Runs `look` on the progress. Returns `None` if the start offset is not known yet.
     pub(crate) fn with<T>(&self, look: impl FnOnce(&mut Progress) -> T) -> Option<T> {
         self.progress().as_mut().map(look)
     }
 
-    /// The same, unless the progress was restarted since `epoch`: what was pulled before that is not
-    /// what is wanted now.
-    pub(crate) fn with_since<T>(
+    /// Runs `look` on the progress only if its epoch is still `epoch`. This discards the results of
+    /// pulls that were issued before a position change.
+    pub(crate) fn with_progress_in_epoch<T>(
         &self,
         epoch: u64,
         look: impl FnOnce(&mut Progress) -> T,
@@ -303,7 +309,7 @@ impl Assigned {
         self.progress().as_mut().filter(|progress| progress.epoch() == epoch).map(look)
     }
 
-    /// Messages are done with.
+    /// Marks messages as processed and wakes the pull loop.
     pub(crate) fn finish(&self, all: &[Taken]) {
         self.with(|progress| {
             for taken in all {

@@ -1,26 +1,26 @@
-//! Consumers: pulled by hand, or pushed to a listener by a member of a group.
+//! The consumer types: push, stream, lite pull, pop and pull.
 
-mod ask;
-mod asked;
+mod admin_requests;
+mod assignment;
 mod boundary;
 mod commit;
-mod deal;
 mod deliver;
-mod hand_back;
-mod in_order;
 mod listener;
 mod lite_pull;
 mod local_offsets;
 pub(crate) mod member;
 pub(crate) mod observer;
-mod on_panic;
 mod ordered_queue;
+mod orderly;
+mod panic_guard;
 mod pop;
 pub mod progress;
 mod pull;
 mod push;
 mod queue_loop;
 pub mod reaction;
+mod requests;
+mod send_back;
 mod stream;
 
 pub use boundary::Boundary;

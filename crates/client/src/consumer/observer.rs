@@ -1,26 +1,30 @@
-//! Who watches a member of a group: what it owns, where it goes on, what it commits.
+//! Callbacks for monitoring a consumer's queue assignment, positions and commits.
 
 use message::{MessageExt, MessageQueue, QueueOffset};
 
-/// Watches a push consumer. Called within its tasks, so it must be quick; every method does
-/// nothing unless it is written.
+/// Receives events from a group consumer. Set it in
+/// [`PushConfig::observer`](crate::PushConfig::observer).
+///
+/// The methods run on the consumer's internal tasks, so they must return quickly. Every method does
+/// nothing by default.
 pub trait GroupObserver: Send + Sync + 'static {
-    /// These, and no others, are its queues now.
+    /// Called when the assignment changes, with the complete list of assigned queues.
     fn rebalanced(&self, _queues: &[MessageQueue]) {}
 
-    /// It begins a queue at this offset, or goes on there because the broker said so; what comes
-    /// next from the queue may lie further back than what came before.
+    /// Called when consumption of a queue starts at an offset, or moves there after an offset reset
+    /// or a correction by the broker. Subsequent messages can have lower offsets than those already
+    /// delivered.
     fn begins(&self, _queue: &MessageQueue, _at: QueueOffset) {}
 
-    /// The broker took this message back, which came from this queue: it delivers it to the group
-    /// again later, or keeps it as a dead letter.
+    /// Called after the broker has accepted a failed message from the queue, either for later
+    /// redelivery to the group or as a dead letter.
     fn handed_back(&self, _queue: &MessageQueue, _message: &MessageExt) {}
 
-    /// A broker acknowledged the commit of this offset.
+    /// Called after an offset has been committed successfully.
     fn committed(&self, _queue: &MessageQueue, _offset: QueueOffset) {}
 }
 
-/// Nobody watches.
-pub(crate) struct Unwatched;
+/// The default observer, which ignores all events.
+pub(crate) struct NoopObserver;
 
-impl GroupObserver for Unwatched {}
+impl GroupObserver for NoopObserver {}

@@ -1,4 +1,4 @@
-//! One queue that is consumed in its order: what waits, and how long it is ours.
+//! The pending batches and lock state of a queue that is consumed in order.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,32 +9,32 @@ use tokio::sync::Notify;
 
 use super::progress::Taken;
 
-/// Messages for one call of the listener.
+/// The messages for one listener call.
 pub(crate) struct Batch {
     pub(crate) taken: Vec<Taken>,
     pub(crate) messages: Vec<MessageExt>,
 }
 
-/// The order of one queue.
+/// A FIFO of batches awaiting delivery, and the expiry time of the queue's broker lock.
 #[derive(Default)]
 pub(crate) struct OrderedQueue {
     waiting: Mutex<VecDeque<Batch>>,
     arrived: Notify,
-    /// Held during a call of the listener, and by tasks that wait for its end.
+    /// Held during a listener call. Other tasks acquire it to wait for the call to finish.
     pub(crate) calling: tokio::sync::Mutex<()>,
-    /// Until when the broker certainly keeps the queue for us; `None` when it may not.
+    /// The time until which the broker lock is known to be valid, or `None` if it is not held.
     locked_until: Mutex<Option<Monotonic>>,
     lost: Notify,
 }
 
 impl OrderedQueue {
-    /// Adds a batch behind all others.
+    /// Appends a batch.
     pub(crate) fn push(&self, batch: Batch) {
         self.waiting().push_back(batch);
         self.arrived.notify_one();
     }
 
-    /// The next batch, once there is one.
+    /// Removes and returns the oldest batch, waiting if there is none.
     pub(crate) async fn next(&self) -> Batch {
         loop {
             let batch = self.waiting().pop_front();
@@ -45,12 +45,13 @@ impl OrderedQueue {
         }
     }
 
-    /// Forgets what waits.
+    /// Discards all pending batches.
     pub(crate) fn clear(&self) {
         self.waiting().clear();
     }
 
-    /// The broker keeps the queue for us until then; `None`: it does not.
+    /// Records the time until which the broker lock is valid. `None` means that the lock was
+    /// refused.
     pub(crate) fn lock_until(&self, until: Option<Monotonic>) {
         *self.locked_until() = until;
         if until.is_none() {
@@ -58,17 +59,17 @@ impl OrderedQueue {
         }
     }
 
-    /// Whether nobody else can have the queue.
+    /// Returns true if the broker lock is still valid at `now`.
     pub(crate) fn is_locked(&self, now: Monotonic) -> bool {
         self.locked_until().is_some_and(|until| now < until)
     }
 
-    /// Somebody found that the lock is gone.
-    pub(crate) fn doubt(&self) {
+    /// Wakes [`OrderedQueue::lost`] after the caller has found that the lock expired.
+    pub(crate) fn report_lost(&self) {
         self.lost.notify_one();
     }
 
-    /// Returns once the lock is gone and somebody noticed.
+    /// Waits until the lock is lost. Expiry is detected only when another task reports it.
     pub(crate) async fn lost(&self, clock: &Clock) {
         while self.is_locked(clock.monotonic()) {
             self.lost.notified().await;

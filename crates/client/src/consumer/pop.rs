@@ -1,8 +1,4 @@
-//! A consumer that gets messages one by one, each for a time, and acknowledges each.
-//!
-//! The brokers share the messages out, and no member has queues of its own: a group may have more
-//! members than there are queues, and a message that one of them is slow with holds up no other. Brokers
-//! of hotfire and of RocketMQ 5 know how; one of RocketMQ 4 refuses with REQUEST_CODE_NOT_SUPPORTED.
+//! Pop consumption: messages are leased for an invisible time and acknowledged individually.
 
 use std::pin::Pin;
 use std::task::Poll;
@@ -21,24 +17,28 @@ use crate::client::Client;
 use crate::decompress::decompress;
 use crate::error::ClientError;
 use crate::group;
-use crate::link::{accept, unreadable};
 use crate::route::Route;
 use crate::subscription::Subscription;
+use crate::transport::{check_success, invalid_response};
 
-/// How messages are popped.
+/// Options for [`PopConsumer::pop`].
 #[derive(Clone, Debug)]
 pub struct PopOptions {
-    /// The most messages of one answer; brokers give 32 at most.
+    /// The maximum number of messages to return. Brokers return at most 32, which is the default.
     pub count_max: u32,
-    /// For how long nobody else gets them. What is not acknowledged by then comes again.
+    /// The invisible time, during which popped messages are hidden from other consumers. Messages
+    /// that are not acknowledged within this time are redelivered. Defaults to 60 s.
     pub lasts: Duration,
-    /// How long brokers may hold the question while they find nothing. Zero: not at all.
+    /// The long-polling timeout: how long to wait if no message is available. Zero returns
+    /// immediately. Defaults to 15 s.
     pub hold: Duration,
-    /// How long an answer is waited for, on top of the hold.
+    /// How long to wait for a response, in addition to `hold`. Defaults to 3 s.
     pub timeout: Duration,
-    /// Whether a new group begins with the first message that is stored; otherwise with the next.
+    /// Whether a new group starts at the earliest stored message. If false (the default), it
+    /// receives only new messages.
     pub from_first: bool,
-    /// Whether a queue gives nothing while one of its messages is out.
+    /// Whether to preserve order by returning no further messages from a queue while an earlier
+    /// message is in flight. Defaults to false.
     pub orderly: bool,
 }
 
@@ -55,20 +55,28 @@ impl Default for PopOptions {
     }
 }
 
-/// A message that belongs for a time to whoever popped it.
+/// A message returned by [`PopConsumer::pop`]. It is hidden from the group's other consumers until
+/// its invisible time expires.
 #[derive(Clone, Debug)]
 pub struct Popped {
-    /// The message; its `reconsume_times` says how often it was popped before.
+    /// The message. Its `reconsume_times` is the number of times it was popped before.
     pub message: MessageExt,
-    /// The queue that it came from.
+    /// The queue that the message was popped from.
     pub queue: MessageQueue,
-    /// The topic that it stands in: with RocketMQ's brokers a message comes again from another one.
+    /// The topic in which the message is stored. RocketMQ brokers redeliver from a retry topic.
     stored_in: String,
-    /// By what its broker knows that we have it.
+    /// The receipt handle that identifies this delivery to the broker.
     handle: String,
 }
 
-/// A member of a group that pops its messages.
+/// A consumer that receives messages for a limited invisible time and acknowledges each one
+/// individually.
+///
+/// The brokers distribute messages instead of assigning queues to consumers. A group can therefore
+/// have more consumers than queues, and a slow message does not block other messages.
+///
+/// Requires hotfire or RocketMQ 5 brokers. RocketMQ 4 brokers respond with
+/// `REQUEST_CODE_NOT_SUPPORTED`.
 #[derive(Clone)]
 pub struct PopConsumer {
     client: Client,
@@ -76,21 +84,23 @@ pub struct PopConsumer {
 }
 
 impl PopConsumer {
-    /// A member of that group.
+    /// Creates a pop consumer in the consumer group `group`.
     ///
     /// # Errors
-    /// [`ClientError::Group`] for a name that no broker takes.
+    /// Returns [`ClientError::Group`] if the group name is invalid.
     pub fn new(client: &Client, group: &str) -> Result<Self, ClientError> {
         group::validate(group)?;
         Ok(Self { client: client.clone(), group: group.to_owned() })
     }
 
-    /// Messages that no other member has now; none when the time is over that brokers may hold the
-    /// question. To drop this while it waits may cost the messages that were under way their time: they
-    /// come again after it.
+    /// Receives messages that are not currently leased to another consumer. Returns an empty list
+    /// if no message arrives within [`PopOptions::hold`].
+    ///
+    /// If the future is dropped, messages that the broker has already returned are redelivered only
+    /// after their invisible time expires.
     ///
     /// # Errors
-    /// No route to the topic, or no broker answered with a success.
+    /// Returns an error if the topic has no route or the request fails on every broker.
     pub async fn pop(
         &self,
         wanted: &Subscription,
@@ -103,35 +113,40 @@ impl PopConsumer {
         if let [broker] = brokers[..] {
             return self.pop_from(&route, broker, wanted, options, options.hold).await;
         }
-        // Not always the same first, or the last ones would starve.
+        // Start at a random broker, so that the brokers at the end of the list are not starved.
         let first = self.client.0.rng.below(brokers.len().max(1) as u64) as usize;
         brokers.rotate_left(first);
         let deadline = clock.monotonic() + options.hold;
         loop {
-            let (mut answered, mut last) = (false, None);
+            let (mut responded, mut last) = (false, None);
             for broker in &brokers {
                 match self.pop_from(&route, broker, wanted, options, Duration::ZERO).await {
                     Ok(popped) if !popped.is_empty() => return Ok(popped),
-                    Ok(_) => answered = true,
+                    Ok(_) => responded = true,
                     Err(error) => last = Some(error),
                 }
             }
-            if let Some(error) = last.filter(|_| !answered) {
+            if let Some(error) = last.filter(|_| !responded) {
                 return Err(error);
             }
             let left = deadline.since(clock.monotonic());
-            if left.is_zero() || !self.arrival(&route, &brokers, wanted, options, left).await {
+            if left.is_zero()
+                || !self.wait_for_messages(&route, &brokers, wanted, options, left).await
+            {
                 return Ok(Vec::new());
             }
         }
     }
 
-    /// The message is done with: nobody gets it again, unless its broker dies within seconds. One that comes
-    /// too late, or after its broker has started anew, is answered with success and has no effect: the message
-    /// comes again.
+    /// Acknowledges a message, so that it is not redelivered to the group.
+    ///
+    /// The message can still be redelivered if its broker crashes within a few seconds. An
+    /// acknowledgement that arrives too late, or after a broker restart, returns `Ok` but has no
+    /// effect, and the message is redelivered.
     ///
     /// # Errors
-    /// The broker refused, or did not answer: then the message may come again.
+    /// Returns an error if the broker rejects the request or does not respond. The message may then
+    /// be redelivered.
     pub async fn acknowledge(&self, popped: &Popped) -> Result<(), ClientError> {
         let header = AckMessageRequestHeader {
             consumer_group: self.group.clone(),
@@ -142,13 +157,15 @@ impl PopConsumer {
         };
         let address = self.client.address_of(&popped.queue).await?;
         let command = RemotingCommand::request(RequestCode::ACK_MESSAGE, &header);
-        self.client.0.link.ask(&address, command).await.map(drop)
+        self.client.0.transport.request(&address, command).await.map(drop)
     }
 
-    /// The message is ours for so long from now on; zero gives it back, and somebody gets it at once.
+    /// Sets the message's invisible time to `lasts` from now. Zero makes the message available for
+    /// redelivery immediately.
     ///
     /// # Errors
-    /// Its time was over and somebody else has it, the broker refused, or did not answer.
+    /// Returns an error if the message has already been redelivered, or if the broker rejects the
+    /// request or does not respond.
     pub async fn keep_for(&self, popped: &mut Popped, lasts: Duration) -> Result<(), ClientError> {
         let (queue, offset) = (&popped.queue, popped.message.queue_offset);
         let header = ChangeInvisibleTimeRequestHeader {
@@ -161,10 +178,11 @@ impl PopConsumer {
         };
         let address = self.client.address_of(queue).await?;
         let code = RequestCode::CHANGE_MESSAGE_INVISIBLETIME;
-        let answer = self.client.0.link.ask(&address, RemotingCommand::request(code, &header));
-        let answer = answer.await?.header::<ChangeInvisibleTimeResponseHeader>();
-        let answer = answer.map_err(|error| unreadable(&address, error))?;
-        let times = (answer.pop_time, answer.invisible_time, answer.revive_qid);
+        let response =
+            self.client.0.transport.request(&address, RemotingCommand::request(code, &header));
+        let response = response.await?.header::<ChangeInvisibleTimeResponseHeader>();
+        let response = response.map_err(|error| invalid_response(&address, error))?;
+        let times = (response.pop_time, response.invisible_time, response.revive_qid);
         popped.handle = handle(times, &popped.stored_in, queue, (offset.0, offset.0));
         Ok(())
     }
@@ -195,32 +213,34 @@ impl PopConsumer {
         };
         let command = RemotingCommand::request(RequestCode::POP_MESSAGE, &header);
         let timeout = hold + options.timeout;
-        let answer = self.client.0.link.ask_within(address, command, timeout).await?;
+        let response = self.client.0.transport.request_unchecked(address, command, timeout).await?;
         let nothing = [
             ResponseCode::POLLING_TIMEOUT,
             ResponseCode::POLLING_FULL,
             ResponseCode::PULL_NOT_FOUND,
         ];
-        if nothing.contains(&answer.response_code()) {
+        if nothing.contains(&response.response_code()) {
             return Ok(Vec::new());
         }
-        let answer = accept(address, answer)?;
-        let popped = read(&answer, broker, &wanted.topic);
-        let popped = popped.map_err(|reason| unreadable(address, reason))?;
+        let response = check_success(address, response)?;
+        let popped = read(&response, broker, &wanted.topic);
+        let popped = popped.map_err(|reason| invalid_response(address, reason))?;
         let filter = wanted.wanted();
-        let (popped, strangers): (Vec<_>, Vec<_>) =
+        let (popped, collisions): (Vec<_>, Vec<_>) =
             popped.into_iter().partition(|it| filter.wants(it.message.message.tags()));
-        // Brokers compare hashes of tags. Who has the wrong one is done with, or it would come for ever.
-        for stranger in strangers {
-            if let Err(error) = self.acknowledge(&stranger).await {
+        // Brokers filter by tag hash. Acknowledge messages whose tag only collides with a
+        // subscribed tag, or they would be redelivered forever.
+        for collision in collisions {
+            if let Err(error) = self.acknowledge(&collision).await {
                 tracing::debug!(%error, "a message of another tag will come again");
             }
         }
         Ok(popped)
     }
 
-    /// Whether a broker says that it has something before the time is over.
-    async fn arrival(
+    /// Long-polls all `brokers` with `NOTIFICATION` requests. Returns true if any broker reports a
+    /// message within `left`.
+    async fn wait_for_messages(
         &self,
         route: &Route,
         brokers: &[&str],
@@ -238,27 +258,31 @@ impl PopConsumer {
             attempt_id: None,
         };
         let command = RemotingCommand::request(RequestCode::NOTIFICATION, &header);
-        let ask = |address: String| {
+        let long_poll = |address: String| {
             let (client, command) = (self.client.clone(), command.clone());
             let timeout = left + options.timeout;
             async move {
-                let answer = client.0.link.ask_within(&address, command, timeout).await.ok()?;
-                answer.header::<NotificationResponseHeader>().ok().map(|answer| answer.has_msg)
+                let response =
+                    client.0.transport.request_unchecked(&address, command, timeout).await.ok()?;
+                response
+                    .header::<NotificationResponseHeader>()
+                    .ok()
+                    .map(|response| response.has_msg)
             }
         };
         let addresses = brokers.iter().filter_map(|broker| address(route, broker, "").ok());
-        let mut asked: Vec<Boxed<'_, Option<bool>>> =
-            addresses.map(|address| Box::pin(ask(address.to_owned())) as _).collect();
+        let mut pending: Vec<Boxed<'_, Option<bool>>> =
+            addresses.map(|address| Box::pin(long_poll(address.to_owned())) as _).collect();
         std::future::poll_fn(|context| {
             let mut has_message = false;
-            asked.retain_mut(|asked| match Pin::new(asked).poll(context) {
-                Poll::Ready(answer) => {
-                    has_message |= answer == Some(true);
+            pending.retain_mut(|pending| match Pin::new(pending).poll(context) {
+                Poll::Ready(response) => {
+                    has_message |= response == Some(true);
                     false
                 }
                 Poll::Pending => true,
             });
-            let is_over = has_message || asked.is_empty();
+            let is_over = has_message || pending.is_empty();
             if is_over { Poll::Ready(has_message) } else { Poll::Pending }
         })
         .await
@@ -272,10 +296,10 @@ fn address<'a>(route: &'a Route, broker: &str, topic: &str) -> Result<&'a str, C
     })
 }
 
-/// The messages of an answer, each with its handle.
-fn read(answer: &RemotingCommand, broker: &str, topic: &str) -> Result<Vec<Popped>, String> {
-    let header: PopMessageResponseHeader = answer.header().map_err(|error| error.to_string())?;
-    let mut messages = record::decode_all(answer.body.clone()).map_err(|it| it.to_string())?;
+/// Decodes the messages in a pop response and builds a receipt handle for each.
+fn read(response: &RemotingCommand, broker: &str, topic: &str) -> Result<Vec<Popped>, String> {
+    let header: PopMessageResponseHeader = response.header().map_err(|error| error.to_string())?;
+    let mut messages = record::decode_all(response.body.clone()).map_err(|it| it.to_string())?;
     decompress(&mut messages);
     let times = (header.pop_time, header.invisible_time, header.revive_qid);
     let firsts = header.start_offset_info.unwrap_or_default();
@@ -290,12 +314,13 @@ fn read(answer: &RemotingCommand, broker: &str, topic: &str) -> Result<Vec<Poppe
     Ok(popped.collect())
 }
 
-/// Whether a topic is a group's retries: brokers call those 1, and every other 0.
+/// Returns the topic type used in receipt handles: 1 for a retry topic, and 0 otherwise.
 fn kind(stored_in: &str) -> u32 {
     u32::from(topic::is_retry(stored_in))
 }
 
-/// The first offset that an answer gives of a queue: `KIND QUEUE OFFSET`, with `;` between.
+/// Returns a queue's start offset from `startOffsetInfo`, which consists of `KIND QUEUE OFFSET`
+/// entries separated by `;`.
 fn first_of(firsts: &str, kind: u32, queue_id: u32) -> Option<u64> {
     firsts.split(';').find_map(|line| {
         let mut numbers = line.split(' ').map(str::parse::<u64>);
@@ -305,7 +330,8 @@ fn first_of(firsts: &str, kind: u32, queue_id: u32) -> Option<u64> {
     })
 }
 
-/// `FIRST POPPED LASTS PLACE KIND BROKER QUEUE OFFSET`.
+/// Formats a receipt handle: `START_OFFSET POP_TIME INVISIBLE_TIME REVIVE_QUEUE KIND BROKER QUEUE
+/// OFFSET`.
 fn handle(
     (popped_ms, lasts_ms, place): (i64, i64, i32),
     stored_in: &str,
@@ -321,7 +347,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handle_names_the_first_offset_of_its_own_queue() {
+    fn handle_contains_the_start_offset_of_its_queue() {
         let firsts = "0 1 7;1 1 3;0 2 9";
         assert_eq!(first_of(firsts, 0, 2), Some(9));
         assert_eq!(first_of(firsts, 1, 1), Some(3));

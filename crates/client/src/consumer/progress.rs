@@ -1,21 +1,22 @@
-//! What of one queue is in flight, and how far it may be committed.
+//! Tracks a queue's in-flight messages and the offset that is safe to commit. Performs no I/O.
 //!
-//! Pure. *Invariant:* the ceiling never passes a message that was taken and not finished, and it
-//! never falls but by [`Progress::restart`] and [`Progress::move_to`].
+//! *Invariant:* the committable offset ([`Progress::ceiling`]) never passes an unfinished message,
+//! and it decreases only through [`Progress::restart`] or [`Progress::move_to`].
 
 use std::collections::BTreeMap;
 
 use message::QueueOffset;
 
-/// The progress of one consumer through one queue.
+/// One consumer's pull position and in-flight messages in one queue.
 #[derive(Clone, Debug)]
 pub struct Progress {
-    /// Where the next pull begins: everything below was pulled, or passed over by the broker.
+    /// The next offset to pull. All lower offsets were either pulled or skipped by the broker.
     next: u64,
-    /// Taken and not finished, by queue offset.
+    /// Messages that were pulled but are not finished, keyed by queue offset.
     in_flight: BTreeMap<u64, InFlight>,
     bytes: usize,
-    /// Counts the restarts, so that what one forgot finishes without effect.
+    /// Incremented on every position change, so that finishing an invalidated message has no
+    /// effect.
     epoch: u64,
 }
 
@@ -25,7 +26,8 @@ struct InFlight {
     epoch: u64,
 }
 
-/// One message taken into flight; given back with [`Progress::finish`].
+/// A handle for an in-flight message. Pass it to [`Progress::finish`] when the message is
+/// processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Taken {
     epoch: u64,
@@ -33,43 +35,45 @@ pub struct Taken {
 }
 
 impl Progress {
-    /// Nothing in flight, the next pull begins at `from`.
+    /// Creates a progress that starts pulling at `from`, with no messages in flight.
     pub fn new(from: QueueOffset) -> Self {
         Self { next: from.0, in_flight: BTreeMap::new(), bytes: 0, epoch: 0 }
     }
 
-    /// The same, as the successor of others: what was taken before this epoch does not count.
+    /// Creates a progress that starts at `from` in the given epoch. Handles from earlier epochs are
+    /// ignored.
     pub fn in_epoch(from: QueueOffset, epoch: u64) -> Self {
         Self { epoch, ..Self::new(from) }
     }
 
-    /// Where the next pull begins.
+    /// Returns the next offset to pull.
     pub fn next(&self) -> QueueOffset {
         QueueOffset(self.next)
     }
 
-    /// Counts the restarts: what was asked for before one is no answer to what is wanted after it.
+    /// Returns the epoch, which increases on every position change. The result of a pull issued in
+    /// an earlier epoch must be discarded.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// Messages in flight.
+    /// Returns the number of in-flight messages.
     pub fn count(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// Bytes in flight.
+    /// Returns the total size of the in-flight messages, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The distance between the oldest message in flight and the next pull.
+    /// Returns the distance between the oldest in-flight offset and the next offset to pull.
     pub fn span(&self) -> u64 {
         self.next - self.ceiling().0
     }
 
-    /// Takes a message into flight. `None` when it was already passed: a broker that answers with
-    /// what was not asked for must not make us consume it twice.
+    /// Marks a message as in flight. Returns `None` if `offset` is below the pull position, so that
+    /// a broker that returns old messages cannot cause duplicates.
     pub fn take(&mut self, offset: QueueOffset, bytes: usize) -> Option<Taken> {
         if offset.0 < self.next {
             return None;
@@ -80,12 +84,13 @@ impl Progress {
         Some(Taken { epoch: self.epoch, offset: offset.0 })
     }
 
-    /// Everything below `next_begin` is scanned. A lower value than before changes nothing.
+    /// Advances the pull position to `next_begin`. Has no effect if the position is already higher.
     pub fn scanned(&mut self, next_begin: QueueOffset) {
         self.next = self.next.max(next_begin.0);
     }
 
-    /// The message is done with. False when a restart forgot it: it does not count any more.
+    /// Marks a message as processed. Returns false if it was already finished or was invalidated by
+    /// a position change.
     pub fn finish(&mut self, taken: Taken) -> bool {
         if !self.holds(taken) {
             return false;
@@ -95,20 +100,21 @@ impl Progress {
         true
     }
 
-    /// Whether the message is still in flight and worth another try.
+    /// Returns true if the message is still in flight, meaning neither finished nor invalidated.
     pub fn holds(&self, taken: Taken) -> bool {
         self.in_flight.get(&taken.offset).is_some_and(|held| held.epoch == taken.epoch)
     }
 
-    /// The offset that may be committed: the oldest message in flight, or the next pull when there
-    /// is none.
+    /// Returns the offset that is safe to commit: the oldest in-flight offset, or the pull position
+    /// if nothing is in flight.
     pub fn ceiling(&self) -> QueueOffset {
         QueueOffset(self.in_flight.keys().next().copied().unwrap_or(self.next))
     }
 
-    /// Goes on at `from`: the broker says that our offset is not in the queue. What is in flight
-    /// from there on is forgotten, for it will be pulled again, and what is below stays in flight,
-    /// for it will not.
+    /// Moves the pull position to `from` after the broker reported an out-of-range offset.
+    ///
+    /// In-flight messages at or above `from` are invalidated, because they will be pulled again.
+    /// Messages below `from` stay in flight.
     pub fn restart(&mut self, from: QueueOffset) {
         let forgotten = self.in_flight.split_off(&from.0);
         self.bytes -= forgotten.values().map(|held| held.bytes).sum::<usize>();
@@ -116,8 +122,8 @@ impl Progress {
         self.epoch += 1;
     }
 
-    /// Goes on at `to`, because an operator wants it. Nothing in flight holds the ceiling any more, so
-    /// that a message which fails for ever can be passed.
+    /// Moves the position to `to` for a seek or an offset reset. All in-flight messages are
+    /// invalidated, which lets an operator skip a message that always fails.
     pub fn move_to(&mut self, to: QueueOffset) {
         *self = Self::in_epoch(to, self.epoch + 1);
     }
@@ -134,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_message_in_flight_is_the_ceiling_whatever_finishes_first() {
+    fn ceiling_is_the_oldest_in_flight_offset() {
         let (mut progress, taken) = progress_with(&[5, 6, 9]);
         progress.scanned(QueueOffset(12));
         assert_eq!(progress.ceiling(), QueueOffset(5));
@@ -157,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_passed_is_not_taken_again() {
+    fn offsets_below_the_pull_position_are_rejected() {
         let (mut progress, _) = progress_with(&[3, 4]);
         assert_eq!(progress.take(QueueOffset(4), 10), None);
         progress.scanned(QueueOffset(2));
@@ -165,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_restart_forgot_does_not_count_when_it_finishes() {
+    fn finishing_an_invalidated_message_has_no_effect() {
         let (mut progress, taken) = progress_with(&[3, 4]);
         progress.restart(QueueOffset(3));
         assert!(!progress.holds(taken[0]));
@@ -177,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_below_a_restart_still_holds_the_ceiling() {
+    fn restart_keeps_lower_offsets_in_flight() {
         let (mut progress, taken) = progress_with(&[3, 4, 5]);
         progress.restart(QueueOffset(5));
         assert_eq!((progress.ceiling(), progress.count()), (QueueOffset(3), 2));
@@ -192,11 +198,11 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_moves_the_ceiling_past_what_is_in_flight() {
+    fn offset_reset_skips_in_flight_messages() {
         let (mut progress, taken) = progress_with(&[3, 4]);
-        let asked = progress.epoch();
+        let old_epoch = progress.epoch();
         progress.move_to(QueueOffset(90));
-        assert_ne!(progress.epoch(), asked);
+        assert_ne!(progress.epoch(), old_epoch);
         assert_eq!((progress.ceiling(), progress.count()), (QueueOffset(90), 0));
         assert!(!progress.finish(taken[0]));
         progress.move_to(QueueOffset(3));

@@ -1,26 +1,27 @@
-//! A consumer that asks for messages where and when it likes.
+//! A low-level consumer that reads from explicit queues and offsets.
 
 use std::time::Duration;
 
 use message::{MessageExt, MessageQueue, QueueOffset};
 use protocol::ResponseCode;
 
-use super::ask::Ask;
 use super::boundary::Boundary;
+use super::requests::PullRequest;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::group;
 use crate::route::MASTER_ID;
 use crate::subscription::Subscription;
 
-/// How one pull is made.
+/// Options for [`PullConsumer::pull`].
 #[derive(Clone, Debug)]
 pub struct PullOptions {
-    /// `*`, or tags with `||` between.
+    /// The tag filter: `*` (the default) for all messages, or tags separated by `||`.
     pub tags: String,
-    /// How long the broker may hold the pull while it finds nothing. Zero: not at all.
+    /// The long-polling timeout: how long the broker may wait if no message is available. Zero (the
+    /// default) returns immediately.
     pub hold: Duration,
-    /// How long an answer is waited for, on top of the hold.
+    /// How long to wait for a response, in addition to `hold`. Defaults to 3 s.
     pub timeout: Duration,
 }
 
@@ -30,35 +31,39 @@ impl Default for PullOptions {
     }
 }
 
-/// What a pull came to.
+/// The outcome of a pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PullStatus {
-    /// Messages were found.
+    /// The broker returned messages.
     Found,
-    /// There is nothing at the offset yet.
+    /// No message has been stored at the requested offset yet.
     NoNewMessage,
-    /// There are messages, but none that is wanted; go on at `next_begin`.
+    /// The scanned messages did not match the filter. Continue at [`PullResult::next_begin`].
     NoMatch,
-    /// The offset is not in the queue; `next_begin` is.
+    /// The requested offset is out of range. [`PullResult::next_begin`] is a valid offset.
     OffsetMoved,
 }
 
-/// A broker's answer to a pull.
+/// The result of [`PullConsumer::pull`].
 #[derive(Clone, Debug)]
 pub struct PullResult {
-    /// What it came to.
+    /// The outcome of the pull.
     pub status: PullStatus,
-    /// The messages, by rising offset; a tag filter has been applied once more.
+    /// The messages, in ascending offset order. The client has reapplied the tag filter to remove
+    /// hash collisions.
     pub messages: Vec<MessageExt>,
-    /// Where the next pull begins.
+    /// The offset to use for the next pull.
     pub next_begin: QueueOffset,
     /// The offset of the queue's oldest message.
     pub min: QueueOffset,
-    /// The offset behind the queue's newest message.
+    /// The queue's end offset, which is one past its newest message.
     pub max: QueueOffset,
 }
 
-/// A consumer that pulls by hand. It belongs to a group only for the offsets; no queue is dealt.
+/// A low-level consumer that reads any queue from any offset.
+///
+/// It does not take part in rebalancing, and it uses its group only to store offsets. The
+/// application chooses the queues and commits the offsets.
 #[derive(Clone)]
 pub struct PullConsumer {
     client: Client,
@@ -66,27 +71,28 @@ pub struct PullConsumer {
 }
 
 impl PullConsumer {
-    /// A consumer whose offsets are the group's.
+    /// Creates a consumer that reads and commits the offsets of `group`.
     ///
     /// # Errors
-    /// [`ClientError::Group`] for a name that no broker takes.
+    /// Returns [`ClientError::Group`] if the group name is invalid.
     pub fn new(client: &Client, group: &str) -> Result<Self, ClientError> {
         group::validate(group)?;
         Ok(Self { client: client.clone(), group: group.to_owned() })
     }
 
-    /// The queues of a topic that can be read, sorted.
+    /// Returns the topic's readable queues, sorted.
     ///
     /// # Errors
-    /// [`ClientError::TopicUnknown`], or what kept the name servers from answering.
+    /// See [`Client::route_to_read`].
     pub async fn queues(&self, topic: &str) -> Result<Vec<MessageQueue>, ClientError> {
         Ok(self.client.route_to_read(topic).await?.subscribe.clone())
     }
 
-    /// Pulls at most `count_max` messages from `from` on.
+    /// Pulls up to `count_max` messages from `queue`, starting at offset `from`.
     ///
     /// # Errors
-    /// The broker refused, sent something unreadable, or did not answer.
+    /// Returns an error if the broker rejects the request, does not respond, or returns a malformed
+    /// response.
     pub async fn pull(
         &self,
         queue: &MessageQueue,
@@ -94,7 +100,7 @@ impl PullConsumer {
         count_max: u32,
         options: &PullOptions,
     ) -> Result<PullResult, ClientError> {
-        let ask = Ask {
+        let request = PullRequest {
             group: &self.group,
             queue,
             from,
@@ -105,7 +111,7 @@ impl PullConsumer {
             version: 0,
             broker_id: MASTER_ID,
         };
-        let pulled = self.client.pull(&ask).await?;
+        let pulled = self.client.pull(&request).await?;
         let status = match pulled.code {
             ResponseCode::SUCCESS => PullStatus::Found,
             ResponseCode::PULL_NOT_FOUND => PullStatus::NoNewMessage,
@@ -126,26 +132,27 @@ impl PullConsumer {
         Ok(PullResult { status, messages, next_begin, min, max })
     }
 
-    /// The offset of the queue's oldest message.
+    /// Returns the offset of the queue's oldest message.
     ///
     /// # Errors
-    /// The broker refused or did not answer.
+    /// Returns an error if the broker rejects the request or does not respond.
     pub async fn min_offset(&self, queue: &MessageQueue) -> Result<QueueOffset, ClientError> {
         self.client.min_offset(queue).await
     }
 
-    /// The offset behind the queue's newest visible message.
+    /// Returns the queue's end offset, which is one past the newest message visible to consumers.
     ///
     /// # Errors
-    /// The broker refused or did not answer.
+    /// Returns an error if the broker rejects the request or does not respond.
     pub async fn max_offset(&self, queue: &MessageQueue) -> Result<QueueOffset, ClientError> {
         self.client.max_offset(queue).await
     }
 
-    /// The offset of the first message stored at or after `timestamp_ms` (the broker's clock).
+    /// Returns the offset of the first message stored at or after `timestamp_ms`, according to the
+    /// broker's clock.
     ///
     /// # Errors
-    /// The broker refused or did not answer.
+    /// Returns an error if the broker rejects the request or does not respond.
     pub async fn search_offset(
         &self,
         queue: &MessageQueue,
@@ -154,10 +161,11 @@ impl PullConsumer {
         self.client.search_offset(queue, timestamp_ms).await
     }
 
-    /// The offset of the message stored at `timestamp_ms` (the broker's clock), or next to it.
+    /// Returns the offset of the message stored at `timestamp_ms`, according to the broker's clock.
+    /// `boundary` selects the message if there is no unique exact match.
     ///
     /// # Errors
-    /// The broker refused or did not answer.
+    /// Returns an error if the broker rejects the request or does not respond.
     pub async fn search_offset_by(
         &self,
         queue: &MessageQueue,
@@ -167,10 +175,11 @@ impl PullConsumer {
         self.client.search_offset_by(queue, timestamp_ms, Some(boundary)).await
     }
 
-    /// The group's committed offset in the queue; `None` when there is none.
+    /// Returns the group's committed offset for `queue`, or `None` if the broker has no offset for
+    /// it.
     ///
     /// # Errors
-    /// The broker refused for another reason, or did not answer.
+    /// Returns an error if the broker rejects the request or does not respond.
     pub async fn committed(
         &self,
         queue: &MessageQueue,
@@ -178,10 +187,11 @@ impl PullConsumer {
         self.client.committed(&self.group, queue).await
     }
 
-    /// Commits the group's offset in the queue.
+    /// Commits the group's offset for `queue`. The offset is that of the next message to consume.
     ///
     /// # Errors
-    /// The broker refused or did not answer; whether it is committed is unknown in the last case.
+    /// Returns an error if the broker rejects the request or does not respond. Without a response,
+    /// the commit may still have taken effect.
     pub async fn commit(
         &self,
         queue: &MessageQueue,

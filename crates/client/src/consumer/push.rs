@@ -1,4 +1,4 @@
-//! A consumer that is called with messages as they come.
+//! A group consumer that delivers messages to a listener as they arrive.
 
 use std::sync::{Arc, Weak};
 
@@ -8,7 +8,7 @@ use runtime::Task;
 
 use super::listener::MessageListener;
 use super::member::Member;
-use super::{commit, deal, in_order};
+use super::{assignment, commit, orderly};
 use crate::client::Client;
 use crate::config::{ConsumeFrom, PushConfig};
 use crate::error::ClientError;
@@ -16,20 +16,28 @@ use crate::group;
 use crate::registry;
 use crate::subscription::Subscription;
 
-/// A member of a consumer group. The queues of the subscribed topics are dealt evenly among the
-/// group's members; each message reaches the group at least once.
+/// A consumer that pulls messages in the background and delivers them to a [`MessageListener`].
+///
+/// The queues of the subscribed topics are balanced across the consumers of the group, and each
+/// message is delivered to the group at least once. Offsets are committed automatically and never
+/// advance past an unprocessed message.
+///
+/// Create it with [`Client::consumer`], and stop it with [`PushConsumer::shutdown`].
 pub struct PushConsumer {
     member: Arc<Member>,
     tasks: Vec<Task>,
 }
 
 impl PushConsumer {
-    /// Starts a consumer. Topics that do not exist yet are consumed once they do. The group's retry
-    /// topic, where brokers put messages that a member handed back, belongs to every subscription.
+    /// Starts a consumer and joins the group.
+    ///
+    /// A topic that does not exist yet is consumed once it is created. Unless it is a broadcast
+    /// consumer, the consumer also subscribes to the group's retry topic, from which failed
+    /// messages are redelivered.
     ///
     /// # Errors
-    /// [`ClientError::Group`] for a name that no broker takes, [`ClientError::GroupTaken`] when
-    /// this client has a consumer of that group already.
+    /// Returns [`ClientError::Group`] if the group name is invalid, or [`ClientError::GroupTaken`]
+    /// if this client already has a consumer in the group.
     pub fn start(
         client: &Client,
         config: PushConfig,
@@ -39,7 +47,8 @@ impl PushConsumer {
         Self::join(client, config, subscriptions, listener, false)
     }
 
-    /// The same; with `is_polled` the listener is not called, but messages are asked for.
+    /// Starts a consumer. If `is_polled` is set, messages are buffered for polling instead of being
+    /// passed to the listener.
     pub(crate) fn join(
         client: &Client,
         config: PushConfig,
@@ -49,54 +58,57 @@ impl PushConsumer {
     ) -> Result<Self, ClientError> {
         group::validate(&config.group)?;
         let retry = topic::retry(&config.group);
-        // Nobody hands anything back in a broadcast, or where messages are asked for.
+        // Broadcast and polled consumers never send messages back, so they need no retry topic.
         let is_retried = !config.broadcast && !is_polled;
         if is_retried && subscriptions.iter().all(|subscription| subscription.topic != retry) {
             subscriptions.push(Subscription::all(retry));
         }
         let member =
             Arc::new(Member::new(client.clone(), config, subscriptions, listener, is_polled));
-        let asked: Weak<Member> = Arc::downgrade(&member);
+        let admin_handler: Weak<Member> = Arc::downgrade(&member);
         let (data, rebalance) = (data(&member), member.rebalance.clone());
-        let known = registry::Member { data, rebalance, asked };
+        let known = registry::ConsumerEntry { data, rebalance, admin_handler };
         if !client.0.registry.add_consumer(&member.config.group, known) {
             return Err(ClientError::GroupTaken { name: member.config.group.clone() });
         }
-        client.introduce();
+        client.request_heartbeat();
         let tasks = &client.0.tasks;
         let mut tasks = vec![
-            tasks.spawn("rebalance", deal::run(member.clone())),
+            tasks.spawn("rebalance", assignment::run(member.clone())),
             tasks.spawn("commit offsets", commit::run(member.clone())),
         ];
         if member.config.orderly && !member.config.broadcast {
-            tasks.push(client.0.tasks.spawn("renew locks", in_order::renew(member.clone())));
+            tasks.push(client.0.tasks.spawn("renew locks", orderly::renew(member.clone())));
         }
         Ok(Self { member, tasks })
     }
 
-    /// The queues that it owns at the moment, sorted.
+    /// Returns the queues currently assigned to this consumer, sorted.
     pub fn owned(&self) -> Vec<MessageQueue> {
         self.member.queues()
     }
 
-    /// What is not done with from now on is left to the other members, and is no failure.
+    /// Disables failure handling, so that unfinished messages are left to the group's other
+    /// consumers instead of being retried.
     pub(crate) fn leave(&self) {
         self.member.is_leaving.stop();
     }
 
-    /// What its tasks share.
+    /// Returns the state shared by the consumer's tasks.
     pub(crate) fn member(&self) -> &Arc<Member> {
         &self.member
     }
 
-    /// Stops pulling, gives running calls of the listener some time, commits, and leaves the
-    /// group, so that the others take over.
+    /// Shuts the consumer down gracefully.
+    ///
+    /// Stops pulling, waits up to [`PushConfig::shutdown_drain`] for running listener calls,
+    /// commits the offsets, and leaves the group so that its other consumers take over the queues.
     pub async fn shutdown(self) {
         for task in &self.tasks {
             task.cancel();
             task.join().await;
         }
-        deal::release_all(&self.member).await;
+        assignment::release_all(&self.member).await;
         let (client, group) = (&self.member.client, &self.member.config.group);
         client.0.registry.remove_consumer(group);
         client.unregister(None, Some(group)).await;

@@ -1,4 +1,4 @@
-//! Pulls one queue for as long as it is ours.
+//! The pull loop for one assigned queue.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,19 +9,19 @@ use protocol::ResponseCode;
 use runtime::sometimes;
 use runtime::sync::{Either, race};
 
-use super::ask::{Ask, Pulled};
 use super::deliver;
-use super::member::{Assigned, Member};
+use super::member::{AssignedQueue, Member};
 use super::ordered_queue::Batch;
 use super::progress::Taken;
 use super::reaction::{self, Reaction};
+use super::requests::{PullRequest, PullResponse};
 use crate::config::ConsumeFrom;
 use crate::error::ClientError;
 use crate::route::MASTER_ID;
 
-/// Pulls until the queue is dropped. `shared`: the group has other members, one of which may have
-/// had the queue a moment ago.
-pub(crate) async fn run(member: Arc<Member>, assigned: Arc<Assigned>, shared: bool) {
+/// Pulls the queue until it is revoked. `shared` is true if the group has other consumers, one of
+/// which may have just released the queue.
+pub(crate) async fn run(member: Arc<Member>, assigned: Arc<AssignedQueue>, shared: bool) {
     race(assigned.dropped.stopped(), async {
         if shared {
             member.client.0.clock.sleep(member.config.takeover_pause).await;
@@ -32,10 +32,11 @@ pub(crate) async fn run(member: Arc<Member>, assigned: Arc<Assigned>, shared: bo
     .await;
 }
 
-/// Finds out where to begin. Tries until it is known: a guess would skip or repeat messages.
-pub(crate) async fn begin(member: &Member, assigned: &Assigned) {
+/// Determines the start offset, retrying until it succeeds. Guessing an offset would skip or repeat
+/// messages.
+pub(crate) async fn begin(member: &Member, assigned: &AssignedQueue) {
     loop {
-        match where_to_begin(member, assigned).await {
+        match resolve_start_offset(member, assigned).await {
             Ok(from) => {
                 let from = assigned.begin(from);
                 tracing::debug!(queue = %assigned.queue, %from, "the queue begins");
@@ -43,7 +44,7 @@ pub(crate) async fn begin(member: &Member, assigned: &Assigned) {
             }
             Err(error) => {
                 match &error {
-                    // Nobody but the user can help.
+                    // Log a warning, because an offsets file error requires action by the user.
                     ClientError::Offsets { .. } => {
                         tracing::warn!(queue = %assigned.queue, %error, "the queue waits");
                     }
@@ -57,32 +58,37 @@ pub(crate) async fn begin(member: &Member, assigned: &Assigned) {
     }
 }
 
-/// Finds out where a queue would have begun, so that a member that leaves early can commit it: the next one
-/// may be told to begin at the end. The end itself is not asked for: it may be past what another member has
-/// yet to consume.
-pub(crate) async fn begin_before_leaving(member: &Member, assigned: &Assigned) {
+/// Determines the start offset of a queue that is released before consumption began, so that the
+/// offset can be committed. Otherwise, the next owner might start at the end of the queue.
+///
+/// Does nothing for `ConsumeFrom::Last`, because the current end may be past messages that another
+/// consumer has yet to process.
+pub(crate) async fn init_offset_before_release(member: &Member, assigned: &AssignedQueue) {
     if assigned.ceiling().is_none()
         && member.config.from != ConsumeFrom::Last
-        && let Ok(from) = where_to_begin(member, assigned).await
+        && let Ok(from) = resolve_start_offset(member, assigned).await
     {
         member.observer.begins(&assigned.queue, assigned.begin(from));
     }
 }
 
-async fn where_to_begin(member: &Member, assigned: &Assigned) -> Result<QueueOffset, ClientError> {
+async fn resolve_start_offset(
+    member: &Member,
+    assigned: &AssignedQueue,
+) -> Result<QueueOffset, ClientError> {
     let (client, queue) = (&member.client, &assigned.queue);
     let (group, exact) = (&member.config.group, member.config.from_is_exact);
     let committed = match &member.local {
         Some(local) => local.get(queue).await?,
-        None => client.begins_at(group, queue, exact).await?,
+        None => client.start_offset(group, queue, exact).await?,
     };
     if let Some(offset) = committed {
         return Ok(offset);
     }
     match member.config.from {
-        // A retry topic's messages are the group's own: none of them is passed over.
+        // Every message in the retry topic belongs to this group, so none may be skipped.
         _ if queue.topic.starts_with(topic::RETRY_PREFIX) => Ok(QueueOffset(0)),
-        // Whoever waits for what comes next gets all of a queue that was not there.
+        // A queue created after the consumer started contains only new messages, so read all of it.
         ConsumeFrom::Last if exact && member.is_new(queue) => client.min_offset(queue).await,
         ConsumeFrom::Last => client.max_offset(queue).await,
         ConsumeFrom::First => client.min_offset(queue).await,
@@ -90,13 +96,13 @@ async fn where_to_begin(member: &Member, assigned: &Assigned) -> Result<QueueOff
     }
 }
 
-/// Pulls for ever.
-pub(crate) async fn pull(member: &Arc<Member>, assigned: &Arc<Assigned>) {
+/// Pulls and dispatches messages until the future is dropped.
+pub(crate) async fn pull(member: &Arc<Member>, assigned: &Arc<AssignedQueue>) {
     let (client, config) = (&member.client, &member.config);
     let mut broker_id = MASTER_ID;
     loop {
-        let (from, epoch) = room(member, assigned).await;
-        let ask = Ask {
+        let (from, epoch) = wait_for_capacity(member, assigned).await;
+        let request = PullRequest {
             group: &config.group,
             queue: &assigned.queue,
             from,
@@ -108,37 +114,39 @@ pub(crate) async fn pull(member: &Arc<Member>, assigned: &Arc<Assigned>) {
             broker_id,
         };
         let started = client.0.clock.monotonic();
-        let Either::Left(answer) = race(client.pull(&ask), assigned.moved.notified()).await else {
+        let Either::Left(response) = race(client.pull(&request), assigned.moved.notified()).await
+        else {
             continue;
         };
         assigned.last_pull.store(client.0.clock.now_ms(), Ordering::Relaxed);
         let waited = client.0.clock.monotonic().since(started);
-        let reaction = match &answer {
+        let reaction = match &response {
             Ok(pulled) => reaction::to_answer(pulled.code, from, pulled.next_begin, waited),
             Err(ClientError::Refused { code, .. }) => {
                 reaction::to_answer(*code, from, from, waited)
             }
             Err(error) => {
                 tracing::debug!(queue = %assigned.queue, %error, "the pull failed");
-                client.doubt_routes();
+                client.request_route_refresh();
                 Reaction::Pause
             }
         };
         tracing::trace!(group = %config.group, queue = %assigned.queue, %from, ?reaction, "pulled");
-        broker_id = answer.as_ref().map_or(MASTER_ID, |pulled| pulled.suggested_broker_id);
-        react(member, assigned, reaction, answer.ok(), epoch).await;
+        broker_id = response.as_ref().map_or(MASTER_ID, |pulled| pulled.suggested_broker_id);
+        react(member, assigned, reaction, response.ok(), epoch).await;
     }
 }
 
-/// Waits until the bounds allow one more pull; returns where it begins, and the progress's epoch.
-async fn room(member: &Member, assigned: &Assigned) -> (QueueOffset, u64) {
+/// Waits until the in-flight limits allow another pull. Returns the pull offset and the current
+/// epoch.
+async fn wait_for_capacity(member: &Member, assigned: &AssignedQueue) -> (QueueOffset, u64) {
     let config = &member.config;
     loop {
         let next = assigned.with(|progress| {
-            let has_room = progress.count() < config.in_flight_count_max
+            let has_capacity = progress.count() < config.in_flight_count_max
                 && progress.bytes() < config.in_flight_bytes_max
                 && progress.span() < config.in_flight_span_max;
-            has_room.then(|| (progress.next(), progress.epoch()))
+            has_capacity.then(|| (progress.next(), progress.epoch()))
         });
         match next.flatten() {
             Some(next) => return next,
@@ -149,9 +157,9 @@ async fn room(member: &Member, assigned: &Assigned) -> (QueueOffset, u64) {
 
 async fn react(
     member: &Arc<Member>,
-    assigned: &Arc<Assigned>,
+    assigned: &Arc<AssignedQueue>,
     reaction: Reaction,
-    pulled: Option<Pulled>,
+    pulled: Option<PullResponse>,
     epoch: u64,
 ) {
     let (clock, error_pause) = (&member.client.0.clock, member.config.pull_error_pause);
@@ -166,7 +174,7 @@ async fn react(
             }
         },
         (Reaction::Advance(pause), Some(pulled)) => {
-            assigned.with_since(epoch, |progress| progress.scanned(pulled.next_begin));
+            assigned.with_progress_in_epoch(epoch, |progress| progress.scanned(pulled.next_begin));
             if pause > Duration::ZERO {
                 clock.sleep(pause).await;
             }
@@ -177,39 +185,40 @@ async fn react(
             let code = ResponseCode::PULL_OFFSET_MOVED;
             tracing::warn!(%queue, %to, %code, remark = %pulled.remark, "the offset is corrected");
             member.observer.begins(queue, to);
-            assigned.with_since(epoch, |progress| progress.restart(to));
+            assigned.with_progress_in_epoch(epoch, |progress| progress.restart(to));
         }
         (Reaction::Introduce, _) => {
-            member.client.introduce();
+            member.client.request_heartbeat();
             clock.sleep(error_pause).await;
         }
         _ => clock.sleep(error_pause).await,
     }
 }
 
-/// A message that comes again names the topic that it was sent to, as the first time.
-fn name_its_topic(stored: &mut MessageExt) {
+/// Restores the original topic of a message that was read from the retry topic.
+fn restore_original_topic(stored: &mut MessageExt) {
     let message = &mut stored.message;
     if let Some(sent_to) = message.properties.get(property::RETRY_TOPIC) {
         message.topic = sent_to.to_owned();
     }
 }
 
-/// Takes what is wanted into flight, then hands it over as permits become free.
+/// Marks the messages that match the tag filter as in flight, and dispatches them in batches as
+/// concurrency permits become available.
 async fn consume(
     member: &Arc<Member>,
-    assigned: &Arc<Assigned>,
+    assigned: &Arc<AssignedQueue>,
     mut messages: Vec<MessageExt>,
     next_begin: QueueOffset,
     epoch: u64,
 ) {
     if topic::is_retry(&assigned.queue.topic) {
-        messages.iter_mut().for_each(name_its_topic);
+        messages.iter_mut().for_each(restore_original_topic);
     }
     let wanted = |message: &MessageExt| {
         member.filters.get(&assigned.queue.topic).is_none_or(|it| it.wants(message.message.tags()))
     };
-    let taken = assigned.with_since(epoch, |progress| {
+    let taken = assigned.with_progress_in_epoch(epoch, |progress| {
         let mut taken: Vec<(Taken, MessageExt)> = Vec::new();
         for message in messages.into_iter().filter(wanted) {
             let at = progress.take(message.queue_offset, message.store_size as usize);

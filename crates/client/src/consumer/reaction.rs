@@ -1,43 +1,43 @@
-//! What a push consumer does after the answer to a pull, as RocketMQ's consumers do.
-//!
-//! Pure.
+//! Decides how a push consumer handles a pull response, following RocketMQ's consumers. Performs no
+//! I/O.
 
 use std::time::Duration;
 
 use message::QueueOffset;
 use protocol::ResponseCode;
 
-/// What comes after a pull.
+/// The action to take after a pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reaction {
-    /// The messages are to be consumed, the next pull begins at the answer's offset.
+    /// Consume the messages and continue at the response's next offset.
     Consume,
-    /// Nothing for us up to the answer's offset; pull again after the pause.
+    /// No matching messages were found. Advance to the response's next offset and pull again after
+    /// this delay.
     Advance(Duration),
-    /// Our offset is not in the queue; go on at the answer's.
+    /// The pull offset is out of range. Continue at the offset in the response.
     Correct,
-    /// The broker does not know our group or its newest subscription: tell it, then try again.
+    /// The broker does not have the group or its latest subscription. Send a heartbeat and retry.
     Introduce,
-    /// Try the same again, later.
+    /// Retry the same pull after a backoff.
     Pause,
 }
 
-/// The pause after an answer that brought nothing, moved nothing and was not held: brokers hold
-/// such pulls, and one that does not must not make us spin.
-const IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// The delay after an empty response that arrived immediately and did not advance the offset. It
+/// prevents busy looping against a broker that does not long-poll.
+const IDLE_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Decides on the answer to a pull at `asked` that took `waited`.
+/// Returns the action for a pull at offset `requested` whose response arrived after `waited`.
 pub fn to_answer(
     code: ResponseCode,
-    asked: QueueOffset,
+    requested: QueueOffset,
     next_begin: QueueOffset,
     waited: Duration,
 ) -> Reaction {
     match code {
         ResponseCode::SUCCESS => Reaction::Consume,
         ResponseCode::PULL_NOT_FOUND | ResponseCode::PULL_RETRY_IMMEDIATELY => {
-            let idle = next_begin <= asked && waited < IDLE_PAUSE;
-            Reaction::Advance(if idle { IDLE_PAUSE } else { Duration::ZERO })
+            let idle = next_begin <= requested && waited < IDLE_BACKOFF;
+            Reaction::Advance(if idle { IDLE_BACKOFF } else { Duration::ZERO })
         }
         ResponseCode::PULL_OFFSET_MOVED => Reaction::Correct,
         ResponseCode::SUBSCRIPTION_NOT_EXIST
@@ -47,8 +47,8 @@ pub fn to_answer(
     }
 }
 
-/// The pause before a message is tried again that has failed `failures` times: the first pause,
-/// doubled with each further failure, up to the longest.
+/// Returns the backoff before retrying a message that has failed `failures` times. The backoff
+/// starts at `first`, doubles with each failure, and is capped at `longest`.
 pub fn redelivery_pause(failures: u32, first: Duration, longest: Duration) -> Duration {
     let doublings = failures.saturating_sub(1).min(20);
     first.saturating_mul(1 << doublings).min(longest)
@@ -65,15 +65,15 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_moves_or_was_held_is_followed_at_once() {
+    fn pulls_again_immediately_after_progress_or_a_long_poll() {
         let at_once = Reaction::Advance(Duration::ZERO);
         assert_eq!(react(ResponseCode::PULL_RETRY_IMMEDIATELY, 12, Duration::ZERO), at_once);
         assert_eq!(react(ResponseCode::PULL_NOT_FOUND, 10, LONG), at_once);
     }
 
     #[test]
-    fn an_answer_that_neither_moves_nor_was_held_does_not_make_us_spin() {
-        let pause = Reaction::Advance(IDLE_PAUSE);
+    fn backs_off_after_an_immediate_empty_response() {
+        let pause = Reaction::Advance(IDLE_BACKOFF);
         assert_eq!(react(ResponseCode::PULL_NOT_FOUND, 10, Duration::ZERO), pause);
         assert_eq!(react(ResponseCode::PULL_RETRY_IMMEDIATELY, 9, Duration::ZERO), pause);
     }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_the_longest() {
+    fn backoff_doubles_up_to_the_maximum() {
         let (first, longest) = (Duration::from_secs(1), Duration::from_secs(30));
         let pauses: Vec<u64> =
             (1..8).map(|n| redelivery_pause(n, first, longest).as_secs()).collect();

@@ -1,4 +1,4 @@
-//! Messages of a group as a stream.
+//! A group consumer that yields messages as an asynchronous stream.
 
 use std::ops::Deref;
 use std::pin::Pin;
@@ -17,34 +17,40 @@ use crate::config::PushConfig;
 use crate::error::ClientError;
 use crate::subscription::Subscription;
 
-/// A member of a consumer group whose messages are asked for one by one. It does all that a
-/// [`PushConsumer`] does with the same settings; `concurrency_max` is the number of messages that may
-/// be at work at the same time, and in order it is one for each queue.
+/// A consumer that yields messages one at a time, through [`MessageStream::next`] or the [`Stream`]
+/// trait.
 ///
-/// Dropping it leaves the group, as [`MessageStream::shutdown`] does.
+/// It has the same configuration and guarantees as a [`PushConsumer`].
+/// [`PushConfig::concurrency_max`] limits the number of unacknowledged messages. Ordered
+/// consumption allows one unacknowledged message per queue.
+///
+/// Dropping the stream leaves the group in the background, like [`MessageStream::shutdown`].
 pub struct MessageStream {
     client: Client,
     consumer: Option<PushConsumer>,
     arrived: mpsc::Receiver<Received>,
 }
 
-/// A message that waits to be done with. Dropping it is a failure: the group gets the message again
-/// later, as after [`ConsumeStatus::Later`].
+/// A message from a [`MessageStream`] that has not been acknowledged yet.
+///
+/// Call [`Received::done`] after processing it. Dropping it without that call is equivalent to
+/// [`ConsumeStatus::Later`], and the message is redelivered.
 #[derive(Debug)]
 pub struct Received {
-    /// The queue that it was read from.
+    /// The queue that the message was read from.
     pub queue: MessageQueue,
-    /// The message.
+    /// The message and its storage metadata.
     pub message: MessageExt,
-    /// How often the group failed on it before.
+    /// The number of earlier failed deliveries of this message to the group.
     pub failures: u32,
     done: oneshot::Sender<()>,
 }
 
 impl Received {
-    /// The message is done with: the group's offset may pass it.
+    /// Acknowledges the message, which allows the group's committed offset to advance past it.
     pub fn done(self) {
-        // Nobody listens when the queue has gone to another member: then that one has it again.
+        // The receiver is gone if the queue was reassigned. The new owner then receives the
+        // message.
         let _ = self.done.send(());
     }
 }
@@ -57,7 +63,7 @@ impl Deref for Received {
     }
 }
 
-/// Passes messages on and waits until they are done with.
+/// A listener that forwards each message to the stream and waits for its acknowledgement.
 struct Sender(mpsc::Sender<Received>);
 
 impl MessageListener for Sender {
@@ -77,10 +83,10 @@ impl MessageListener for Sender {
 }
 
 impl MessageStream {
-    /// Joins the group.
+    /// Starts a consumer and joins the group.
     ///
     /// # Errors
-    /// As [`PushConsumer::start`].
+    /// See [`PushConsumer::start`].
     pub fn start(
         client: &Client,
         config: PushConfig,
@@ -93,18 +99,21 @@ impl MessageStream {
         Ok(Self { client: client.clone(), consumer: Some(consumer), arrived })
     }
 
-    /// The next message, as soon as there is one. `None` after the end of the client.
+    /// Waits for the next message. Returns `None` once the underlying consumer has terminated.
     pub async fn next(&mut self) -> Option<Received> {
         self.arrived.recv().await
     }
 
-    /// The queues that are read at the moment, sorted.
+    /// Returns the queues currently assigned to this consumer, sorted.
     pub fn owned(&self) -> Vec<MessageQueue> {
         self.consumer.as_ref().map(PushConsumer::owned).unwrap_or_default()
     }
 
-    /// Leaves the group. Messages that were handed over may still be done with, for as long as
-    /// `shutdown_drain` says; all others go to the other members, and count as no failure.
+    /// Leaves the group gracefully.
+    ///
+    /// Messages already returned by the stream can still be acknowledged for up to
+    /// [`PushConfig::shutdown_drain`]. All other messages are left to the group's other consumers
+    /// and are not treated as failed.
     pub async fn shutdown(mut self) {
         if let Some(consumer) = self.consumer.take() {
             consumer.leave();

@@ -1,25 +1,25 @@
-//! How a pipeline ends before its time.
+//! The error type of pipelines.
 
 use std::io;
 
 use protocol::{DecodeError, FrameError};
 
-/// The run is over. What was in flight may have been done or not.
+/// An error that aborts a pipeline run. The outcome of in-flight requests is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum PipelineError {
     /// The connection failed or was closed by the peer.
     #[error("the connection failed: {0}")]
     Io(#[from] io::Error),
-    /// What came is no frame.
+    /// The received bytes are not a valid frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// What came is no command.
+    /// A received frame does not contain a valid command.
     #[error(transparent)]
     Command(#[from] DecodeError),
-    /// An answer to nothing that was asked.
+    /// A response does not match any in-flight request.
     #[error("an answer came with opaque {opaque}, which no request in flight has")]
     Opaque {
-        /// The answer's opaque.
+        /// The response's `opaque` (request ID).
         opaque: i32,
     },
 }

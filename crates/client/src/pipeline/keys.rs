@@ -1,14 +1,16 @@
-//! A unique key for each message, written into requests that are encoded already.
+//! Writes a unique key for each message into requests that are already encoded.
 
 use memchr::memmem::Finder;
 
-/// Stands for the unique key of a message; see [`SendPipeline::with_unique_keys`](super::SendPipeline::with_unique_keys).
+/// A placeholder that is replaced with a message's unique key. See
+/// [`SendPipeline::with_unique_keys`](super::SendPipeline::with_unique_keys).
 pub const KEY_PLACEHOLDER: &str = "UNIQUE-KEY-OF-THIRTY-TWO-DIGITS-";
 
-/// The keys of one connection: as a client's, a part that stays and one that counts.
+/// Generates the keys for one connection. Like a regular unique message ID, each key is a fixed
+/// prefix followed by a counter.
 pub(super) struct Keys {
     placeholder: Finder<'static>,
-    /// In hexadecimal capitals.
+    /// The most recent key, in uppercase hexadecimal.
     last: Vec<u8>,
 }
 
@@ -20,7 +22,7 @@ impl Keys {
         }
     }
 
-    /// Replaces each placeholder by the next key.
+    /// Replaces each placeholder in `bytes` with the next key.
     pub(super) fn fill_in(&mut self, mut bytes: &mut [u8]) {
         while let Some(at) = self.placeholder.find(bytes) {
             self.count();
@@ -49,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_count_and_the_text_between_them_stays() {
+    fn replaces_only_placeholders_with_consecutive_keys() {
         let mut text = format!("{KEY_PLACEHOLDER},").repeat(300).into_bytes();
         Keys::new(0xAB).fill_in(&mut text);
         let expected: String =

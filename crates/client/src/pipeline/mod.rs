@@ -1,16 +1,17 @@
-//! Pipelines: one connection with many requests in flight, for measuring and for catching up.
+//! Low-level pipelines that keep many requests in flight on one connection, for benchmarks and for
+//! reading backlogs.
 //!
-//! They keep no task, no timer and no allocation per message: many requests are encoded into one
-//! buffer and leave in one write, and all answers of one read are looked at together. In exchange
-//! they have no route, no retry and no pool: one address, one connection, and its first error ends
-//! the run.
+//! Pipelines need no task, timer or allocation per message. They encode many requests into one
+//! buffer for a single write, and process all responses from a read together. In exchange, they
+//! provide no routing, retries or connection pooling: a pipeline connects to one address, and the
+//! first connection or protocol error ends the run.
 
+mod connection;
 mod error;
 mod keys;
 mod pull;
 mod send;
 mod transaction;
-mod wire;
 
 pub use error::PipelineError;
 pub use keys::KEY_PLACEHOLDER;

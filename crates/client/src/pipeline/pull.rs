@@ -1,4 +1,4 @@
-//! Pulls several queues at once on one connection, as fast as the answers come.
+//! Pulls from several queues concurrently over one connection.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -12,60 +12,60 @@ use protocol::header::{PullMessageRequestHeader, PullMessageResponseHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::{Clock, Monotonic, Net};
 
+use super::connection::BufferedConnection;
 use super::error::PipelineError;
-use super::wire::Wire;
 use crate::subscription::Subscription;
 
-/// How long the connect may take.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// The connection timeout.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Answers hold many messages.
-const READ_ROOM: usize = 256 * 1024;
+/// The read buffer size. It is large because each response contains many messages.
+const READ_BUFFER_SIZE: usize = 256 * 1024;
 
-/// Bits of a pull's sysFlag: the subscription is in the request.
+/// The `sysFlag` bit indicating that a pull request includes its subscription.
 const SUBSCRIPTION: i32 = 4;
 
-/// What all requests of a pull pipeline have in common.
+/// The settings shared by all requests of a [`PullPipeline`].
 #[derive(Clone, Debug)]
 pub struct PullPipelineConfig {
-    /// The consumer group.
+    /// The consumer group name.
     pub group: String,
-    /// The topic.
+    /// The topic to pull from.
     pub topic: String,
-    /// The broker's name.
+    /// The broker name.
     pub broker_name: String,
-    /// Messages asked for in one pull.
+    /// The maximum number of messages requested in one pull.
     pub count_max: u32,
 }
 
-/// One queue and how far it is to be read; it has one pull in flight at a time.
+/// A range of offsets to read from one queue. Each lane has at most one pull in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PullLane {
-    /// The queue.
+    /// The queue ID.
     pub queue_id: u32,
-    /// Where the next pull begins.
+    /// The next offset to pull.
     pub next: QueueOffset,
-    /// Reading ends once `next` is here.
+    /// The offset at which reading stops.
     pub end: QueueOffset,
 }
 
-/// The answer to one pull.
+/// The messages returned by one pull.
 #[derive(Clone, Debug)]
 pub struct PullPage {
-    /// The queue.
+    /// The queue ID.
     pub queue_id: u32,
-    /// Where the pull began.
+    /// The offset that was requested.
     pub from: QueueOffset,
-    /// Where the next one begins.
+    /// The offset for the next pull.
     pub next: QueueOffset,
-    /// Records one behind the other, see [`message::record`].
+    /// The concatenated message records. See [`message::record`].
     pub records: Bytes,
-    /// From encoding the request to reading the answer.
+    /// The time from encoding the request to reading the response.
     pub latency: Duration,
 }
 
 impl PullPage {
-    /// How many records there are, by walking their lengths only.
+    /// Counts the records by following their length prefixes, without decoding them.
     pub fn count(&self) -> u64 {
         let (mut rest, mut count) = (&self.records[..], 0);
         while let Some(len) = rest.first_chunk().map(|len| u32::from_be_bytes(*len) as usize)
@@ -77,57 +77,64 @@ impl PullPage {
     }
 }
 
-/// A connection that pulls.
+/// A connection that pulls from several queues of one broker concurrently.
 pub struct PullPipeline {
-    wire: Wire,
+    connection: BufferedConnection,
     clock: Clock,
     config: PullPipelineConfig,
     wanted: SubscriptionData,
 }
 
 impl PullPipeline {
-    /// Connects to a broker.
+    /// Connects to the broker at `address`.
     ///
     /// # Errors
-    /// As [`Net::connect`].
+    /// See [`Net::connect`].
     pub async fn connect(
         net: &Net,
         clock: &Clock,
         address: &str,
         config: PullPipelineConfig,
     ) -> Result<Self, PipelineError> {
-        let stream = net.connect(address, CONNECT_MAX).await?;
+        let stream = net.connect(address, CONNECT_TIMEOUT).await?;
         let wanted = Subscription::all(&*config.topic).data(0);
-        Ok(Self { wire: Wire::new(stream, READ_ROOM), clock: clock.clone(), config, wanted })
+        Ok(Self {
+            connection: BufferedConnection::new(stream, READ_BUFFER_SIZE),
+            clock: clock.clone(),
+            config,
+            wanted,
+        })
     }
 
-    /// The same with signed requests, for a broker that wants to know who asks.
+    /// Sets the credentials used to sign requests, for brokers that have ACL enabled.
     #[must_use]
     pub fn signed(mut self, credentials: Option<Credentials>) -> Self {
-        self.wire.signs = credentials;
+        self.connection.credentials = credentials;
         self
     }
 
-    /// The same for some messages only; what they are is left to the broker.
+    /// Sets the subscription filter. Only the broker applies it; the pipeline does not filter
+    /// again.
     #[must_use]
     pub fn wanting(mut self, wanted: &Subscription) -> Self {
         self.wanted = wanted.data(0);
         self
     }
 
-    /// Reads every lane to its end. `page` is called for each answer that brought messages. A lane
-    /// ends early when the broker says that there is nothing more, or refuses; where it stopped is
-    /// in the returned lanes.
+    /// Reads every lane to its end offset, calling `page` for each response that contains messages.
+    ///
+    /// A lane stops early if the broker has no more messages or rejects the pull. The returned
+    /// lanes contain the offsets that were reached.
     ///
     /// # Errors
-    /// The connection failed, or what came makes no sense.
+    /// Returns an error if the connection fails or a response is malformed.
     pub async fn run(
         &mut self,
         lanes: Vec<PullLane>,
         mut page: impl FnMut(PullPage),
     ) -> Result<Vec<PullLane>, PipelineError> {
         let mut lanes: Vec<Lane> =
-            lanes.into_iter().map(|at| Lane { at, asked: None, ended: false }).collect();
+            lanes.into_iter().map(|at| Lane { at, sent_at: None, ended: false }).collect();
         poll_fn(|context| self.step(context, &mut lanes, &mut page)).await?;
         Ok(lanes.into_iter().map(|lane| lane.at).collect())
     }
@@ -139,13 +146,13 @@ impl PullPipeline {
         page: &mut impl FnMut(PullPage),
     ) -> Poll<Result<(), PipelineError>> {
         loop {
-            self.ask(lanes);
-            if lanes.iter().all(|lane| lane.asked.is_none()) {
+            self.encode_pulls(lanes);
+            if lanes.iter().all(|lane| lane.sent_at.is_none()) {
                 return Poll::Ready(Ok(()));
             }
-            let wrote = self.wire.write(context)?;
-            let read = self.wire.read(context)?;
-            while let Some(frame) = self.wire.frame()? {
+            let wrote = self.connection.write(context)?;
+            let read = self.connection.read(context)?;
+            while let Some(frame) = self.connection.frame()? {
                 let command = frame.decode()?;
                 if command.is_response() {
                     self.take(command, lanes, page)?;
@@ -157,12 +164,12 @@ impl PullPipeline {
         }
     }
 
-    /// Asks for the next page of every lane that waits for none and is not at its end. The opaque
-    /// is the lane's number.
-    fn ask(&mut self, lanes: &mut [Lane]) {
+    /// Encodes a pull for every unfinished lane that has no request in flight. The lane's index is
+    /// used as the request's `opaque`.
+    fn encode_pulls(&mut self, lanes: &mut [Lane]) {
         let now = self.clock.monotonic();
         for (number, lane) in lanes.iter_mut().enumerate() {
-            if lane.asked.is_some() || lane.ended || lane.at.next >= lane.at.end {
+            if lane.sent_at.is_some() || lane.ended || lane.at.next >= lane.at.end {
                 continue;
             }
             let header = PullMessageRequestHeader {
@@ -179,26 +186,26 @@ impl PullPipeline {
             };
             let mut command = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
             command.opaque = number as i32;
-            let start = self.wire.out.len();
-            command.encode(&mut self.wire.out);
-            self.wire.sign(start);
-            lane.asked = Some(now);
+            let start = self.connection.out.len();
+            command.encode(&mut self.connection.out);
+            self.connection.sign(start);
+            lane.sent_at = Some(now);
         }
     }
 
     fn take(
         &mut self,
-        answer: RemotingCommand,
+        response: RemotingCommand,
         lanes: &mut [Lane],
         page: &mut impl FnMut(PullPage),
     ) -> Result<(), PipelineError> {
-        let opaque = answer.opaque;
+        let opaque = response.opaque;
         let lane = usize::try_from(opaque).ok().and_then(|number| lanes.get_mut(number));
-        let asked = lane.and_then(|lane| Some((lane.asked.take()?, lane)));
-        let (asked, lane) = asked.ok_or(PipelineError::Opaque { opaque })?;
-        let header = answer.header::<PullMessageResponseHeader>().ok();
+        let sent_at = lane.and_then(|lane| Some((lane.sent_at.take()?, lane)));
+        let (sent_at, lane) = sent_at.ok_or(PipelineError::Opaque { opaque })?;
+        let header = response.header::<PullMessageResponseHeader>().ok();
         let next = header.map(|header| QueueOffset(header.next_begin_offset.max(0) as u64));
-        let code = answer.response_code();
+        let code = response.response_code();
         let moves = code == ResponseCode::SUCCESS || code == ResponseCode::PULL_RETRY_IMMEDIATELY;
         let Some(next) = next.filter(|next| moves && *next > lane.at.next) else {
             lane.ended = true;
@@ -206,18 +213,18 @@ impl PullPipeline {
         };
         let from = std::mem::replace(&mut lane.at.next, next);
         if code == ResponseCode::SUCCESS {
-            let latency = self.clock.monotonic().since(asked);
-            let (queue_id, records) = (lane.at.queue_id, answer.body);
+            let latency = self.clock.monotonic().since(sent_at);
+            let (queue_id, records) = (lane.at.queue_id, response.body);
             page(PullPage { queue_id, from, next, records, latency });
         }
         Ok(())
     }
 }
 
-/// A lane under way.
+/// The state of a lane during a run.
 struct Lane {
     at: PullLane,
-    /// When the pull in flight was asked for.
-    asked: Option<Monotonic>,
+    /// The time at which the in-flight pull was encoded, or `None` if no pull is in flight.
+    sent_at: Option<Monotonic>,
     ended: bool,
 }

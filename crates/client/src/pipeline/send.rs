@@ -1,4 +1,4 @@
-//! Sends with many in flight on one connection.
+//! Sends messages with many requests in flight on one connection.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -10,79 +10,80 @@ use protocol::fast::{LastReply, SendForm, SendRequest, encode_send_request};
 use protocol::{Frame, RemotingCommand, ResponseCode, SerializeType};
 use runtime::{Clock, Monotonic, Net};
 
+use super::connection::BufferedConnection;
 use super::error::PipelineError;
 use super::keys::Keys;
-use super::wire::Wire;
 
-/// How long the connect may take.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// The connection timeout.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Bytes that wait to leave, above which nothing more is encoded: large enough for one write to
-/// carry many requests, small enough to stay in the cache.
+/// The output buffer size at which encoding pauses. It is large enough to batch many requests per
+/// write, and small enough to fit in the CPU cache.
 const OUT_BYTES_MAX: usize = 256 * 1024;
 
-/// Answers are short, and what is read again and again stays in the processor's cache.
-const READ_ROOM: usize = 32 * 1024;
+/// The read buffer size. Send responses are short, and a small reused buffer stays in the CPU
+/// cache.
+const READ_BUFFER_SIZE: usize = 32 * 1024;
 
-/// What all requests of a send pipeline have in common.
+/// The settings shared by all requests of a [`SendPipeline`].
 #[derive(Clone, Debug)]
 pub struct SendPipelineConfig {
-    /// The producer's group.
+    /// The producer group name.
     pub group: String,
-    /// The topic.
+    /// The topic to send to.
     pub topic: String,
-    /// The broker's name.
+    /// The broker name.
     pub broker_name: String,
-    /// Queues of the topic, should the first send create it.
+    /// The number of queues for the topic if the first send auto-creates it.
     pub default_topic_queue_nums: u32,
-    /// The form of the headers.
+    /// The header serialization format.
     pub serialize_type: SerializeType,
-    /// Requests in flight at most.
+    /// The maximum number of in-flight requests.
     pub in_flight_max: usize,
 }
 
-/// One message to send.
+/// A message or batch to send through a [`SendPipeline`].
 #[derive(Clone, Copy, Debug)]
 pub struct Outgoing<'a> {
-    /// The queue.
+    /// The destination queue ID.
     pub queue_id: u32,
-    /// Encoded properties, see [`message::Properties::encode`].
+    /// The encoded properties. See [`message::Properties::encode`].
     pub properties: &'a str,
-    /// The body; of a batch, see [`message::batch::encode`].
+    /// The message body, or a batch encoded with [`message::batch::encode`].
     pub body: &'a [u8],
-    /// Whether the body holds several messages.
+    /// Whether `body` is an encoded batch.
     pub batch: bool,
 }
 
-/// The answer to one of them.
+/// The broker's response to an [`Outgoing`] message.
 #[derive(Clone, Copy, Debug)]
 pub struct Reply<'a> {
-    /// Which: 0 for the first that was sent.
+    /// The message's sequence number in this pipeline, starting at 0.
     pub number: u64,
-    /// The answer's code.
+    /// The response code.
     pub code: ResponseCode,
-    /// The queue and the offset in it, when it is stored.
+    /// The queue ID and queue offset, if the message was stored.
     pub stored: Option<(u32, u64)>,
-    /// The answer's text, when it is not.
+    /// The broker's error message, if the send failed.
     pub remark: Option<&'a str>,
-    /// When the request was encoded.
+    /// The time at which the request was encoded.
     pub sent_at: Monotonic,
-    /// From encoding the request to reading the answer.
+    /// The time from encoding the request to reading the response.
     pub latency: Duration,
 }
 
-/// A connection that sends.
+/// A connection that sends to one broker with many requests in flight.
 pub struct SendPipeline {
-    pub(super) wire: Wire,
+    pub(super) connection: BufferedConnection,
     pub(super) clock: Clock,
     pub(super) config: SendPipelineConfig,
-    /// Requests in flight; the index is the opaque.
+    /// The in-flight requests, indexed by `opaque`.
     slots: Vec<Option<Slot>>,
-    /// Indices of empty slots.
+    /// The indices of the unused slots.
     free: Vec<usize>,
-    /// Requests encoded so far.
+    /// The number of requests encoded so far.
     sent: u64,
-    /// What requests with these flags, batches or not, are written from.
+    /// The cached request template, with the system flag and batch flag for which it was built.
     form: Option<((SysFlag, bool), SendForm)>,
     last_reply: LastReply,
     keys: Option<Keys>,
@@ -92,26 +93,26 @@ pub struct SendPipeline {
 pub(super) struct Slot {
     pub(super) number: u64,
     pub(super) at: Monotonic,
-    /// Its half message is stored, and its end is under way.
+    /// True if the half message is stored and its `END_TRANSACTION` request is in flight.
     pub(super) is_ending: bool,
 }
 
 impl SendPipeline {
-    /// Connects to a broker.
+    /// Connects to the broker at `address`.
     ///
     /// # Errors
-    /// As [`Net::connect`].
+    /// See [`Net::connect`].
     pub async fn connect(
         net: &Net,
         clock: &Clock,
         address: &str,
         config: SendPipelineConfig,
     ) -> Result<Self, PipelineError> {
-        let stream = net.connect(address, CONNECT_MAX).await?;
+        let stream = net.connect(address, CONNECT_TIMEOUT).await?;
         let slots = vec![None; config.in_flight_max.max(1)];
         let free = (0..slots.len()).rev().collect();
         Ok(Self {
-            wire: Wire::new(stream, READ_ROOM),
+            connection: BufferedConnection::new(stream, READ_BUFFER_SIZE),
             clock: clock.clone(),
             config,
             slots,
@@ -123,28 +124,31 @@ impl SendPipeline {
         })
     }
 
-    /// The same with signed requests, for a broker that wants to know who asks.
+    /// Sets the credentials used to sign requests, for brokers that have ACL enabled.
     #[must_use]
     pub fn signed(mut self, credentials: Option<Credentials>) -> Self {
-        self.wire.signs = credentials;
+        self.connection.credentials = credentials;
         self
     }
 
-    /// The same with a new key in place of each [`KEY_PLACEHOLDER`](super::KEY_PLACEHOLDER) in properties
-    /// and batches. `prefix` tells them from those of other connections.
+    /// Replaces each [`KEY_PLACEHOLDER`](super::KEY_PLACEHOLDER) in properties and batches with a
+    /// new unique key. Use a different `prefix` for each connection.
     #[must_use]
     pub fn with_unique_keys(mut self, prefix: u64) -> Self {
         self.keys = Some(Keys::new(prefix));
         self
     }
 
-    /// Sends what `next` gives, until it gives nothing more and everything is answered. `next` is
-    /// called with the number of the message, from 0 for the pipeline's first, and the time, which
-    /// is read once for many; it may be called again with a number for which it gave nothing.
-    /// `report` is called once for each answer.
+    /// Sends the messages produced by `next` until it returns `None` and every request has a
+    /// response. Calls `report` once per response.
+    ///
+    /// `next` receives the message's sequence number, starting at 0, and the current time, which is
+    /// read once per group of calls. After returning `None`, it may be called again with the same
+    /// number.
     ///
     /// # Errors
-    /// The connection failed, or what came makes no sense; what was in flight is unknown.
+    /// Returns an error if the connection fails or a response is malformed. The outcome of
+    /// in-flight requests is then unknown.
     pub async fn run<'a>(
         &mut self,
         mut next: impl FnMut(u64, Monotonic) -> Option<Outgoing<'a>>,
@@ -153,7 +157,8 @@ impl SendPipeline {
         poll_fn(|context| self.step(context, &mut next, &mut report)).await
     }
 
-    /// Does what can be done now: encode, write, read, report; until nothing moves.
+    /// Encodes, writes, reads and reports in a loop until the run completes or the socket would
+    /// block.
     fn step<'a>(
         &mut self,
         context: &mut Context<'_>,
@@ -165,10 +170,10 @@ impl SendPipeline {
             if self.is_idle() {
                 return Poll::Ready(Ok(()));
             }
-            let wrote = self.wire.write(context)?;
-            let read = self.wire.read(context)?;
+            let wrote = self.connection.write(context)?;
+            let read = self.connection.read(context)?;
             if read {
-                self.take_answers(report)?;
+                self.process_responses(report)?;
             }
             if !wrote && !read {
                 return Poll::Pending;
@@ -176,22 +181,23 @@ impl SendPipeline {
         }
     }
 
-    /// Whether nothing is in flight.
+    /// Returns true if no request is in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.free.len() == self.slots.len()
     }
 
-    /// Encodes requests while there is room for them.
+    /// Encodes requests until the slots are exhausted, the output buffer is full, or `next` returns
+    /// `None`.
     pub(super) fn fill<'a>(
         &mut self,
         sys_flag: SysFlag,
         next: &mut impl FnMut(u64, Monotonic) -> Option<Outgoing<'a>>,
     ) {
-        if self.free.is_empty() || self.wire.out.len() >= OUT_BYTES_MAX {
+        if self.free.is_empty() || self.connection.out.len() >= OUT_BYTES_MAX {
             return;
         }
         let (at, born_timestamp) = (self.clock.monotonic(), self.clock.now_ms());
-        while self.wire.out.len() < OUT_BYTES_MAX
+        while self.connection.out.len() < OUT_BYTES_MAX
             && let Some(slot) = self.free.pop()
         {
             let Some(message) = next(self.sent, at) else {
@@ -216,29 +222,33 @@ impl SendPipeline {
                 broker_name: &self.config.broker_name,
                 body: message.body,
             };
-            let start = self.wire.out.len();
+            let start = self.connection.out.len();
             let kind = (sys_flag, message.batch);
             if self.form.as_ref().is_none_or(|(made_for, _)| *made_for != kind) {
                 self.form = SendForm::new(&request).map(|form| (kind, form));
             }
             match &mut self.form {
-                Some((_, form)) => form.encode(&request, &mut self.wire.out),
-                None => encode_send_request(&request, &mut self.wire.out),
+                Some((_, form)) => form.encode(&request, &mut self.connection.out),
+                None => encode_send_request(&request, &mut self.connection.out),
             }
             if let Some(keys) = &mut self.keys {
-                let end = self.wire.out.len() - if message.batch { 0 } else { message.body.len() };
-                keys.fill_in(&mut self.wire.out[start..end]);
+                let end =
+                    self.connection.out.len() - if message.batch { 0 } else { message.body.len() };
+                keys.fill_in(&mut self.connection.out[start..end]);
             }
-            self.wire.sign(start);
+            self.connection.sign(start);
             self.slots[slot] = Some(Slot { number: self.sent, at, is_ending: false });
             self.sent += 1;
         }
     }
 
-    /// Reports all answers that have come whole.
-    fn take_answers(&mut self, report: &mut impl FnMut(Reply<'_>)) -> Result<(), PipelineError> {
+    /// Reports every complete response in the read buffer.
+    fn process_responses(
+        &mut self,
+        report: &mut impl FnMut(Reply<'_>),
+    ) -> Result<(), PipelineError> {
         let now = self.clock.monotonic();
-        while let Some(frame) = self.wire.frame()? {
+        while let Some(frame) = self.connection.frame()? {
             match self.last_reply.view(&frame) {
                 Some((opaque, code, queue_id, offset)) => {
                     let slot = self.take(opaque)?;
@@ -251,14 +261,15 @@ impl SendPipeline {
                         latency: now.since(slot.at),
                     });
                 }
-                None => self.take_refusal(&frame, now, report)?,
+                None => self.process_error_response(&frame, now, report)?,
             }
         }
         Ok(())
     }
 
-    /// An answer that does not say "stored", or a request of the broker's, which is left alone.
-    fn take_refusal(
+    /// Fully decodes a frame that is not a successful send response. Error responses are reported,
+    /// and requests from the broker are ignored.
+    fn process_error_response(
         &mut self,
         frame: &Frame,
         now: Monotonic,
@@ -287,7 +298,7 @@ impl SendPipeline {
         Ok(slot)
     }
 
-    /// Puts back what [`SendPipeline::take`] has just given: the same opaque is in flight again.
+    /// Undoes the preceding [`SendPipeline::take`], so that `opaque` is in flight again.
     pub(super) fn keep(&mut self, opaque: i32, slot: Slot) {
         self.free.pop();
         self.slots[opaque as usize] = Some(slot);

@@ -1,4 +1,4 @@
-//! Transactional messages with many in flight on one connection.
+//! Sends transactional messages with many requests in flight on one connection.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -13,15 +13,15 @@ use super::send::{Outgoing, Reply, SendPipeline};
 use crate::transaction_check::TransactionState;
 
 impl SendPipeline {
-    /// Sends what `next` gives as half messages, whose properties must have `TRAN_MSG` and `PGROUP`,
-    /// and commits each as soon as it is stored, on the same connection. One that `commits` does not
-    /// want stays undecided.
+    /// Sends the messages produced by `next` as half messages, and commits each on the same
+    /// connection as soon as it is stored. Their properties must include `TRAN_MSG` and `PGROUP`. A
+    /// transaction stays pending if `commits` returns false for its sequence number.
     ///
-    /// `next` is called as in [`SendPipeline::run`], `report` once for each message: with the answer to
-    /// its commit, or with the last one that it got.
+    /// `next` is called as in [`SendPipeline::run`]. `report` is called once per message, with the
+    /// response to its commit or, if it was not committed, to its send.
     ///
     /// # Errors
-    /// As [`SendPipeline::run`].
+    /// See [`SendPipeline::run`].
     pub async fn run_transactions<'a>(
         &mut self,
         mut next: impl FnMut(u64, Monotonic) -> Option<Outgoing<'a>>,
@@ -48,10 +48,10 @@ impl SendPipeline {
             if self.is_idle() {
                 return Poll::Ready(Ok(()));
             }
-            let wrote = self.wire.write(context)?;
-            let read = self.wire.read(context)?;
+            let wrote = self.connection.write(context)?;
+            let read = self.connection.read(context)?;
             if read {
-                self.take_decisions(commits, report)?;
+                self.process_transaction_responses(commits, report)?;
             }
             if !wrote && !read {
                 return Poll::Pending;
@@ -59,20 +59,22 @@ impl SendPipeline {
         }
     }
 
-    /// Commits what is stored, and reports what is committed.
-    fn take_decisions(
+    /// Processes received responses: commits stored half messages and reports all other responses.
+    fn process_transaction_responses(
         &mut self,
         commits: &mut impl FnMut(u64) -> bool,
         report: &mut impl FnMut(Reply<'_>),
     ) -> Result<(), PipelineError> {
         let now = self.clock.monotonic();
-        while let Some(frame) = self.wire.frame()? {
+        while let Some(frame) = self.connection.frame()? {
             if self.commit(&frame, commits)? {
                 continue;
             }
             let (opaque, code, remark) = match peek(&frame) {
-                Some(answer) if answer.flag & 1 != 0 && ResponseCode(answer.code).is_stored() => {
-                    (answer.opaque, ResponseCode(answer.code), None)
+                Some(response)
+                    if response.flag & 1 != 0 && ResponseCode(response.code).is_stored() =>
+                {
+                    (response.opaque, ResponseCode(response.code), None)
                 }
                 _ => {
                     let command: RemotingCommand = frame.decode()?;
@@ -95,7 +97,8 @@ impl SendPipeline {
         Ok(())
     }
 
-    /// Commits the half message whose answer this is, if `commits` wants it; says whether it did.
+    /// Encodes a commit request if `frame` acknowledges a half message that `commits` selects.
+    /// Returns true if it did.
     fn commit(
         &mut self,
         frame: &Frame,
@@ -108,7 +111,7 @@ impl SendPipeline {
         slot.is_ending = !slot.is_ending && commits(slot.number);
         self.keep(opaque, slot);
         if slot.is_ending {
-            // Nothing is at offset -1: a broker that gives no id hears that it makes no sense.
+            // If the message ID is invalid, send offset -1 so that the broker rejects the commit.
             let physical = message_id::decode(message_id).map_or(-1, |(_, at)| at.0 as i64);
             let request = EndTransaction {
                 opaque,
@@ -119,9 +122,9 @@ impl SendPipeline {
                 decision: i64::from(TransactionState::Commit.code()),
                 unique_key: "",
             };
-            let start = self.wire.out.len();
-            encode_end_transaction(&request, self.config.serialize_type, &mut self.wire.out);
-            self.wire.sign(start);
+            let start = self.connection.out.len();
+            encode_end_transaction(&request, self.config.serialize_type, &mut self.connection.out);
+            self.connection.sign(start);
         }
         Ok(slot.is_ending)
     }

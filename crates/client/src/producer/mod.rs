@@ -1,11 +1,11 @@
-//! Sends messages: a queue in turn, away from brokers that failed, again elsewhere if need be.
+//! The producer: round-robin queue selection, avoidance of failed brokers, and retries.
 
-mod attempt_once;
-pub(crate) mod parcel;
+pub(crate) mod payload;
 mod request;
 mod result;
 mod select;
 mod send_all;
+mod sender;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,34 +14,40 @@ use message::{Message, MessageQueue};
 use protocol::ResponseCode;
 use runtime::Monotonic;
 
-use crate::attempt::{Attempt, AttemptOutcome, is_worth_a_retry};
+use crate::attempt::{Attempt, AttemptOutcome, is_retriable_code};
 use crate::client::Client;
 use crate::config::ProducerConfig;
 use crate::error::{ClientError, SendError};
 use crate::fault::{Faults, slowness_pause};
 use crate::group;
 use crate::route::Route;
-use attempt_once::{Aim, Sender, Try};
-use parcel::Parcel;
+use payload::Payload;
 pub use result::{SendResult, SendStatus};
 pub use send_all::SendAllError;
+use sender::{AttemptResult, AttemptTarget, Sender};
 
-/// A producer. Clones are the same producer.
+/// A client that publishes messages to topics.
+///
+/// Create it with [`Client::producer`]. The producer is thread-safe and cheap to clone; clones
+/// refer to the same instance.
+///
+/// Failed sends are retried according to the [`ProducerConfig`]. If an attempt gets no response, a
+/// retry can store the message twice. Call [`Producer::shutdown`] to unregister from the brokers.
 #[derive(Clone)]
 pub struct Producer(Arc<Shared>);
 
 struct Shared {
     sender: Sender,
-    /// Counts the sends, for whose turn it is.
+    /// The round-robin counter for queue selection.
     turn: AtomicUsize,
     faults: Mutex<Faults>,
 }
 
 impl Producer {
-    /// Starts a producer of the group.
+    /// Starts a producer in the producer group `group`.
     ///
     /// # Errors
-    /// [`ClientError::Group`] when no broker takes that name.
+    /// Returns [`ClientError::Group`] if the group name is invalid.
     pub fn start(
         client: &Client,
         group: &str,
@@ -49,118 +55,127 @@ impl Producer {
     ) -> Result<Self, ClientError> {
         group::validate(group)?;
         client.0.registry.add_producer(group);
-        client.introduce();
+        client.request_heartbeat();
         Ok(Self::new(client, group, config, true))
     }
 
-    /// A producer that no heartbeat names: for a client's own messages.
-    pub(crate) fn unannounced(client: &Client, group: &str, config: ProducerConfig) -> Self {
+    /// Creates a producer for the client's internal messages. It is not registered in heartbeats.
+    pub(crate) fn unregistered(client: &Client, group: &str, config: ProducerConfig) -> Self {
         Self::new(client, group, config, false)
     }
 
     fn new(client: &Client, group: &str, config: ProducerConfig, is_traced: bool) -> Self {
-        // Producers that start together do not all begin with the same queue.
+        // Start at a random queue, so that producers started together spread their load.
         let turn = AtomicUsize::new(client.0.rng.below(1 << 16) as usize);
         let sender = Sender { client: client.clone(), group: group.to_owned(), config, is_traced };
         Self(Arc::new(Shared { sender, turn, faults: Mutex::default() }))
     }
 
-    /// Sends a message to a queue of its topic in turn. After a failure another broker is tried,
-    /// within one deadline for all attempts.
+    /// Sends a message to the next queue of its topic in round-robin order, and waits for the
+    /// broker's acknowledgement.
+    ///
+    /// After a retriable failure, the message is retried on another broker if possible, up to
+    /// [`ProducerConfig::retries_max`] times. All attempts share [`ProducerConfig::send_timeout`].
     ///
     /// # Errors
-    /// [`SendError::Rejected`] when it is certainly not stored, [`SendError::Unknown`] when it may
-    /// be, the others when nothing was tried.
+    /// Returns [`SendError::Rejected`] if the message is definitely not stored, and
+    /// [`SendError::Unknown`] if it may be stored. The other variants mean that no attempt was
+    /// made.
     pub async fn send(&self, message: Message) -> Result<SendResult, SendError> {
-        self.send_parcel(Parcel::single(message)).await
+        self.send_payload(Payload::single(message)).await
     }
 
-    /// Sends a message to the retry topic of a group that has failed on it so often.
+    /// Sends a message to a group's retry topic with the given failure count and limit.
     pub(crate) async fn send_retry(
         &self,
         message: Message,
         failures: u32,
         failures_max: Option<u32>,
     ) -> Result<SendResult, SendError> {
-        self.send_parcel(Parcel::retry(message, failures, failures_max)).await
+        self.send_payload(Payload::retry(message, failures, failures_max)).await
     }
 
-    /// Sends a message to this queue, in one attempt.
+    /// Sends a message to `queue`, without retries.
     ///
     /// # Errors
-    /// As [`Producer::send`].
+    /// See [`Producer::send`].
     pub async fn send_to(
         &self,
         queue: &MessageQueue,
         message: Message,
     ) -> Result<SendResult, SendError> {
-        self.send_parcel_to(queue, Parcel::single(message)).await
+        self.send_payload_to(queue, Payload::single(message)).await
     }
 
-    /// Sends messages of one topic to this queue as one batch, in one attempt.
+    /// Sends messages of one topic to `queue` as a single batch, without retries.
     ///
     /// # Errors
-    /// As [`Producer::send`].
+    /// See [`Producer::send`].
     pub async fn send_batch_to(
         &self,
         queue: &MessageQueue,
         messages: Vec<Message>,
     ) -> Result<SendResult, SendError> {
-        self.send_parcel_to(queue, Parcel::batch(messages)).await
+        self.send_payload_to(queue, Payload::batch(messages)).await
     }
 
-    async fn send_parcel_to(
+    async fn send_payload_to(
         &self,
         queue: &MessageQueue,
-        mut parcel: Parcel,
+        mut payload: Payload,
     ) -> Result<SendResult, SendError> {
-        let deadline = self.prepare(&mut parcel)?;
-        let route = self.route(&parcel, deadline).await?;
-        match self.attempt(&aim(0, queue, &route, deadline), &mut parcel).await {
-            Try::Stored(result) => Ok(SendResult { attempts: vec![result.1], ..result.0 }),
-            Try::Failed(attempt) => Err(conclude(vec![attempt])),
+        let deadline = self.prepare(&mut payload)?;
+        let route = self.route(&payload, deadline).await?;
+        match self.attempt(&target(0, queue, &route, deadline), &mut payload).await {
+            AttemptResult::Stored(result) => {
+                Ok(SendResult { attempts: vec![result.1], ..result.0 })
+            }
+            AttemptResult::Failed(attempt) => Err(combine_failures(vec![attempt])),
         }
     }
 
-    /// Sends messages of one topic as one batch: they get consecutive offsets in one queue.
+    /// Sends messages of one topic as a single batch. They are stored at consecutive offsets in one
+    /// queue.
     ///
     /// # Errors
-    /// As [`Producer::send`].
+    /// See [`Producer::send`].
     pub async fn send_batch(&self, messages: Vec<Message>) -> Result<SendResult, SendError> {
-        self.send_parcel(Parcel::batch(messages)).await
+        self.send_payload(Payload::batch(messages)).await
     }
 
-    /// Sends a message without waiting for an answer: it may be stored or not. Returns the queue
-    /// it went to.
+    /// Sends a message without waiting for an acknowledgement, so there is no guarantee that it is
+    /// stored. Returns the destination queue.
     ///
     /// # Errors
-    /// [`SendError::Rejected`] when it did not leave, the others when nothing was tried.
+    /// Returns [`SendError::Rejected`] if the request could not be sent. The other variants mean
+    /// that no attempt was made.
     pub async fn send_oneway(&self, message: Message) -> Result<MessageQueue, SendError> {
-        let mut parcel = Parcel::single(message);
-        let deadline = self.prepare(&mut parcel)?;
-        let route = self.route(&parcel, deadline).await?;
+        let mut payload = Payload::single(message);
+        let deadline = self.prepare(&mut payload)?;
+        let route = self.route(&payload, deadline).await?;
         let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
-        let queue = self.choose(&route, turn, None, parcel.topic())?;
-        match self.0.sender.oneway(&aim(0, &queue, &route, deadline), &mut parcel).await {
+        let queue = self.choose(&route, turn, None, payload.topic())?;
+        match self.0.sender.oneway(&target(0, &queue, &route, deadline), &mut payload).await {
             Ok(()) => {
                 let broker_name = route.real_name(&queue.broker_name);
                 Ok(MessageQueue::new(queue.topic.as_str(), broker_name, queue.queue_id))
             }
-            Err(attempt) => Err(conclude(vec![attempt])),
+            Err(attempt) => Err(combine_failures(vec![attempt])),
         }
     }
 
-    /// The queues of a topic that can be sent to, sorted.
+    /// Returns the topic's writable queues, sorted.
     ///
     /// # Errors
-    /// [`ClientError::TopicUnknown`], or what kept the name servers from answering.
+    /// See [`Client::route_to_send`].
     pub async fn queues(&self, topic: &str) -> Result<Vec<MessageQueue>, ClientError> {
         let sender = &self.0.sender;
         let queues_max = sender.config.default_topic_queue_nums;
         Ok(sender.client.route_to_send(topic, queues_max).await?.publish.clone())
     }
 
-    /// Tells the brokers that the group's producer leaves.
+    /// Deregisters this producer. If it is the client's last producer in its group, the group is
+    /// unregistered from the brokers.
     pub async fn shutdown(&self) {
         let Sender { client, group, .. } = &self.0.sender;
         if client.0.registry.remove_producer(group) {
@@ -168,8 +183,8 @@ impl Producer {
         }
     }
 
-    async fn send_parcel(&self, mut parcel: Parcel) -> Result<SendResult, SendError> {
-        let deadline = self.prepare(&mut parcel)?;
+    async fn send_payload(&self, mut payload: Payload) -> Result<SendResult, SendError> {
+        let deadline = self.prepare(&mut payload)?;
         let sender = &self.0.sender;
         let mut turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
         let mut attempts: Vec<Attempt> = Vec::new();
@@ -177,21 +192,21 @@ impl Producer {
             if number > 0 && sender.client.0.clock.monotonic() >= deadline {
                 break;
             }
-            // The route is asked for again each time: a poll may have put it right in between.
-            let route = match self.route(&parcel, deadline).await {
+            // Look up the route for every attempt, because a refresh may have corrected it.
+            let route = match self.route(&payload, deadline).await {
                 Ok(route) => route,
                 Err(error) if attempts.is_empty() => return Err(error),
                 Err(_) => break,
             };
             let failed = attempts.last().map(|attempt| attempt.queue.broker_name.as_str());
-            let queue = self.choose(&route, turn, failed, parcel.topic())?;
-            match self.attempt(&aim(number, &queue, &route, deadline), &mut parcel).await {
-                Try::Stored((result, attempt)) => {
+            let queue = self.choose(&route, turn, failed, payload.topic())?;
+            match self.attempt(&target(number, &queue, &route, deadline), &mut payload).await {
+                AttemptResult::Stored((result, attempt)) => {
                     attempts.push(attempt);
                     return Ok(SendResult { attempts, ..result });
                 }
-                Try::Failed(attempt) => {
-                    let again = is_worth_another(&attempt.outcome);
+                AttemptResult::Failed(attempt) => {
+                    let again = is_retriable(&attempt.outcome);
                     attempts.push(attempt);
                     if !again {
                         break;
@@ -200,23 +215,24 @@ impl Producer {
             }
             turn = turn.wrapping_add(1);
         }
-        Err(conclude(attempts))
+        Err(combine_failures(attempts))
     }
 
-    /// Checks and stamps the parcel; returns the deadline of all its attempts.
-    fn prepare(&self, parcel: &mut Parcel) -> Result<Monotonic, SendError> {
+    /// Validates the payload and sets its default properties. Returns the deadline for all
+    /// attempts.
+    fn prepare(&self, payload: &mut Payload) -> Result<Monotonic, SendError> {
         let Sender { client, config, .. } = &self.0.sender;
-        parcel.check(config)?;
-        parcel.stamp(|| client.unique_id());
+        payload.check(config)?;
+        payload.stamp(|| client.unique_id());
         Ok(client.0.clock.monotonic() + config.send_timeout)
     }
 
-    async fn route(&self, parcel: &Parcel, deadline: Monotonic) -> Result<Arc<Route>, SendError> {
+    async fn route(&self, payload: &Payload, deadline: Monotonic) -> Result<Arc<Route>, SendError> {
         let Sender { client, config, .. } = &self.0.sender;
-        let route = client.route_to_send(parcel.topic(), config.default_topic_queue_nums);
+        let route = client.route_to_send(payload.topic(), config.default_topic_queue_nums);
         match client.0.clock.timeout_at(deadline, route).await {
             Ok(route) => Ok(route?),
-            Err(_) => Err(ClientError::RouteTimeout { topic: parcel.topic().to_owned() }.into()),
+            Err(_) => Err(ClientError::RouteTimeout { topic: payload.topic().to_owned() }.into()),
         }
     }
 
@@ -232,14 +248,14 @@ impl Producer {
         queue.ok_or_else(|| ClientError::TopicUnknown { topic: topic.to_owned() }.into())
     }
 
-    /// One attempt, and what it teaches about the broker.
-    async fn attempt(&self, aim: &Aim<'_>, parcel: &mut Parcel) -> Try {
-        let (sender, queue) = (&self.0.sender, aim.queue);
+    /// Makes one attempt and updates the broker's avoidance state from the result.
+    async fn attempt(&self, target: &AttemptTarget<'_>, payload: &mut Payload) -> AttemptResult {
+        let (sender, queue) = (&self.0.sender, target.queue);
         let clock = &sender.client.0.clock;
         let started = clock.monotonic();
-        let tried = sender.attempt(aim, parcel).await;
+        let tried = sender.attempt(target, payload).await;
         match &tried {
-            Try::Stored(_) => {
+            AttemptResult::Stored(_) => {
                 let now = clock.monotonic();
                 match slowness_pause(now.since(started)) {
                     Some(pause) if sender.config.avoid_slow => {
@@ -248,12 +264,12 @@ impl Producer {
                     _ => self.faults().succeeded(&queue.broker_name),
                 }
             }
-            Try::Failed(attempt) if is_worth_another(&attempt.outcome) => {
+            AttemptResult::Failed(attempt) if is_retriable(&attempt.outcome) => {
                 let now = sender.client.0.clock.monotonic();
                 self.faults().failed(&queue.broker_name, now, sender.config.avoid_pause);
-                sender.client.doubt_routes();
+                sender.client.request_route_refresh();
             }
-            Try::Failed(_) => {}
+            AttemptResult::Failed(_) => {}
         }
         tried
     }
@@ -263,21 +279,33 @@ impl Producer {
     }
 }
 
-fn aim<'a>(number: u32, queue: &'a MessageQueue, route: &'a Route, deadline: Monotonic) -> Aim<'a> {
+fn target<'a>(
+    number: u32,
+    queue: &'a MessageQueue,
+    route: &'a Route,
+    deadline: Monotonic,
+) -> AttemptTarget<'a> {
     let name = &queue.broker_name;
-    Aim { number, queue, address: route.master(name), stored_by: route.real_name(name), deadline }
+    AttemptTarget {
+        number,
+        queue,
+        address: route.master(name),
+        stored_by: route.real_name(name),
+        deadline,
+    }
 }
 
-/// Whether another broker may do better.
-fn is_worth_another(outcome: &AttemptOutcome) -> bool {
+/// Returns true if a retry may succeed after this outcome.
+fn is_retriable(outcome: &AttemptOutcome) -> bool {
     match outcome {
-        AttemptOutcome::Answered { code, .. } => is_worth_a_retry(*code),
+        AttemptOutcome::Answered { code, .. } => is_retriable_code(*code),
         AttemptOutcome::NotSent { .. } | AttemptOutcome::Unknown { .. } => true,
     }
 }
 
-/// What failed attempts add up to: one unknown makes the whole unknown.
-fn conclude(attempts: Vec<Attempt>) -> SendError {
+/// Combines failed attempts into one error. If any attempt's outcome is unknown, the result is
+/// [`SendError::Unknown`].
+fn combine_failures(attempts: Vec<Attempt>) -> SendError {
     let unknown = attempts.iter().rev().find_map(|attempt| match &attempt.outcome {
         AttemptOutcome::Unknown { reason } => Some(reason.clone()),
         _ => None,
@@ -285,11 +313,11 @@ fn conclude(attempts: Vec<Attempt>) -> SendError {
     if let Some(reason) = unknown {
         return SendError::Unknown { reason, attempts };
     }
-    let answer = attempts.iter().rev().find_map(|attempt| match &attempt.outcome {
+    let response = attempts.iter().rev().find_map(|attempt| match &attempt.outcome {
         AttemptOutcome::Answered { code, remark } => Some((*code, remark.clone())),
         _ => None,
     });
-    let (code, remark) = answer.unwrap_or_else(|| {
+    let (code, remark) = response.unwrap_or_else(|| {
         let reason = attempts.last().map(|attempt| match &attempt.outcome {
             AttemptOutcome::NotSent { reason } => reason.clone(),
             _ => String::new(),

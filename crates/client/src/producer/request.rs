@@ -1,5 +1,5 @@
-//! Requests that are messages: a producer sends one and waits, whoever consumes it replies, and the
-//! broker brings the reply back over the producer's own connection.
+//! Request-reply messaging. A producer sends a request message, a consumer replies, and the broker
+//! pushes the reply over the producer's connection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,32 +9,33 @@ use bytes::Bytes;
 use message::{Message, MessageExt, MessageQueue, property, topic};
 use tokio::sync::oneshot;
 
-use super::{Parcel, Producer, SendResult};
+use super::{Payload, Producer, SendResult};
 use crate::client::Client;
 use crate::error::{RequestError, SendError};
 use crate::replies::Replies;
 
-/// The type that RocketMQ gives a reply.
+/// The `MSG_TYPE` property value that marks a reply in RocketMQ.
 pub(super) const REPLY: &str = "reply";
 
-/// Stops the waiting when whoever waits has given up.
-struct Expected {
+/// A guard that unregisters a pending request when the call completes or is cancelled.
+struct PendingReplyGuard {
     replies: Arc<Replies>,
     id: String,
 }
 
-impl Drop for Expected {
+impl Drop for PendingReplyGuard {
     fn drop(&mut self) {
         self.replies.waiting().remove(&self.id);
     }
 }
 
 impl Producer {
-    /// Sends a message and waits for the reply of whoever consumes it, for at most `timeout` in all.
+    /// Sends a request message and waits for a consumer to respond with [`Producer::reply`].
+    /// `timeout` covers both the send and the wait.
     ///
     /// # Errors
-    /// [`RequestError::Send`] when the message did not get through, [`RequestError::NoReply`] when
-    /// it did, or may have, and no reply came: it may be consumed or not.
+    /// Returns [`RequestError::Send`] if the send fails, or [`RequestError::NoReply`] if the
+    /// timeout expires. After a timeout, the request may or may not have been consumed.
     pub async fn request(
         &self,
         mut message: Message,
@@ -49,58 +50,60 @@ impl Producer {
         let (sender, reply) = oneshot::channel();
         let replies = client.0.replies.clone();
         replies.waiting().insert(id.clone(), sender);
-        let _expected = Expected { replies, id };
-        let asked = async {
+        let _expected = PendingReplyGuard { replies, id };
+        let exchange = async {
             let queues_max = self.0.sender.config.default_topic_queue_nums;
             let route = client.route_to_send(&topic, queues_max).await;
-            // A broker brings replies only to producers that it knows.
-            client.introduce_to(&*route.map_err(SendError::from)?).await;
+            // Register first, because a broker pushes replies only to registered producers.
+            client.register_with(&*route.map_err(SendError::from)?).await;
             self.send(message).await?;
             reply.await.map_err(|_| RequestError::NoReply { topic: topic.clone(), timeout })
         };
-        match client.0.clock.timeout(timeout, asked).await {
+        match client.0.clock.timeout(timeout, exchange).await {
             Ok(done) => done,
             Err(_) => Err(RequestError::NoReply { topic: topic.clone(), timeout }),
         }
     }
 
-    /// Replies to a message that was sent with [`Producer::request`] or by another client's like.
+    /// Replies to a request that was sent with [`Producer::request`] or with the equivalent API of
+    /// another RocketMQ client.
     ///
     /// # Errors
-    /// As [`Producer::send`]; also when the message is no request, and when the broker could not
-    /// bring the reply to who waits for it.
+    /// See [`Producer::send`]. Also returns an error if the message is not a request or the broker
+    /// cannot deliver the reply to the requester.
     pub async fn reply(
         &self,
         request: &MessageExt,
         body: impl Into<Bytes>,
     ) -> Result<SendResult, SendError> {
-        let asked = &request.message.properties;
-        let Some(cluster) = asked.get(property::CLUSTER) else {
+        let properties = &request.message.properties;
+        let Some(cluster) = properties.get(property::CLUSTER) else {
             let reason = "the message to reply to names no cluster: it was not consumed".to_owned();
             return Err(SendError::Message { reason });
         };
         let mut reply = Message::new(topic::reply(cluster), body);
         reply.properties.set(property::MSG_TYPE, REPLY);
         for name in [property::CORRELATION_ID, property::REPLY_TO_CLIENT, property::TTL] {
-            let Some(value) = asked.get(name) else {
+            let Some(value) = properties.get(name) else {
                 let reason = format!("the message to reply to is no request: it has no {name}");
                 return Err(SendError::Message { reason });
             };
             reply.properties.set(name, value);
         }
-        // The broker that had the request knows who sent it; another one may not.
+        // Prefer the broker that stored the request, because other brokers may not know the
+        // requester.
         match queue_of(&self.0.sender.client, &reply.topic, request.store_host).await {
             Some(queue) => {
-                let mut parcel = Parcel::single(reply);
-                let deadline = self.prepare(&mut parcel)?;
-                self.attempt_again(&queue, deadline, &mut parcel).await
+                let mut payload = Payload::single(reply);
+                let deadline = self.prepare(&mut payload)?;
+                self.send_with_same_queue_retries(&queue, deadline, &mut payload).await
             }
             None => self.send(reply).await,
         }
     }
 }
 
-/// A queue of the topic on the broker with this address.
+/// Returns a writable queue of `topic` on the master at `address`.
 async fn queue_of(client: &Client, topic: &str, address: SocketAddr) -> Option<MessageQueue> {
     let route = client.route_to_send(topic, 1).await.ok()?;
     let address = address.to_string();
@@ -108,8 +111,8 @@ async fn queue_of(client: &Client, topic: &str, address: SocketAddr) -> Option<M
     route.publish.iter().find(|queue| here(&queue.broker_name)).cloned()
 }
 
-impl Parcel {
-    /// Whether it is the reply to a request.
+impl Payload {
+    /// Returns true if the message is a reply to a request.
     pub(super) fn is_reply(&self) -> bool {
         self.messages[0].properties.get(property::MSG_TYPE) == Some(REPLY)
     }

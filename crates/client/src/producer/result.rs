@@ -1,25 +1,29 @@
-//! What a broker said about a message that it stored.
+//! The result of a successful send.
 
 use message::{MessageQueue, QueueOffset};
 use protocol::ResponseCode;
 
 use crate::attempt::Attempt;
 
-/// How well a stored message is stored.
+/// The durability status of a stored message.
+///
+/// The message is stored on the master in every case, but only [`SendStatus::Ok`] confirms the
+/// broker's configured flush and replication guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SendStatus {
-    /// As the broker is configured to promise.
+    /// The message is stored with the durability that the broker is configured to guarantee.
     Ok,
-    /// Stored, but it was not flushed to disk in time.
+    /// The message is stored, but was not flushed to disk within the broker's timeout.
     FlushDiskTimeout,
-    /// Stored, but no slave confirmed it in time.
+    /// The message is stored, but no slave acknowledged it within the broker's timeout.
     FlushSlaveTimeout,
-    /// Stored, but there is no slave to confirm it.
+    /// The message is stored, but no slave is available to replicate it.
     SlaveNotAvailable,
 }
 
 impl SendStatus {
-    /// What an answer's code says; `None` when it does not say that the message is stored.
+    /// Converts a response code to a status. Returns `None` if the code does not indicate a stored
+    /// message.
     pub fn of(code: ResponseCode) -> Option<Self> {
         match code {
             ResponseCode::SUCCESS => Some(Self::Ok),
@@ -31,22 +35,22 @@ impl SendStatus {
     }
 }
 
-/// A message that a broker stored.
+/// The broker's acknowledgement of a stored message or batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SendResult {
-    /// How well.
+    /// The durability status.
     pub status: SendStatus,
-    /// Where.
+    /// The queue in which the message is stored.
     pub queue: MessageQueue,
-    /// Its offset there; of a batch, the first message's.
+    /// The message's queue offset. For a batch, this is the offset of the first message.
     pub queue_offset: QueueOffset,
-    /// The unique id that the producer gave it (UNIQ_KEY); of a batch, all of them with commas
-    /// between.
+    /// The unique ID assigned by the producer (the `UNIQ_KEY` property). For a batch, this is a
+    /// comma-separated list of IDs.
     pub message_id: String,
-    /// The id that the broker gave it, made of its address and the physical offset; of a batch,
-    /// all of them with commas between.
+    /// The ID assigned by the broker, which encodes its address and the message's physical offset.
+    /// For a batch, this is a comma-separated list of IDs.
     pub offset_message_id: String,
-    /// Every attempt, oldest first; the last one is this result. An earlier one may have stored
-    /// the message as well.
+    /// All attempts, oldest first. The last attempt produced this result, but an earlier attempt
+    /// may also have stored the message.
     pub attempts: Vec<Attempt>,
 }

@@ -1,44 +1,46 @@
-//! Any number of messages, in as many batches as it takes.
+//! Splits any number of messages into batches and sends them.
 
 use message::{Message, batch, property};
 
-use super::{Parcel, Producer, SendResult};
+use super::{Payload, Producer, SendResult};
 use crate::error::SendError;
 
-/// Not all of many messages were sent.
+/// The error returned by [`Producer::send_all`] when a batch fails.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}; {} batches before are stored, {} messages behind were not tried", stored.len(), untried.len())]
 pub struct SendAllError {
-    /// What happened to the messages that failed.
+    /// The error of the failed batch.
     #[source]
     pub error: Box<SendError>,
-    /// The batches that are stored.
+    /// The results of the earlier batches, which were stored.
     pub stored: Vec<SendResult>,
-    /// The messages that failed, with the ids that they were sent with.
+    /// The messages of the failed batch, including the unique IDs with which they were sent.
     pub failed: Vec<Message>,
-    /// The messages after them: certainly not stored.
+    /// The messages after the failed batch. They were not sent.
     pub untried: Vec<Message>,
 }
 
 impl Producer {
-    /// Sends any number of messages: in batches of at most
-    /// [`batch_size_max`](crate::ProducerConfig::batch_size_max) bytes, one after the other, and
-    /// singly where they cannot stand in a batch because they are delayed. A batch ends where the
-    /// topic changes. Returns a result for each batch, in the order of the messages.
+    /// Sends any number of messages in sequential batches of at most
+    /// [`batch_size_max`](crate::ProducerConfig::batch_size_max) bytes. Returns one result per
+    /// batch, in message order.
+    ///
+    /// A new batch starts whenever the topic changes. Delayed messages cannot be batched and are
+    /// sent individually.
     ///
     /// # Errors
-    /// The first batch that fails ends it: the error says which messages are stored, which failed and
-    /// which were not tried.
+    /// Stops at the first batch that fails. The [`SendAllError`] lists the messages that were
+    /// stored, that failed, and that were not attempted.
     pub async fn send_all(&self, messages: Vec<Message>) -> Result<Vec<SendResult>, SendAllError> {
         let client = &self.0.sender.client;
-        let mut all = Parcel::batch(messages);
-        // With their ids, so that the same messages can be sent again.
+        let mut all = Payload::batch(messages);
+        // Assign the IDs up front, so that the caller can resend failed messages with the same IDs.
         all.stamp(|| client.unique_id());
         let batches = split(all.messages, self.0.sender.config.batch_size_max);
         let mut stored = Vec::new();
         let mut batches = batches.into_iter();
         while let Some(messages) = batches.next() {
-            match self.send_one_of_all(&messages).await {
+            match self.send_chunk(&messages).await {
                 Ok(sent) => stored.push(sent),
                 Err(error) => {
                     let untried = batches.flatten().collect();
@@ -50,7 +52,7 @@ impl Producer {
         Ok(stored)
     }
 
-    async fn send_one_of_all(&self, messages: &[Message]) -> Result<SendResult, SendError> {
+    async fn send_chunk(&self, messages: &[Message]) -> Result<SendResult, SendError> {
         match messages {
             [only] => self.send(only.clone()).await,
             several => self.send_batch(several.to_vec()).await,
@@ -58,8 +60,8 @@ impl Producer {
     }
 }
 
-/// Batches of at most `size_max` bytes each, in the order of the messages. A longer message stands
-/// alone, and so does one that is delayed.
+/// Splits messages into batches of at most `size_max` bytes, preserving their order. An oversized
+/// or delayed message gets its own batch.
 fn split(messages: Vec<Message>, size_max: usize) -> Vec<Vec<Message>> {
     let mut batches: Vec<Vec<Message>> = Vec::new();
     let (mut size, mut open) = (0, false);
@@ -67,7 +69,9 @@ fn split(messages: Vec<Message>, size_max: usize) -> Vec<Vec<Message>> {
         let len = batch::encode(std::slice::from_ref(&message)).len();
         let alone = is_delayed(&message);
         match batches.last_mut() {
-            Some(last) if open && !alone && size + len <= size_max && goes_with(last, &message) => {
+            Some(last)
+                if open && !alone && size + len <= size_max && has_same_topic(last, &message) =>
+            {
                 last.push(message);
                 size += len;
             }
@@ -80,7 +84,7 @@ fn split(messages: Vec<Message>, size_max: usize) -> Vec<Vec<Message>> {
     batches
 }
 
-fn goes_with(batch: &[Message], message: &Message) -> bool {
+fn has_same_topic(batch: &[Message], message: &Message) -> bool {
     batch.first().is_some_and(|first| first.topic == message.topic)
 }
 
@@ -105,8 +109,8 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_as_long_as_they_may_be_and_keep_the_order() {
-        // Each message takes 22 bytes and its body.
+    fn batches_fill_up_to_the_limit_in_order() {
+        // Each encoded message takes 22 bytes plus its body.
         let messages = || ["a", "b", "ccc", "d", "e"].map(|body| Message::new("T", body)).to_vec();
         assert_eq!(bodies(&split(messages(), 1000)), ["abcccde"]);
         assert_eq!(bodies(&split(messages(), 46)), ["ab", "ccc", "de"]);

@@ -1,4 +1,4 @@
-//! A broker with queues in memory that misbehaves as the test wants.
+//! An in-memory broker with scriptable failures.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,16 +18,16 @@ use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
 use runtime::{Boxed, Runtime};
 
-/// What the broker does with the next send.
+/// How the broker handles the next send.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Script {
-    /// Refuses it.
+    /// Rejects the message with this code.
     Refuse(ResponseCode),
-    /// Stores it and says nothing.
+    /// Stores the message but does not respond.
     StoreSilently,
-    /// Says nothing, and does not store it.
+    /// Neither stores the message nor responds.
     Ignore,
-    /// Stores it, and answers after a second.
+    /// Stores the message and responds after one second.
     Late,
 }
 
@@ -41,29 +41,31 @@ pub(crate) struct FakeBroker {
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// What to do with the next sends; when empty, they are stored.
+    /// The behavior for upcoming sends. If the script is empty, sends succeed.
     pub(crate) script: VecDeque<Script>,
-    /// Records per queue.
+    /// The stored records of each queue.
     pub(crate) log: BTreeMap<u32, Vec<Bytes>>,
-    /// What was cut off the front of each queue.
+    /// The minimum offset of each queue, which simulates deleted messages.
     pub(crate) min: BTreeMap<u32, u64>,
-    /// Group → members.
+    /// The connections of each group's consumers, keyed by group and client ID.
     members: BTreeMap<String, BTreeMap<String, Connection>>,
-    /// (group, queue) → offset.
+    /// The committed offsets, keyed by group and queue ID.
     pub(crate) offsets: BTreeMap<(String, u32), u64>,
-    /// Every commit, as it came.
+    /// All commits, in arrival order.
     pub(crate) commits: Vec<(u32, u64)>,
-    /// How long it takes to make the table of offsets. As in RocketMQ, each commit that finds none makes its own.
+    /// How long it takes to create the offset table. As in RocketMQ, each commit that finds no
+    /// table creates its own.
     pub(crate) first_commit_takes: Option<Duration>,
-    /// Headers of all sends.
+    /// The headers of all send requests.
     pub(crate) sends: Vec<SendMessageRequestHeader>,
-    /// Heartbeats taken.
+    /// The number of heartbeats received.
     pub(crate) heartbeats: u32,
-    /// Pulls answered.
+    /// The number of pull responses sent.
     pub(crate) pulls: u32,
-    /// Pulls of groups that no heartbeat had named: a broker refuses them.
-    pub(crate) pulls_of_strangers: u32,
-    /// The newest subscriptions of each group, as heartbeats name them.
+    /// The number of pulls from groups that no heartbeat had registered. A real broker rejects such
+    /// pulls.
+    pub(crate) unregistered_pulls: u32,
+    /// Each group's subscriptions from its latest heartbeat.
     pub(crate) subscriptions: BTreeMap<String, Vec<SubscriptionData>>,
 }
 
@@ -77,17 +79,17 @@ impl FakeBroker {
         locked(&self.state)
     }
 
-    /// Messages of the queue, also those that were cut off.
+    /// Returns the number of messages in the queue, including those below the minimum offset.
     pub(crate) fn count(&self, queue_id: u32) -> usize {
         self.state().log.get(&queue_id).map_or(0, Vec::len)
     }
 
-    /// The connections of a group's members.
+    /// Returns the connections of a group's consumers.
     pub(crate) fn members(&self, group: &str) -> Vec<Connection> {
         self.state().members.get(group).into_iter().flat_map(|at| at.values()).cloned().collect()
     }
 
-    fn answer(&self, from: &Connection, request: &RemotingCommand) -> Option<RemotingCommand> {
+    fn respond(&self, from: &Connection, request: &RemotingCommand) -> Option<RemotingCommand> {
         let ok = RemotingCommand::response_to(request, ResponseCode::SUCCESS);
         let mut state = self.state();
         match request.request_code() {
@@ -166,7 +168,7 @@ impl FakeBroker {
         } else {
             ids.push(self.store(state, &header, &request.body, &header.properties));
         }
-        let answer = SendMessageResponseHeader {
+        let response = SendMessageResponseHeader {
             msg_id: ids.join(","),
             queue_id: header.queue_id,
             queue_offset: first as i64,
@@ -174,7 +176,7 @@ impl FakeBroker {
         };
         let stored = RemotingCommand::response_to(request, ResponseCode::SUCCESS);
         let answers = matches!(script, None | Some(Script::Late));
-        answers.then(|| stored.with_header(&answer))
+        answers.then(|| stored.with_header(&response))
     }
 
     fn store(
@@ -243,10 +245,10 @@ impl State {
         }
     }
 
-    /// What a pull finds; `None` when it may be held.
+    /// Returns the result of a pull, or `None` if the pull should wait for new messages.
     fn pull(&mut self, header: &PullMessageRequestHeader) -> Option<Found> {
         if !self.members.contains_key(&header.consumer_group) {
-            self.pulls_of_strangers += 1;
+            self.unregistered_pulls += 1;
         }
         let (queue_id, from) = (header.queue_id as u32, header.queue_offset as u64);
         let (min, max) = (self.min(queue_id), self.max(queue_id));
@@ -293,24 +295,24 @@ impl Service for FakeBroker {
             && request.request_code() == RequestCode::UPDATE_CONSUMER_OFFSET
             && self.state().offsets.is_empty()
         {
-            let answer = self.answer(&from, &request);
+            let response = self.respond(&from, &request);
             let table = std::mem::take(&mut self.state().offsets);
             let (state, clock) = (self.state.clone(), self.runtime.clock.clone());
             return Box::pin(async move {
                 clock.sleep(takes).await;
                 locked(&state).offsets = table;
-                answer.map(Reply::from)
+                response.map(Reply::from)
             });
         }
         if request.request_code() != RequestCode::PULL_MESSAGE {
             let is_send = request.request_code() == RequestCode::SEND_MESSAGE_V2;
             let is_late = is_send && matches!(self.state().script.front(), Some(Script::Late));
-            let (answer, clock) = (self.answer(&from, &request), self.runtime.clock.clone());
+            let (response, clock) = (self.respond(&from, &request), self.runtime.clock.clone());
             return Box::pin(async move {
                 if is_late {
                     clock.sleep(Duration::from_secs(1)).await;
                 }
-                answer.map(Reply::from)
+                response.map(Reply::from)
             });
         }
         let header: PullMessageRequestHeader = head(&request);
@@ -334,13 +336,13 @@ impl Service for FakeBroker {
                 body: Bytes::new(),
             });
             locked(&state).pulls += 1;
-            let answer = PullMessageResponseHeader {
+            let response = PullMessageResponseHeader {
                 suggest_which_broker_id: 0,
                 next_begin_offset: found.next as i64,
                 min_offset: found.min as i64,
                 max_offset: found.max as i64,
             };
-            let command = RemotingCommand::response_to(&request, found.code).with_header(&answer);
+            let command = RemotingCommand::response_to(&request, found.code).with_header(&response);
             Some(command.with_body(found.body).into())
         })
     }

@@ -1,4 +1,4 @@
-//! A name server that says what the test wants.
+//! A name server that serves the routes of the fake brokers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -9,20 +9,21 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
 use runtime::Boxed;
 
+use crate::cluster::TOPIC;
 use crate::fake_broker::FakeBroker;
-use crate::stage::TOPIC;
 
 pub(crate) struct FakeNamesrv {
     brokers: Vec<Arc<FakeBroker>>,
-    /// Whether it knows the topic of the tests, or only the template.
+    /// If true, the test topic has a route. Otherwise, only the auto-create template topic has a
+    /// route.
     pub(crate) knows_topic: AtomicBool,
-    /// Routes asked for.
-    pub(crate) asked: AtomicU32,
+    /// The number of route requests received.
+    pub(crate) route_requests: AtomicU32,
 }
 
 impl FakeNamesrv {
     pub(crate) fn new(brokers: Vec<Arc<FakeBroker>>) -> Self {
-        Self { brokers, knows_topic: AtomicBool::new(true), asked: AtomicU32::new(0) }
+        Self { brokers, knows_topic: AtomicBool::new(true), route_requests: AtomicU32::new(0) }
     }
 
     fn route(&self, topic: &str) -> Option<TopicRouteData> {
@@ -57,13 +58,13 @@ fn addresses(broker: &FakeBroker) -> BrokerData {
 impl Service for FakeNamesrv {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
         assert_eq!(request.request_code(), RequestCode::GET_ROUTEINFO_BY_TOPIC);
-        self.asked.fetch_add(1, Ordering::Relaxed);
+        self.route_requests.fetch_add(1, Ordering::Relaxed);
         let header: GetRouteInfoRequestHeader = request.header().expect("a route request");
-        let answer = match self.route(&header.topic) {
+        let response = match self.route(&header.topic) {
             Some(route) => RemotingCommand::response_to(&request, ResponseCode::SUCCESS)
                 .with_body(route.encode()),
             None => RemotingCommand::response_to(&request, ResponseCode::TOPIC_NOT_EXIST),
         };
-        Box::pin(async move { Some(answer.into()) })
+        Box::pin(async move { Some(response.into()) })
     }
 }

@@ -1,9 +1,9 @@
-//! The client against brokers and name servers that follow a script, in a simulated world.
+//! Tests the client against scripted brokers and name servers in the simulator.
 
-mod asked;
+mod admin_requests;
+mod cluster;
 mod consuming;
 mod fake_broker;
 mod fake_namesrv;
 mod pipelining;
 mod sending;
-mod stage;

@@ -1,4 +1,5 @@
-//! Pipelines: many in flight on one connection, every answer reported once.
+//! Pipeline tests: many requests are in flight on one connection, and each response is reported
+//! once.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +10,8 @@ use hotfire_client::pipeline::{
 use message::QueueOffset;
 use protocol::{ResponseCode, SerializeType};
 
+use crate::cluster::{TOPIC, TestCluster};
 use crate::fake_broker::Script;
-use crate::stage::{Stage, TOPIC};
 
 fn sending(serialize_type: SerializeType) -> SendPipelineConfig {
     SendPipelineConfig {
@@ -23,19 +24,19 @@ fn sending(serialize_type: SerializeType) -> SendPipelineConfig {
     }
 }
 
-async fn connect(stage: &Stage, serialize_type: SerializeType) -> SendPipeline {
-    let runtime = stage.world.runtime(&stage.world.node("clients"));
+async fn connect(cluster: &TestCluster, serialize_type: SerializeType) -> SendPipeline {
+    let runtime = cluster.world.runtime(&cluster.world.node("clients"));
     let (net, clock) = (&runtime.net, &runtime.clock);
-    let address = &stage.brokers[0].address;
+    let address = &cluster.brokers[0].address;
     SendPipeline::connect(net, clock, address, sending(serialize_type)).await.expect("it listens")
 }
 
 #[test]
-fn every_message_is_answered_once_in_both_serialisations() {
+fn every_message_gets_one_response_in_both_serializations() {
     for serialize_type in [SerializeType::Json, SerializeType::RocketMq] {
-        let stage = Stage::new(1, 1, 4);
-        stage.play(async || {
-            let mut pipeline = connect(&stage, serialize_type).await;
+        let cluster = TestCluster::new(1, 1, 4);
+        cluster.run(async || {
+            let mut pipeline = connect(&cluster, serialize_type).await;
             let (mut numbers, mut offsets) = (BTreeSet::new(), BTreeSet::new());
             let next = |number: u64, _| {
                 let (queue_id, body) = (number as u32 % 4, &b"body"[..]);
@@ -51,7 +52,7 @@ fn every_message_is_answered_once_in_both_serialisations() {
             run.await.expect("the broker answers");
             assert_eq!((numbers.len(), offsets.len()), (500, 500));
             let (sends, log) = {
-                let state = stage.brokers[0].state();
+                let state = cluster.brokers[0].state();
                 (state.sends.len(), state.log[&3].concat())
             };
             assert_eq!(sends, 500);
@@ -63,12 +64,12 @@ fn every_message_is_answered_once_in_both_serialisations() {
 }
 
 #[test]
-fn a_refusal_is_reported_with_its_text_and_the_run_goes_on() {
-    let stage = Stage::new(1, 1, 1);
-    stage.play(async || {
+fn rejection_is_reported_with_its_remark_and_the_run_continues() {
+    let cluster = TestCluster::new(1, 1, 1);
+    cluster.run(async || {
         let refusal = Script::Refuse(ResponseCode::SYSTEM_BUSY);
-        stage.brokers[0].state().script.push_back(refusal);
-        let mut pipeline = connect(&stage, SerializeType::Json).await;
+        cluster.brokers[0].state().script.push_back(refusal);
+        let mut pipeline = connect(&cluster, SerializeType::Json).await;
         let mut answers = Vec::new();
         let next = |number: u64, _| {
             let message = Outgoing { queue_id: 0, properties: "", body: b"m", batch: false };
@@ -87,14 +88,14 @@ fn a_refusal_is_reported_with_its_text_and_the_run_goes_on() {
 
 #[test]
 fn a_lost_connection_ends_the_run() {
-    let stage = Stage::new(1, 1, 1);
-    stage.play(async || {
-        stage.brokers[0].state().script.extend([Script::Ignore; 100]);
-        let mut pipeline = connect(&stage, SerializeType::Json).await;
+    let cluster = TestCluster::new(1, 1, 1);
+    cluster.run(async || {
+        cluster.brokers[0].state().script.extend([Script::Ignore; 100]);
+        let mut pipeline = connect(&cluster, SerializeType::Json).await;
         let next = |_, _| Some(Outgoing { queue_id: 0, properties: "", body: b"m", batch: false });
         let killing = async {
-            stage.pause(1).await;
-            stage.world.kill(&stage.world.node("a"));
+            cluster.pause(1).await;
+            cluster.world.kill(&cluster.world.node("a"));
         };
         let (ended, ()) = tokio::join!(pipeline.run(next, |_| ()), killing);
         assert!(matches!(ended, Err(PipelineError::Io(_))), "{ended:?}");
@@ -103,23 +104,23 @@ fn a_lost_connection_ends_the_run() {
 
 #[test]
 fn pulls_read_every_queue_to_its_end() {
-    let stage = Stage::new(1, 1, 3);
-    stage.play(async || {
-        let mut pipeline = connect(&stage, SerializeType::RocketMq).await;
+    let cluster = TestCluster::new(1, 1, 3);
+    cluster.run(async || {
+        let mut pipeline = connect(&cluster, SerializeType::RocketMq).await;
         let next = |number: u64, _| {
             let queue_id = number as u32 % 3;
             let message = Outgoing { queue_id, properties: "", body: b"m", batch: false };
             (number < 300).then_some(message)
         };
         pipeline.run(next, |_| ()).await.expect("the broker answers");
-        let runtime = stage.world.runtime(&stage.world.node("clients"));
+        let runtime = cluster.world.runtime(&cluster.world.node("clients"));
         let config = PullPipelineConfig {
             group: "readers".into(),
             topic: TOPIC.into(),
             broker_name: "a".into(),
             count_max: 32,
         };
-        let address = &stage.brokers[0].address;
+        let address = &cluster.brokers[0].address;
         let pulling = PullPipeline::connect(&runtime.net, &runtime.clock, address, config);
         let mut pulling = pulling.await.expect("it listens");
         let lane =

@@ -1,8 +1,9 @@
-//! The bytes between names and values, and how many bytes there may be.
+//! The separators and size limit of encoded properties.
 
-/// Between a name and its value.
+/// The byte that separates a name from its value.
 pub const NAME_END: u8 = 1;
-/// Behind a value.
+/// The byte that terminates a value.
 pub const VALUE_END: u8 = 2;
-/// The longest properties string, in bytes: the record keeps its length in a signed short.
+/// The maximum size of the encoded properties, in bytes. The record stores this length as a signed
+/// 16-bit integer.
 pub const LEN_MAX: usize = 32_767;

@@ -1,10 +1,12 @@
-//! Properties: names and values that travel with a message.
+//! Message properties: string key-value pairs attached to a message.
 //!
-//! On the wire and on disk they are one byte string, `name 0x01 value 0x02 name 0x01 value`. The
-//! last `0x02` may be there (5.x) or not (4.9). A pair without a name or without a value counts as
-//! absent; of two pairs with one name the later wins. A broker keeps the string as it came and only
-//! appends, so the hot path works on the bytes ([`find`], [`find_all`], [`iter`]) and never on
-//! [`Properties`].
+//! On the wire and on disk, properties are encoded as `name 0x01 value 0x02 name 0x01 value`.
+//! RocketMQ 5.x writes a trailing `0x02`, and 4.9 does not. A pair with an empty name or value is
+//! ignored, and if a name is repeated, the last value wins.
+//!
+//! The broker stores the encoded properties as received and only appends to them. Its hot path
+//! therefore reads the bytes in place with [`find`], [`find_all`] and [`iter`] instead of decoding
+//! them into [`Properties`].
 
 mod format;
 mod name;

@@ -1,98 +1,98 @@
-//! The names the system itself uses. Users must not set them as properties of their own.
+//! The names of system properties. Applications must not use them for their own properties.
 
-/// Keys to look the message up by, separated by blanks.
+/// The space-separated keys by which the message can be looked up.
 pub const KEYS: &str = "KEYS";
-/// The tag that consumers filter by.
+/// The tag, which consumers can filter by.
 pub const TAGS: &str = "TAGS";
-/// `false`: the sender does not wait for flush or replication.
+/// If `false`, the broker acknowledges the message without waiting for flush or replication.
 pub const WAIT: &str = "WAIT";
-/// The delay level, from 1.
+/// The delay level, starting at 1.
 pub const DELAY: &str = "DELAY";
-/// Of a retried message: the topic it was first sent to.
+/// The original topic of a retried message.
 pub const RETRY_TOPIC: &str = "RETRY_TOPIC";
-/// Of a parked message: the topic it is meant for.
+/// The destination topic of a delayed or half message.
 pub const REAL_TOPIC: &str = "REAL_TOPIC";
-/// Of a parked message: the queue it is meant for.
+/// The destination queue ID of a delayed or half message.
 pub const REAL_QID: &str = "REAL_QID";
-/// `true`: a half message of a transaction.
+/// If `true`, the message is the half message of a transaction.
 pub const TRAN_MSG: &str = "TRAN_MSG";
-/// The producer group that decides the transaction.
+/// The producer group that receives transaction checks for the message.
 pub const PGROUP: &str = "PGROUP";
-/// The queue's lowest offset, set by the consumer after a pull.
+/// The queue's minimum offset, set by the consumer after a pull.
 pub const MIN_OFFSET: &str = "MIN_OFFSET";
-/// The queue's highest offset, set by the consumer after a pull.
+/// The queue's maximum offset, set by the consumer after a pull.
 pub const MAX_OFFSET: &str = "MAX_OFFSET";
-/// Reserved.
+/// Reserved by RocketMQ.
 pub const BUYER_ID: &str = "BUYER_ID";
-/// Of a retried message: the offset message id of its first delivery.
+/// The offset message ID of a retried message's first delivery.
 pub const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
-/// Reserved.
+/// Reserved by RocketMQ.
 pub const TRANSFER_FLAG: &str = "TRANSFER_FLAG";
-/// Reserved.
+/// Reserved by RocketMQ.
 pub const CORRECTION_FLAG: &str = "CORRECTION_FLAG";
-/// Reserved.
+/// Reserved by RocketMQ.
 pub const MQ2_FLAG: &str = "MQ2_FLAG";
-/// How often it was tried, when a client itself sends to the retry topic.
+/// The retry count, set when a client sends directly to the retry topic.
 pub const RECONSUME_TIME: &str = "RECONSUME_TIME";
-/// The region for traces.
+/// The region name recorded in message traces.
 pub const MSG_REGION: &str = "MSG_REGION";
-/// Whether it is traced.
+/// Whether message tracing is enabled.
 pub const TRACE_ON: &str = "TRACE_ON";
-/// The id that the producer gave it.
+/// The unique message ID assigned by the producer.
 pub const UNIQ_KEY: &str = "UNIQ_KEY";
-/// How often to retry, when a client itself sends to the retry topic.
+/// The retry limit, set when a client sends directly to the retry topic.
 pub const MAX_RECONSUME_TIMES: &str = "MAX_RECONSUME_TIMES";
-/// When its consumption began, set by the consumer.
+/// The time at which the consumer started processing the message.
 pub const CONSUME_START_TIME: &str = "CONSUME_START_TIME";
-/// Of a re-appended half message: its first offset in the half queue.
+/// The original queue offset of a half message that was re-appended to the half topic.
 pub const TRAN_PREPARED_QUEUE_OFFSET: &str = "TRAN_PREPARED_QUEUE_OFFSET";
-/// How often the transaction was asked for.
+/// The number of transaction checks sent for a half message.
 pub const TRANSACTION_CHECK_TIMES: &str = "TRANSACTION_CHECK_TIMES";
-/// How long the transaction must not be asked for.
+/// The minimum time, in seconds, before the first transaction check.
 pub const CHECK_IMMUNITY_TIME_IN_SECONDS: &str = "CHECK_IMMUNITY_TIME_IN_SECONDS";
 /// The client's namespace.
 pub const INSTANCE_ID: &str = "INSTANCE_ID";
-/// What ties a reply to its request.
+/// The ID that matches a reply to its request.
 pub const CORRELATION_ID: &str = "CORRELATION_ID";
-/// The client that waits for the reply.
+/// The ID of the client that is waiting for the reply.
 pub const REPLY_TO_CLIENT: &str = "REPLY_TO_CLIENT";
-/// How long a request is waited for, in ms.
+/// The timeout of a request message, in milliseconds.
 pub const TTL: &str = "TTL";
-/// When a reply arrived.
+/// The time at which a reply arrived at the requester.
 pub const ARRIVE_TIME: &str = "ARRIVE_TIME";
-/// When a reply was pushed on.
+/// The time at which the broker pushed a reply to the requester.
 pub const PUSH_REPLY_TIME: &str = "PUSH_REPLY_TIME";
-/// The broker's cluster, which it adds to what is sent.
+/// The cluster name, which the broker adds when it stores the message.
 pub const CLUSTER: &str = "CLUSTER";
-/// `reply` on a reply.
+/// The message type, which is `reply` for replies.
 pub const MSG_TYPE: &str = "MSG_TYPE";
-/// The light queues it also belongs to, separated by commas.
+/// The comma-separated light message queues (LMQ) to which the message is also dispatched.
 pub const INNER_MULTI_DISPATCH: &str = "INNER_MULTI_DISPATCH";
-/// Its offsets in these, separated by commas.
+/// The message's comma-separated offsets in the queues listed in [`INNER_MULTI_DISPATCH`].
 pub const INNER_MULTI_QUEUE_OFFSET: &str = "INNER_MULTI_QUEUE_OFFSET";
-/// What messages that must keep their order have in common.
+/// The key shared by messages that must be delivered in order.
 pub const SHARDING_KEY: &str = "__SHARDINGKEY";
-/// The id of the transaction.
+/// The transaction ID.
 pub const TRANSACTION_ID: &str = "__transactionId__";
-/// When to deliver it, in ms, as clients of one cloud say it.
+/// The delivery time in milliseconds since the Unix epoch, as set by one cloud provider's clients.
 pub const START_DELIVER_TIME: &str = "__STARTDELIVERTIME";
-/// Deliver it this many seconds from now (5.x).
+/// The delivery delay in seconds (RocketMQ 5.x).
 pub const TIMER_DELAY_SEC: &str = "TIMER_DELAY_SEC";
-/// Deliver it this many ms from now (5.x).
+/// The delivery delay in milliseconds (RocketMQ 5.x).
 pub const TIMER_DELAY_MS: &str = "TIMER_DELAY_MS";
-/// Deliver it at this time, in ms (5.x).
+/// The delivery time in milliseconds since the Unix epoch (RocketMQ 5.x).
 pub const TIMER_DELIVER_MS: &str = "TIMER_DELIVER_MS";
-/// When it is due (5.x, set by the broker).
+/// The due time of a timer message, set by the broker (RocketMQ 5.x).
 pub const TIMER_OUT_MS: &str = "TIMER_OUT_MS";
-/// When it was parked (5.x, set by the broker).
+/// The time at which the message entered the timer, set by the broker (RocketMQ 5.x).
 pub const TIMER_ENQUEUE_MS: &str = "TIMER_ENQUEUE_MS";
-/// When it was taken out (5.x, set by the broker).
+/// The time at which the message left the timer, set by the broker (RocketMQ 5.x).
 pub const TIMER_DEQUEUE_MS: &str = "TIMER_DEQUEUE_MS";
-/// How often it was parked again (5.x, set by the broker).
+/// The number of times the timer has re-enqueued the message, set by the broker (RocketMQ 5.x).
 pub const TIMER_ROLL_TIMES: &str = "TIMER_ROLL_TIMES";
-/// The parked message that this one recalls (5.x).
+/// Identifies the delayed message that this message recalls (RocketMQ 5.x).
 pub const TIMER_DEL_UNIQKEY: &str = "TIMER_DEL_UNIQKEY";
-/// Of a dead letter: its topic (5.x).
+/// The original topic of a dead letter (RocketMQ 5.x).
 pub const DLQ_ORIGIN_TOPIC: &str = "DLQ_ORIGIN_TOPIC";
-/// Of a dead letter: its id (5.x).
+/// The original message ID of a dead letter (RocketMQ 5.x).
 pub const DLQ_ORIGIN_MESSAGE_ID: &str = "DLQ_ORIGIN_MESSAGE_ID";

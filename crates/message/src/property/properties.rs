@@ -1,47 +1,47 @@
-//! Properties as a list of owned pairs, for clients and for the rare paths of a broker.
+//! Decoded, owned properties, used by clients and outside the broker's hot path.
 
 use super::format::{LEN_MAX, NAME_END, VALUE_END};
 use super::raw;
 
-/// Names and values in the order they were first set, each name once.
+/// A map of property names to values that preserves insertion order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Properties(Vec<(String, String)>);
 
-/// Why properties cannot be written.
+/// The reason why properties cannot be encoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PropertyError {
-    /// A name or value holds a byte that separates pairs, so it would be read as something else.
+    /// A name or value contains a separator byte, so it would not decode correctly.
     #[error("property {name:?} holds a separator (0x01 or 0x02); remove it")]
     Separator {
-        /// The property.
+        /// The property name.
         name: String,
     },
-    /// A name or a value is empty, so it would be read as absent.
+    /// A name or value is empty, so the property would be ignored when decoded.
     #[error("property {name:?} has an empty name or value; give it one or leave it out")]
     Empty {
-        /// The property.
+        /// The property name.
         name: String,
     },
-    /// Together they are longer than [`LEN_MAX`].
+    /// The encoded properties exceed [`LEN_MAX`] bytes.
     #[error("the properties take {len} bytes; at most {LEN_MAX} are allowed")]
     TooLong {
-        /// Their encoded length in bytes.
+        /// The encoded size, in bytes.
         len: usize,
     },
 }
 
 impl Properties {
-    /// No properties.
+    /// Creates an empty set of properties.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The value of `name`.
+    /// Returns the value of `name`.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// Gives `name` a value; a name that is there keeps its place.
+    /// Sets the value of `name`. An existing property keeps its position.
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
         let (name, value) = (name.into(), value.into());
         match self.0.iter_mut().find(|(known, _)| *known == name) {
@@ -50,31 +50,31 @@ impl Properties {
         }
     }
 
-    /// Takes `name` out and returns its value.
+    /// Removes `name` and returns its value.
     pub fn remove(&mut self, name: &str) -> Option<String> {
         let at = self.0.iter().position(|(known, _)| known == name)?;
         Some(self.0.remove(at).1)
     }
 
-    /// The pairs, in order.
+    /// Iterates over the names and values in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// How many pairs there are.
+    /// Returns the number of properties.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if there are no properties.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether every pair would be read back as it is, and fits.
+    /// Checks that the properties can be encoded without loss and within the size limit.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// Returns the first [`PropertyError`] found.
     pub fn check(&self) -> Result<(), PropertyError> {
         for (name, value) in self.iter() {
             if name.is_empty() || value.is_empty() {
@@ -91,13 +91,13 @@ impl Properties {
         }
     }
 
-    /// The length of [`Properties::encode`] in bytes.
+    /// Returns the size in bytes of the result of [`Properties::encode`].
     pub fn encoded_len(&self) -> usize {
         let pairs: usize = self.iter().map(|(name, value)| name.len() + value.len() + 2).sum();
         pairs.saturating_sub(1)
     }
 
-    /// The properties string, without a separator at its end, as 4.9 writes it.
+    /// Encodes the properties without a trailing separator, as RocketMQ 4.9 does.
     pub fn encode(&self) -> String {
         let mut encoded = String::with_capacity(self.encoded_len());
         for (name, value) in self.iter() {
@@ -111,12 +111,13 @@ impl Properties {
         encoded
     }
 
-    /// Reads a properties string; what is no pair is left out, the last of two wins.
+    /// Decodes properties. Malformed pairs are skipped, and the last value of a repeated name wins.
     pub fn decode(encoded: &str) -> Self {
         Self::from_raw(encoded.as_bytes())
     }
 
-    /// [`Properties::decode`] of bytes; what is no UTF-8 becomes U+FFFD.
+    /// Decodes properties from bytes, like [`Properties::decode`]. Invalid UTF-8 is replaced with
+    /// U+FFFD.
     pub fn from_raw(encoded: &[u8]) -> Self {
         let mut properties = Self::new();
         for (name, value) in raw::iter(encoded) {
@@ -141,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_keeps_its_place_when_its_value_changes() {
+    fn updating_a_value_preserves_the_order() {
         let mut properties: Properties = [("a", "1"), ("b", "2")].into_iter().collect();
         properties.set("a", "3");
         assert_eq!(properties.encode(), "a\x013\x02b\x012");
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_be_read_back_is_refused() {
+    fn check_rejects_unencodable_properties() {
         let one = |name: &str, value: &str| Properties::from_iter([(name, value)]).check();
         assert_eq!(one("a", "b"), Ok(()));
         assert_eq!(one("a", "b\x01c"), Ok(()));
@@ -165,7 +166,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_passes_the_check_is_read_back(
+        fn valid_properties_round_trip(
             pairs in proptest::collection::vec(("[^\\x01\\x02]{1,5}", "[^\\x02]{1,9}"), 0..9),
         ) {
             let properties: Properties = pairs.into_iter().collect();
@@ -177,7 +178,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_decode_to_something_that_encodes_and_decodes_to_itself(bytes: Vec<u8>) {
+        fn decoded_arbitrary_bytes_round_trip(bytes: Vec<u8>) {
             let properties = Properties::from_raw(&bytes);
             prop_assert_eq!(Properties::decode(&properties.encode()), properties);
         }

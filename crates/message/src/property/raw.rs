@@ -1,13 +1,14 @@
-//! Reading a properties string in place, without allocation.
+//! Reads encoded properties in place, without allocating.
 
 use memchr::{memchr, memrchr};
 
 use super::format::{NAME_END, VALUE_END};
 
-/// The value of `name` in the bytes of a properties string; the last one wins.
+/// Returns the value of `name` in the encoded properties. If the name is repeated, the last value
+/// wins.
 pub fn find<'a>(raw: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let mut end = raw.len();
-    // From the back, because the last one wins.
+    // Search backwards, because the last value wins.
     loop {
         let start = memrchr(VALUE_END, &raw[..end]).map_or(0, |at| at + 1);
         if let Some(value) = value_of(name.as_bytes(), &raw[start..end]) {
@@ -17,8 +18,8 @@ pub fn find<'a>(raw: &'a [u8], name: &str) -> Option<&'a [u8]> {
     }
 }
 
-/// The values of several names, each as [`find`] gives it, in one walk: for whoever looks at every
-/// message.
+/// Looks up several names like [`find`], but in a single pass. Intended for code that runs for
+/// every message.
 #[inline]
 pub fn find_all<'a, const N: usize>(mut raw: &'a [u8], names: [&str; N]) -> [Option<&'a [u8]>; N] {
     let mut values = [None; N];
@@ -34,15 +35,15 @@ pub fn find_all<'a, const N: usize>(mut raw: &'a [u8], names: [&str; N]) -> [Opt
     values
 }
 
-/// The value of a pair that has this name, if it has one. Inlined, so that comparing with a name
-/// that is a constant is comparing numbers.
+/// Returns the value of `pair` if its name is `name` and its value is not empty. Inlining lets the
+/// compiler turn a comparison with a constant name into integer comparisons.
 #[inline]
 fn value_of<'a>(name: &[u8], pair: &'a [u8]) -> Option<&'a [u8]> {
     let is_it = pair.len() > name.len() + 1 && pair[name.len()] == NAME_END && !name.is_empty();
     (is_it && pair.starts_with(name)).then(|| &pair[name.len() + 1..])
 }
 
-/// The pairs of a properties string in the order they stand there, repetitions included.
+/// Iterates over the encoded properties in order, including repeated names.
 pub fn iter(raw: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     raw.split(|byte| *byte == VALUE_END).filter_map(|pair| {
         let at = pair.iter().position(|byte| *byte == NAME_END)?;
@@ -51,7 +52,8 @@ pub fn iter(raw: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     })
 }
 
-/// Whether a byte is zero: a store refuses such properties, and takes a record with them for torn.
+/// Returns true if the properties contain a zero byte. The store rejects such properties on append,
+/// and treats a stored record that contains them as a torn write.
 pub fn has_zero(raw: &[u8]) -> bool {
     memchr(0, raw).is_some()
 }
@@ -63,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_found_wherever_it_stands() {
+    fn finds_a_value_at_any_position() {
         let raw = b"color\x01red\x02KEYS\x01k0\x02TAGS\x01TagA";
         assert_eq!(find(raw, "color"), Some(&b"red"[..]));
         assert_eq!(find(raw, "KEYS"), Some(&b"k0"[..]));
@@ -74,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_two_wins_and_a_trailing_separator_is_nothing() {
+    fn last_duplicate_wins_and_trailing_separator_is_ignored() {
         let raw = b"WAIT\x01false\x02a\x01b\x02\x02WAIT\x01true\x02";
         assert_eq!(find(raw, "WAIT"), Some(&b"true"[..]));
         assert_eq!(find(raw, "a"), Some(&b"b"[..]));
@@ -82,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pair_without_name_or_value_is_absent_and_a_value_may_hold_a_one() {
+    fn empty_names_and_values_are_ignored_and_values_may_contain_0x01() {
         assert_eq!(find(b"a\x01\x02\x01b\x02c", "a"), None);
         assert_eq!(find(b"\x01b", ""), None);
         assert_eq!(find(b"a\x01x\x02a\x01", "a"), Some(&b"x"[..]));
@@ -90,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_asked_for_twice_is_found_twice() {
+    fn find_all_accepts_duplicate_names() {
         assert_eq!(find_all(b"b\x01x", ["a", "b", "b"]), [None, Some(&b"x"[..]), Some(b"x")]);
     }
 

@@ -1,4 +1,4 @@
-//! Records that follow each other, as in the body of a pull reply.
+//! Decodes a sequence of records, such as the body of a pull response.
 
 use bytes::Bytes;
 
@@ -6,7 +6,8 @@ use super::error::RecordError;
 use super::view::View;
 use crate::ext::MessageExt;
 
-/// The records of `bytes`, each with the bytes it took; ends after the first error.
+/// Iterates over the records in `bytes`, yielding each view with its raw bytes. Iteration ends
+/// after the first error.
 pub fn views(bytes: &[u8]) -> impl Iterator<Item = Result<(View<'_>, &[u8]), RecordError>> {
     let mut rest = bytes;
     std::iter::from_fn(move || {
@@ -25,11 +26,11 @@ pub fn views(bytes: &[u8]) -> impl Iterator<Item = Result<(View<'_>, &[u8]), Rec
     })
 }
 
-/// The messages of a pull reply's body, which must be records to its last byte. The bodies are
-/// slices of `bytes`, not copies.
+/// Decodes all messages in a pull response body. The message bodies share the buffer of `bytes` and
+/// are not copied.
 ///
 /// # Errors
-/// What stands where a record should.
+/// Returns an error unless `bytes` consists entirely of valid records.
 pub fn decode_all(bytes: Bytes) -> Result<Vec<MessageExt>, RecordError> {
     let mut messages = Vec::new();
     let mut at = 0;

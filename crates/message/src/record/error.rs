@@ -1,39 +1,40 @@
-//! Why bytes are no record.
+//! The error for an invalid record.
 
-/// Why [`super::View::parse`] gave no record.
+/// The reason why [`super::View::parse`] did not find a valid record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The bytes end before the record does.
+    /// The input ends before the end of the record.
     #[error("the record needs {needed} bytes but only {have} are there; read more")]
     Short {
-        /// How many bytes it takes, as far as is known.
+        /// The minimum number of bytes known to be required.
         needed: usize,
-        /// How many there are.
+        /// The number of bytes available.
         have: usize,
     },
-    /// The blank that fills a file's end; the next record starts the next file.
+    /// The input starts with the blank record that pads the end of a segment file. The next record
+    /// is at the start of the next file.
     #[error("a blank of {len} bytes fills the end of the file")]
     Blank {
-        /// How many bytes it says that it fills.
+        /// The length of the padding, according to its header.
         len: u32,
     },
-    /// Neither a record nor a blank starts here; zero where nothing was ever written.
+    /// The magic number is not that of a record or a blank. It is zero in unwritten space.
     #[error("0x{0:08x} is not the magic of a record; the log ends here or is damaged")]
     Magic(u32),
-    /// A length that contradicts the record's size.
+    /// A length field is inconsistent with the record's size.
     #[error("the {field} length {len} does not fit a record of {total} bytes; it is damaged")]
     Length {
-        /// What it is the length of.
+        /// The part of the record whose length is invalid.
         field: &'static str,
-        /// What it says.
+        /// The invalid length.
         len: i64,
-        /// The size that the record says it has.
+        /// The record size, according to its header.
         total: u32,
     },
-    /// A port beyond 65 535.
+    /// A host's port is greater than 65,535.
     #[error("{0} is no port; the record is damaged")]
     Port(u32),
-    /// A topic that is no UTF-8.
+    /// The topic is not valid UTF-8.
     #[error("the topic is not UTF-8; the record is damaged")]
     Topic,
 }

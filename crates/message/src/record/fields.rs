@@ -1,4 +1,4 @@
-//! Writing a record.
+//! Encodes a record.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -7,49 +7,49 @@ use crate::offset::{PhysicalOffset, QueueOffset};
 use crate::property;
 use crate::sys_flag::SysFlag;
 
-/// How many slices [`Fields::with_parts`] hands out at most without allocating.
+/// The maximum number of slices that [`Fields::with_parts`] can provide without allocating.
 const PARTS_MAX: usize = 16;
-/// How many of them stand before the properties.
+/// The number of slices that precede the properties.
 const PARTS_FIXED: usize = 5;
 
-/// Everything a record holds, borrowed, ready to be written.
+/// The borrowed fields of a record that is to be encoded.
 #[derive(Clone, Copy, Debug)]
 pub struct Fields<'a> {
-    /// The queue of the topic.
+    /// The queue ID.
     pub queue_id: u32,
-    /// The user's flag.
+    /// The application-defined flag.
     pub flag: i32,
-    /// The place in the queue; 0 for a half message.
+    /// The message's offset in its queue, or 0 for a half message.
     pub queue_offset: QueueOffset,
-    /// The place in the log: the record's own address.
+    /// The record's own byte offset in the commit log.
     pub physical_offset: PhysicalOffset,
-    /// The system's flags; the two host bits are set from the hosts whatever stands here.
+    /// The system flags. The two IPv6 bits are overwritten to match the hosts.
     pub sys_flag: SysFlag,
-    /// When the producer made it, in ms.
+    /// The creation time by the producer's clock, in milliseconds since the Unix epoch.
     pub born_timestamp: u64,
-    /// Who made it.
+    /// The producer's address.
     pub born_host: SocketAddr,
-    /// When the broker stored it, in ms.
+    /// The store time by the broker's clock, in milliseconds since the Unix epoch.
     pub store_timestamp: u64,
     /// The broker's advertised address.
     pub store_host: SocketAddr,
-    /// How often it was handed back.
+    /// The number of times the message has been redelivered.
     pub reconsume_times: u32,
-    /// Of a committed transaction: where its half message stands.
+    /// For a committed transactional message, the physical offset of its half message.
     pub prepared_transaction_offset: PhysicalOffset,
-    /// [`super::body_crc`] of the body.
+    /// The body's checksum, computed with [`super::body_crc`].
     pub body_crc: u32,
-    /// The payload.
+    /// The message body.
     pub body: &'a [u8],
-    /// The topic, at most 32 767 bytes; above 127 bytes the record is V2.
+    /// The topic, at most 32,767 bytes long. Topics longer than 127 bytes use the V2 format.
     pub topic: &'a str,
-    /// The properties string in parts that follow each other, at most [`property::LEN_MAX`] bytes
-    /// together.
+    /// The encoded properties, as slices to be concatenated. Their total size must not exceed
+    /// [`property::LEN_MAX`] bytes.
     pub properties: &'a [&'a [u8]],
 }
 
 impl Fields<'_> {
-    /// The length of the record in bytes.
+    /// Returns the size of the encoded record, in bytes.
     pub fn encoded_len(&self) -> usize {
         let wide = |host: SocketAddr| if host.is_ipv6() { 12 } else { 0 };
         let v2 = usize::from(self.is_v2());
@@ -57,18 +57,18 @@ impl Fields<'_> {
         FIXED_LEN + v2 + hosts + self.body.len() + self.topic.len() + self.properties_len()
     }
 
-    /// The length of the properties string in bytes.
+    /// Returns the total size of the encoded properties, in bytes.
     pub fn properties_len(&self) -> usize {
         self.properties.iter().map(|part| part.len()).sum()
     }
 
-    /// Hands the record to `f` as slices that follow each other: what stands before the body is
-    /// made on the stack, everything else is borrowed. Does not allocate, unless the properties
-    /// come in more than 11 parts.
+    /// Calls `f` with the encoded record as a list of slices. The fixed fields are encoded on the
+    /// stack, and everything else is borrowed. Allocates only if the properties have more than 11
+    /// parts.
     ///
     /// # Panics
-    /// When the properties pass [`property::LEN_MAX`], or the topic or the whole what its length
-    /// field holds: whoever accepts a message checks that first.
+    /// Panics if the properties exceed [`property::LEN_MAX`], or if the topic or the record is too
+    /// long for its length field. The caller must validate these sizes when it accepts a message.
     pub fn with_parts<R>(&self, f: impl FnOnce(&[&[u8]]) -> R) -> R {
         let head = self.head();
         let topic_len = u16::try_from(self.topic.len()).ok().filter(|len| *len <= 32_767);
@@ -89,10 +89,10 @@ impl Fields<'_> {
         f(&parts[..count])
     }
 
-    /// The record in one piece.
+    /// Encodes the record into a single buffer.
     ///
     /// # Panics
-    /// As [`Fields::with_parts`].
+    /// See [`Fields::with_parts`].
     pub fn encode(&self) -> Vec<u8> {
         self.with_parts(|parts| parts.concat())
     }
@@ -101,8 +101,8 @@ impl Fields<'_> {
         self.topic.len() > TOPIC_V1_MAX
     }
 
-    /// What stands before the body. The lengths of the hosts are constants in each arm, so all
-    /// places are, and the compiler makes plain stores of it.
+    /// Encodes the fields that precede the body. Each match arm has constant address sizes, so all
+    /// field offsets are constants and compile to plain stores.
     fn head(&self) -> Head {
         let (born, store) = (self.born_host, self.store_host);
         match (born.ip(), store.ip()) {
@@ -139,7 +139,7 @@ impl Fields<'_> {
     }
 }
 
-/// What stands before the body, on the stack.
+/// A stack buffer for the fields that precede the body.
 struct Head {
     bytes: [u8; HEAD_LEN_MAX],
     len: usize,

@@ -1,6 +1,8 @@
-//! The stored record: one message in the CommitLog and in the body of a pull reply.
+//! The record format, in which a message is stored in the commit log and returned in pull
+//! responses.
 //!
-//! All numbers are big-endian. A host is an address of 4 or 16 bytes and a port of 4.
+//! All integers are big-endian, and sizes are in bytes. A host is a 4- or 16-byte IP address
+//! followed by a 4-byte port.
 //!
 //! ```text
 //! total size 4 │ magic 4 │ body CRC 4 │ queue id 4 │ flag 4 │ queue offset 8 │ physical offset 8
@@ -9,21 +11,21 @@
 //! properties length 2 │ properties
 //! ```
 //!
-//! The CRC covers the body only: a flipped bit anywhere else goes unnoticed by it.
+//! The CRC covers only the body, so it does not detect corruption in other fields.
 
 mod decode;
 mod error;
-mod failures;
 mod fields;
 mod layout;
+mod reconsume_times;
 mod view;
 
 pub use decode::{decode_all, views};
 pub use error::RecordError;
-pub use failures::with_reconsume_times;
 pub use fields::Fields;
 pub use layout::{
     FIXED_LEN, MAGIC_BLANK, MAGIC_V1, MAGIC_V2, PHYSICAL_OFFSET_AT, QUEUE_OFFSET_AT, TOPIC_V1_MAX,
     body_crc,
 };
+pub use reconsume_times::with_reconsume_times;
 pub use view::View;

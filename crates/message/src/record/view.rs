@@ -1,4 +1,4 @@
-//! Reading a record in place.
+//! Decodes a record without copying.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -14,54 +14,56 @@ use crate::offset::{PhysicalOffset, QueueOffset};
 use crate::property::Properties;
 use crate::sys_flag::SysFlag;
 
-/// One record, borrowed from the bytes it was parsed from.
+/// A decoded record that borrows from the bytes it was parsed from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct View<'a> {
-    /// The length of the record, in bytes.
+    /// The size of the record, in bytes.
     pub store_size: u32,
     /// [`MAGIC_V1`] or [`MAGIC_V2`].
     pub magic: u32,
-    /// The checksum of the body, as stored.
+    /// The stored checksum of the body.
     pub body_crc: u32,
-    /// The queue of the topic.
+    /// The queue ID.
     pub queue_id: u32,
-    /// The user's flag.
+    /// The application-defined flag.
     pub flag: i32,
-    /// The place in the queue.
+    /// The message's offset in its queue.
     pub queue_offset: QueueOffset,
-    /// The place in the log that the record says it has.
+    /// The commit log offset stored in the record.
     pub physical_offset: PhysicalOffset,
-    /// The system's flags.
+    /// The system flags.
     pub sys_flag: SysFlag,
-    /// When the producer made it, in ms.
+    /// The creation time by the producer's clock, in milliseconds since the Unix epoch.
     pub born_timestamp: u64,
-    /// Who made it.
+    /// The producer's address.
     pub born_host: SocketAddr,
-    /// When the broker stored it, in ms.
+    /// The store time by the broker's clock, in milliseconds since the Unix epoch.
     pub store_timestamp: u64,
-    /// The broker that stored it.
+    /// The address of the broker that stored the message.
     pub store_host: SocketAddr,
-    /// How often it was handed back.
+    /// The number of times the message has been redelivered.
     pub reconsume_times: u32,
-    /// Of a committed transaction: where its half message stands.
+    /// For a committed transactional message, the physical offset of its half message.
     pub prepared_transaction_offset: PhysicalOffset,
-    /// The payload as stored.
+    /// The stored body, which may be compressed.
     pub body: &'a [u8],
-    /// Where the body starts, from the record's start.
+    /// The byte position of the body within the record.
     pub body_at: usize,
-    /// The topic.
+    /// The topic name.
     pub topic: &'a str,
-    /// The properties string; see [`crate::property::find`].
+    /// The encoded properties. See [`crate::property::find`].
     pub properties: &'a [u8],
 }
 
 impl<'a> View<'a> {
-    /// Parses the record that `bytes` begin with; bytes behind it are not looked at. Total: every
-    /// length is checked, and together they make up the record's size exactly. The checksum is not
-    /// checked: see [`View::crc_holds`]. Does not allocate.
+    /// Parses the record at the start of `bytes`, ignoring any trailing bytes. Never panics or
+    /// allocates.
+    ///
+    /// Every length is validated, and the lengths must add up to exactly the record size. The
+    /// checksum is not verified; see [`View::crc_holds`].
     ///
     /// # Errors
-    /// What the bytes are instead of a record.
+    /// Returns an error if `bytes` starts with a truncated, blank or corrupt record.
     pub fn parse(bytes: &'a [u8]) -> Result<View<'a>, RecordError> {
         let mut cursor = Cursor { bytes, at: 0, total: u32::MAX };
         let total = cursor.u32()?;
@@ -82,28 +84,30 @@ impl<'a> View<'a> {
         cursor.fields(magic)
     }
 
-    /// Whether the body is the one the checksum was made of. An empty body has no checksum.
+    /// Returns true if the body matches its checksum. An empty body has no checksum and always
+    /// passes.
     pub fn crc_holds(&self) -> bool {
         self.body.is_empty() || body_crc(self.body) == self.body_crc
     }
 
-    /// The value of a property; the last one wins.
+    /// Returns the value of a property. If the name is repeated, the last value wins.
     pub fn property(&self, name: &str) -> Option<&'a [u8]> {
         crate::property::find(self.properties, name)
     }
 
-    /// Whether this is the message that `id` names: by its producer's id, or by its place. Where
-    /// either has no name, nothing speaks against it.
+    /// Returns true if `id` is this message's unique ID or offset message ID. Also returns true if
+    /// `id` is empty or the message has no unique ID, because no mismatch can then be shown.
     ///
-    /// After a loss of power another message may stand where the one with this id stood.
+    /// This check is needed because, after a power failure, a different message may occupy the
+    /// offset that a client refers to.
     pub fn is_called(&self, id: &str) -> bool {
         let key = self.property(crate::property::UNIQ_KEY).filter(|_| !id.is_empty());
         let place = || crate::message_id::encode(self.store_host, self.physical_offset);
         key.is_none_or(|key| key == id.as_bytes() || place() == id)
     }
 
-    /// The record with every field owned; the body is a slice of `record`, which holds at least
-    /// this record and was what it was parsed from.
+    /// Converts the view to an owned [`MessageExt`]. `record` must be the buffer from which this
+    /// view was parsed, because the body is sliced from it.
     pub fn to_ext(&self, record: &Bytes) -> MessageExt {
         MessageExt {
             message: Message {
@@ -128,7 +132,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// A walk through the bytes of one record that never leaves them.
+/// A bounds-checked reader over the bytes of one record.
 struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -136,8 +140,8 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// The fields behind the magic, up to the record's last byte. The lengths of the hosts are
-    /// constants in each arm, so all places up to the body are.
+    /// Decodes all fields after the magic number. Each match arm has constant address sizes, so all
+    /// offsets up to the body are constants.
     fn fields(self, magic: u32) -> Result<View<'a>, RecordError> {
         let Some(flag) = self.bytes.get(SYS_FLAG_AT..).and_then(|rest| rest.first_chunk()) else {
             return Err(self.ended(SYS_FLAG_AT + 4));
@@ -218,7 +222,8 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The bytes end within a field: more are needed, unless all of the record is there.
+    /// Builds the error for reading past the end of the input: `Short` if the record may be
+    /// incomplete, or `Length` if the whole record is present.
     #[cold]
     fn ended(&self, needed: usize) -> RecordError {
         match self.total {
@@ -252,7 +257,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// A walk through what stands before the body, all of which is there.
+/// A reader over the fields before the body, whose length has already been checked.
 struct Head<'a> {
     bytes: &'a [u8],
     at: usize,

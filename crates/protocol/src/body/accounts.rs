@@ -1,102 +1,103 @@
-//! Accounts and what they may do: RocketMQ 4.9's (codes 50 to 54) and 5.3's (codes 3001 to 3010).
+//! ACL accounts and permissions, in the formats of RocketMQ 4.9 (request codes 50 to 54) and 5.3
+//! (3001 to 3010).
 
 use serde::{Deserialize, Serialize};
 
 use crate::body::error::BodyError;
 use crate::body::json::{json_body, read, write};
 
-/// All accounts of a broker, as its file has them.
+/// A broker's ACL configuration, as stored in its ACL file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AclConfig {
-    /// Addresses that need no account.
+    /// The client addresses that are allowed without an account.
     pub global_white_addrs: Vec<String>,
-    /// The accounts.
+    /// The configured accounts.
     pub plain_access_configs: Vec<PlainAccessConfig>,
 }
 
-/// One account.
+/// An ACL account.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PlainAccessConfig {
-    /// Its name.
+    /// The account name.
     pub access_key: String,
-    /// What its clients sign with.
+    /// The secret with which the account's clients sign requests.
     pub secret_key: String,
-    /// Addresses from which it needs no signature.
+    /// The client addresses from which the account's requests need no signature.
     pub white_remote_address: String,
-    /// Whether it may change the broker.
+    /// Whether the account may perform admin operations.
     pub admin: bool,
-    /// For topics that are not named.
+    /// The permission for topics that are not listed in `topic_perms`.
     pub default_topic_perm: String,
-    /// For groups that are not named.
+    /// The permission for groups that are not listed in `group_perms`.
     pub default_group_perm: String,
-    /// `name=PUB|SUB`, each.
+    /// Per-topic permissions, each in the form `name=PUB|SUB`.
     pub topic_perms: Vec<String>,
-    /// The same of groups.
+    /// Per-group permissions, in the same form as `topic_perms`.
     pub group_perms: Vec<String>,
 }
 
-/// A user of RocketMQ 5.
+/// A RocketMQ 5 user.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UserInfo {
-    /// The name.
+    /// The user name.
     pub username: String,
-    /// The password.
+    /// The user's password. It is omitted from the JSON if empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub password: String,
-    /// `Super` or `Normal`.
+    /// The user type: `Super` or `Normal`.
     pub user_type: String,
-    /// `enable` or `disable`.
+    /// The user status: `enable` or `disable`.
     pub user_status: String,
 }
 
-/// What a user of RocketMQ 5 may do.
+/// The access policies of a RocketMQ 5 user.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AclInfo {
-    /// `User:` and the name.
+    /// The user to whom the policies apply, as `User:NAME`.
     pub subject: String,
-    /// The rules, by kind.
+    /// The user's policies, one per policy type.
     pub policies: Vec<PolicyInfo>,
 }
 
-/// Rules of one kind.
+/// The access rules of one policy type.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PolicyInfo {
-    /// `Custom` or `Default`.
+    /// The policy type: `Custom` or `Default`.
     pub policy_type: String,
-    /// The rules.
+    /// The policy's rules.
     pub entries: Vec<PolicyEntryInfo>,
 }
 
-/// One rule.
+/// An access rule.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PolicyEntryInfo {
-    /// `Topic:` or `Group:` and a name, which may end in `*`.
+    /// The resource, as `Topic:NAME` or `Group:NAME`. The name may end in the wildcard `*`.
     pub resource: String,
-    /// `Pub`, `Sub`, `All` and others.
+    /// The actions that the rule covers, such as `Pub`, `Sub` or `All`.
     pub actions: Vec<String>,
-    /// Where it holds; everywhere with none.
+    /// The client addresses to which the rule applies. An empty list matches all addresses.
     pub source_ips: Vec<String>,
-    /// `Allow` or `Deny`.
+    /// The rule's effect: `Allow` or `Deny`.
     pub decision: String,
 }
 
 json_body!(AclConfig, UserInfo, AclInfo);
 
-/// A list of users or of what they may do: an array, and no object as other bodies are.
+/// Encodes a list of users or ACLs. Unlike other bodies, it is a JSON array rather than an object.
 pub fn encode_list<T: Serialize>(all: &[T]) -> bytes::Bytes {
     write(&all)
 }
 
-/// The same, read.
+/// Decodes a list of users or ACLs.
 ///
 /// # Errors
-/// The bytes are no such list.
+/// Returns an error if the input is not a JSON array of `T`.
 pub fn decode_list<T: serde::de::DeserializeOwned>(from: &[u8]) -> Result<Vec<T>, BodyError> {
     read(from, "a list")
 }

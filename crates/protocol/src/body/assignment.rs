@@ -1,4 +1,4 @@
-//! Queues that a broker deals to the members of a group (5.x).
+//! Bodies for broker-side queue assignment (RocketMQ 5.x).
 
 use std::collections::BTreeMap;
 
@@ -7,67 +7,67 @@ use serde::{Deserialize, Serialize};
 use crate::body::heartbeat::MessageModel;
 use crate::body::json::{integer, json_body, text};
 
-/// The body of QUERY_ASSIGNMENT.
+/// The request body of `QUERY_ASSIGNMENT`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QueryAssignmentRequestBody {
-    /// Who asks.
+    /// The ID of the requesting client.
     #[serde(deserialize_with = "text")]
     pub client_id: String,
-    /// Its group.
+    /// The consumer group name.
     #[serde(deserialize_with = "text")]
     pub consumer_group: String,
-    /// Whether members share the messages.
+    /// Whether the group uses clustering or broadcasting.
     pub message_model: MessageModel,
-    /// How queues are dealt: `AVG` or `AVG_BY_CIRCLE`.
+    /// The assignment strategy: `AVG` or `AVG_BY_CIRCLE`.
     #[serde(deserialize_with = "text")]
     pub strategy_name: String,
-    /// The topic.
+    /// The topic name.
     #[serde(deserialize_with = "text")]
     pub topic: String,
 }
 
-/// The answer to QUERY_ASSIGNMENT.
+/// The response body of `QUERY_ASSIGNMENT`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QueryAssignmentResponseBody {
-    /// The queues that the client has; `None`: it keeps those that it had.
+    /// The queues assigned to the client, or `None` if it should keep its current assignment.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message_queue_assignments: Option<Vec<MessageQueueAssignment>>,
 }
 
-/// One queue that a client has.
+/// One queue assigned to a client.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct MessageQueueAssignment {
-    /// Nothing yet.
+    /// Extension data, currently unused.
     pub attachments: BTreeMap<String, String>,
-    /// The queue.
+    /// The assigned queue.
     pub message_queue: AssignedQueue,
-    /// `PULL` or `POP`.
+    /// The consumption mode: `PULL` or `POP`.
     #[serde(deserialize_with = "text")]
     pub mode: String,
 }
 
-/// A queue, or all queues of a topic on one broker.
+/// One queue, or all of a topic's queues on one broker.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AssignedQueue {
-    /// The broker.
+    /// The broker name.
     #[serde(deserialize_with = "text")]
     pub broker_name: String,
-    /// The queue; -1: all, for those who pop.
+    /// The queue ID, or -1 for all queues in pop mode.
     #[serde(deserialize_with = "integer")]
     pub queue_id: i32,
-    /// The topic.
+    /// The topic name.
     #[serde(deserialize_with = "text")]
     pub topic: String,
 }
 
 impl MessageQueueAssignment {
-    /// The client pulls, and commits offsets.
+    /// The mode in which the client pulls messages and commits offsets.
     pub const PULL: &'static str = "PULL";
-    /// The client pops, and acknowledges messages one by one.
+    /// The mode in which the client pops messages and acknowledges them individually.
     pub const POP: &'static str = "POP";
 }
 
@@ -81,20 +81,20 @@ impl Default for MessageQueueAssignment {
     }
 }
 
-/// The body of SET_MESSAGE_REQUEST_MODE.
+/// The request body of `SET_MESSAGE_REQUEST_MODE`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SetMessageRequestModeRequestBody {
-    /// The group.
+    /// The consumer group name.
     #[serde(deserialize_with = "text")]
     pub consumer_group: String,
-    /// `PULL` or `POP`.
+    /// The consumption mode: `PULL` or `POP`.
     #[serde(deserialize_with = "text")]
     pub mode: String,
-    /// How many members share a queue when they pop.
+    /// The number of consumers that share a queue in pop mode.
     #[serde(deserialize_with = "integer")]
     pub pop_share_queue_num: i32,
-    /// The topic.
+    /// The topic name.
     #[serde(deserialize_with = "text")]
     pub topic: String,
 }

@@ -1,4 +1,4 @@
-//! Many acknowledgements in one request (5.x).
+//! Batched acknowledgements of popped messages (RocketMQ 5.x).
 
 use serde::de::{Deserializer, Error};
 use serde::{Deserialize, Serialize};
@@ -7,52 +7,52 @@ use serde_json::Value;
 use crate::body::error::BodyError;
 use crate::body::json::{self, integer, text};
 
-/// The body of BATCH_ACK_MESSAGE.
+/// The request body of `BATCH_ACK_MESSAGE`.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BatchAckMessageRequestBody {
-    /// The broker that the client believes it talks to.
+    /// The name of the broker that the request is intended for.
     #[serde(deserialize_with = "text")]
     pub broker_name: String,
-    /// The acknowledgements.
+    /// The acknowledgements, grouped by queue and pop response.
     pub acks: Vec<BatchAck>,
 }
 
-/// Messages of one queue that came in one answer.
+/// The acknowledgements for messages that one pop response returned from one queue.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct BatchAck {
-    /// The group.
+    /// The consumer group name.
     #[serde(rename = "c", alias = "consumerGroup", deserialize_with = "text")]
     pub consumer_group: String,
-    /// The topic.
+    /// The topic name.
     #[serde(rename = "t", alias = "topic", deserialize_with = "text")]
     pub topic: String,
-    /// `0`, or the kind of a retry topic.
+    /// `0` for a normal topic, or the type of the retry topic.
     #[serde(rename = "r", alias = "retry", deserialize_with = "text")]
     pub retry: String,
-    /// The first offset of that answer.
+    /// The queue's first offset in the pop response.
     #[serde(rename = "so", alias = "startOffset", deserialize_with = "integer")]
     pub start_offset: i64,
-    /// The queue.
+    /// The queue ID.
     #[serde(rename = "q", alias = "queueId", deserialize_with = "integer")]
     pub queue_id: i32,
-    /// 999 for ordered messages.
+    /// The revive queue ID, which is 999 for ordered messages.
     #[serde(rename = "rq", alias = "reviveQueueId", deserialize_with = "integer")]
     pub revive_queue_id: i32,
-    /// When they were popped, in ms.
+    /// The pop time, in milliseconds since the Unix epoch.
     #[serde(rename = "pt", alias = "popTime", deserialize_with = "integer")]
     pub pop_time: i64,
-    /// For how long nobody else gets them, in ms.
+    /// The invisible time, in milliseconds.
     #[serde(rename = "it", alias = "invisibleTime", deserialize_with = "integer")]
     pub invisible_time: i64,
-    /// Which are acknowledged, counted from the first offset.
+    /// The acknowledged offsets, as a bit set relative to `start_offset`.
     #[serde(rename = "b", alias = "bitSet")]
     pub places: Places,
 }
 
 impl BatchAck {
-    /// The offsets that are acknowledged.
+    /// Returns the acknowledged queue offsets.
     pub fn offsets(&self) -> impl Iterator<Item = i64> + '_ {
         let set = |at: &usize| self.places.0[at / 8] >> (at % 8) & 1 == 1;
         (0..self.places.0.len() * 8).filter(set).map(|at| self.start_offset + at as i64)
@@ -60,20 +60,20 @@ impl BatchAck {
 }
 
 impl BatchAckMessageRequestBody {
-    /// Reads a body.
+    /// Decodes the body.
     ///
     /// # Errors
-    /// The bytes are no such body.
+    /// Returns an error if the input is not a valid body of this type.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read_object(from, "BatchAckMessageRequestBody")
     }
 }
 
-/// A set of small numbers: bit `n % 8` of byte `n / 8` stands for `n`. Base64 in JSON.
+/// A bit set in which bit `n % 8` of byte `n / 8` represents `n`. It is Base64-encoded in JSON.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct Places(pub Vec<u8>);
 
-/// More than one answer can hold.
+/// The maximum size of a bit set in bytes, which is more than any pop response needs.
 const PLACES_LEN_MAX: usize = 64 << 10;
 
 impl<'de> Deserialize<'de> for Places {
@@ -81,7 +81,7 @@ impl<'de> Deserialize<'de> for Places {
         let bytes = match Value::deserialize(deserializer)? {
             Value::String(text) => base64(&text),
             Value::Array(numbers) => {
-                // Java's bytes have a sign.
+                // Java's bytes are signed.
                 numbers.iter().map(|number| number.as_i64().map(|number| number as u8)).collect()
             }
             _ => None,
@@ -114,8 +114,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_of_javas_names_its_offsets() {
-        // A BitSet of 0, 2 and 9 has the bytes 5 and 2.
+    fn decodes_the_offsets_of_a_java_batch() {
+        // A Java `BitSet` containing 0, 2 and 9 is encoded as the bytes 5 and 2.
         let body = br#"{"acks":[{"b":"BQI=","c":"g","it":60000,"pt":7,"q":3,"r":"0","rq":0,
             "so":100,"t":"T"}],"brokerName":"b"}"#;
         let body = BatchAckMessageRequestBody::decode(body).expect("it is RocketMQ's");
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn base64_of_every_length_reads() {
+    fn decodes_base64_of_every_length() {
         let cases = [
             ("", &b""[..]),
             ("Zg==", b"f"),

@@ -1,21 +1,21 @@
-//! May a consumer subscribe with this expression?
+//! The request that validates a consumer's filter expression.
 
 use serde::{Deserialize, Serialize};
 
 use crate::body::json::{json_body, text};
 use crate::body::subscription::SubscriptionData;
 
-/// The body of CHECK_CLIENT_CONFIG.
+/// The request body of `CHECK_CLIENT_CONFIG`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct CheckClientRequestBody {
-    /// Who asks.
+    /// The ID of the requesting client.
     #[serde(deserialize_with = "text")]
     pub client_id: String,
-    /// The consumer group.
+    /// The consumer group name.
     #[serde(deserialize_with = "text")]
     pub group: String,
-    /// What it wants.
+    /// The subscription to validate.
     pub subscription_data: SubscriptionData,
 }
 

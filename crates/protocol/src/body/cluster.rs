@@ -1,4 +1,4 @@
-//! All clusters and their brokers.
+//! The clusters and brokers registered with a name server.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::body::json::json_body;
 use crate::body::route::BrokerData;
 
-/// The answer to GET_BROKER_CLUSTER_INFO.
+/// The response body of `GET_BROKER_CLUSTER_INFO`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ClusterInfo {
-    /// Brokers by name.
+    /// The brokers, keyed by broker name.
     pub broker_addr_table: BTreeMap<String, BrokerData>,
-    /// Broker names by cluster.
+    /// The broker names, keyed by cluster name.
     pub cluster_addr_table: BTreeMap<String, BTreeSet<String>>,
 }
 

@@ -1,4 +1,4 @@
-//! Who is connected.
+//! Lists of the clients connected to a broker.
 
 use std::collections::BTreeMap;
 
@@ -8,73 +8,73 @@ use crate::body::heartbeat::{ConsumeFromWhere, ConsumeType, MessageModel};
 use crate::body::json::{integer, json_body, text};
 use crate::body::subscription::SubscriptionData;
 
-/// One member of a group.
+/// A connected producer or consumer.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Connection {
-    /// Its address, `ip:port`.
+    /// The client's address, as `ip:port`.
     #[serde(deserialize_with = "text")]
     pub client_addr: String,
-    /// Its id.
+    /// The client ID.
     #[serde(deserialize_with = "text")]
     pub client_id: String,
-    /// The name of its language, see `Language`.
+    /// The client's implementation language. See `Language`.
     #[serde(deserialize_with = "text")]
     pub language: String,
-    /// Its release, see `version`.
+    /// The client's version number. See the `version` module.
     #[serde(deserialize_with = "integer")]
     pub version: i32,
 }
 
-/// The answer to GET_CONSUMER_CONNECTION_LIST.
+/// The response body of `GET_CONSUMER_CONNECTION_LIST`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ConsumerConnection {
-    /// The members.
+    /// The group's connected consumers.
     pub connection_set: Vec<Connection>,
-    /// Where the group began.
+    /// Where the group starts in queues without a committed offset.
     pub consume_from_where: ConsumeFromWhere,
-    /// Pull or push.
+    /// Whether the group uses pull, push or pop consumers.
     pub consume_type: ConsumeType,
-    /// Whether members share the messages.
+    /// Whether the group uses clustering or broadcasting.
     pub message_model: MessageModel,
-    /// What the group wants, by topic.
+    /// The group's subscriptions, keyed by topic.
     pub subscription_table: BTreeMap<String, SubscriptionData>,
 }
 
-/// The answer to GET_PRODUCER_CONNECTION_LIST.
+/// The response body of `GET_PRODUCER_CONNECTION_LIST`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ProducerConnection {
-    /// The members.
+    /// The group's connected producers.
     pub connection_set: Vec<Connection>,
 }
 
-/// The answer to GET_ALL_PRODUCER_INFO.
+/// The response body of `GET_ALL_PRODUCER_INFO`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProducerTableInfo {
-    /// The producers by their group.
+    /// The connected producers, keyed by group name.
     pub data: BTreeMap<String, Vec<ProducerInfo>>,
 }
 
-/// One producer.
+/// A connected producer.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ProducerInfo {
-    /// Its id.
+    /// The client ID.
     #[serde(deserialize_with = "text")]
     pub client_id: String,
-    /// The name of its language, see `Language`.
+    /// The client's implementation language. See `Language`.
     #[serde(deserialize_with = "text")]
     pub language: String,
-    /// Its last heartbeat, in ms.
+    /// The time of the last heartbeat, in milliseconds since the Unix epoch.
     #[serde(deserialize_with = "integer")]
     pub last_update_timestamp: i64,
-    /// Its address, `ip:port`.
+    /// The client's address, as `ip:port`.
     #[serde(rename = "remoteIP", deserialize_with = "text")]
     pub remote_ip: String,
-    /// Its release, see `version`.
+    /// The client's version number. See the `version` module.
     #[serde(deserialize_with = "integer")]
     pub version: i32,
 }

@@ -1,53 +1,53 @@
-//! Entries of a consume queue.
+//! Raw consume queue entries, for inspection by admin tools.
 
 use serde::{Deserialize, Serialize};
 
 use crate::body::json::{integer, json_body, some_text};
 use crate::body::subscription::SubscriptionData;
 
-/// The answer to QUERY_CONSUME_QUEUE.
+/// The response body of `QUERY_CONSUME_QUEUE`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QueryConsumeQueueResponseBody {
-    /// How the group selects, as text for people; why it is unknown, otherwise.
+    /// A human-readable description of the group's filter, or the reason why it is unavailable.
     #[serde(deserialize_with = "some_text", skip_serializing_if = "Option::is_none")]
     pub filter_data: Option<String>,
-    /// One past the last entry.
+    /// The queue's end offset, which is one past its last entry.
     #[serde(deserialize_with = "integer")]
     pub max_queue_index: i64,
-    /// The first entry.
+    /// The offset of the queue's first entry.
     #[serde(deserialize_with = "integer")]
     pub min_queue_index: i64,
-    /// Those asked for; nothing when the first of them does not exist.
+    /// The requested entries, or `None` if the first requested entry does not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue_data: Option<Vec<ConsumeQueueData>>,
-    /// What the group wants.
+    /// The group's subscription to the topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscription_data: Option<SubscriptionData>,
 }
 
-/// One entry.
+/// A consume queue entry.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ConsumeQueueData {
-    /// Bits for SQL filters, where the queue has an extension.
+    /// The SQL filter bitmap, if the queue has extension data.
     #[serde(deserialize_with = "some_text", skip_serializing_if = "Option::is_none")]
     pub bit_map: Option<String>,
-    /// Whether the group would select it, where the queue has an extension.
+    /// Whether the entry matches the group's filter, if the queue has extension data.
     pub eval: bool,
-    /// The extension.
+    /// The entry's extension data, as JSON.
     #[serde(deserialize_with = "some_text", skip_serializing_if = "Option::is_none")]
     pub extend_data_json: Option<String>,
-    /// What is wrong with it.
+    /// An error message about the entry, if any.
     #[serde(deserialize_with = "some_text", skip_serializing_if = "Option::is_none")]
     pub msg: Option<String>,
-    /// Where its message stands in the CommitLog.
+    /// The message's offset in the commit log.
     #[serde(deserialize_with = "integer")]
     pub physic_offset: i64,
-    /// The length of that record.
+    /// The size of the message's record, in bytes.
     #[serde(deserialize_with = "integer")]
     pub physic_size: i32,
-    /// The hash code of its tags.
+    /// The hash code of the message's tag.
     #[serde(deserialize_with = "integer")]
     pub tags_code: i64,
 }

@@ -1,4 +1,4 @@
-//! What a consumer says of itself when the broker passes on an operator's question.
+//! The responses of consumers to admin requests that a broker forwards.
 
 use std::collections::BTreeMap;
 
@@ -11,25 +11,25 @@ use crate::body::json::{self, integer, json_body, some_text, text};
 use crate::body::subscription::SubscriptionData;
 use crate::body::wire_queue::{read_table, write_table};
 
-/// The answer of a client to GET_CONSUMER_STATUS_FROM_CLIENT, and of the broker to
-/// INVOKE_BROKER_TO_GET_CONSUMER_STATUS.
+/// The body of a client's response to `GET_CONSUMER_STATUS_FROM_CLIENT`, and of the broker's
+/// response to `INVOKE_BROKER_TO_GET_CONSUMER_STATUS`.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct GetConsumerStatusBody {
-    /// The broker's answer: offsets by client and queue.
+    /// In the broker's response, the offsets keyed by client ID and queue.
     pub consumer_table: BTreeMap<String, QueueOffsets>,
-    /// A client's answer: offsets by queue.
+    /// In a client's response, the offsets keyed by queue.
     #[serde(deserialize_with = "read_table")]
     pub message_queue_table: BTreeMap<MessageQueue, i64>,
 }
 
-/// Offsets by queue.
+/// Consumer offsets, keyed by queue.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(transparent)]
 pub struct QueueOffsets(#[serde(deserialize_with = "read_table")] pub BTreeMap<MessageQueue, i64>);
 
 impl GetConsumerStatusBody {
-    /// The body's bytes, queues as object keys.
+    /// Encodes the body in fastjson's format, with queue objects as map keys.
     pub fn encode(&self) -> Bytes {
         let mut to = b"{\"consumerTable\":{".to_vec();
         for (at, (client, QueueOffsets(offsets))) in self.consumer_table.iter().enumerate() {
@@ -44,48 +44,49 @@ impl GetConsumerStatusBody {
         Bytes::from(to)
     }
 
-    /// Reads a body.
+    /// Decodes the body.
     ///
     /// # Errors
-    /// The bytes are no such body.
+    /// Returns an error if the input is not a valid body of this type.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read_object(from, "GetConsumerStatusBody")
     }
 }
 
-/// The answer to GET_CONSUMER_RUNNING_INFO.
+/// The response body of `GET_CONSUMER_RUNNING_INFO`.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ConsumerRunningInfo {
-    /// The stacks of its threads, if they were wanted.
+    /// The consumer's thread stack traces, if they were requested.
     #[serde(deserialize_with = "some_text")]
     pub jstack: Option<String>,
-    /// The queues that it has.
+    /// The state of each assigned queue.
     #[serde(deserialize_with = "read_table")]
     pub mq_table: BTreeMap<MessageQueue, ProcessQueueInfo>,
-    /// Its settings; the `PROP_…` constants name some.
+    /// The consumer's configuration. The `PROP_…` constants are some of the keys.
     pub properties: BTreeMap<String, String>,
-    /// How it does, by topic.
+    /// Consumption statistics, keyed by topic.
     pub status_table: BTreeMap<String, ConsumeStatus>,
-    /// What it wants.
+    /// The consumer's subscriptions.
     pub subscription_set: Vec<SubscriptionData>,
 }
 
 impl ConsumerRunningInfo {
-    /// The name servers it asks.
+    /// The property key for the consumer's name server addresses.
     pub const PROP_NAMESERVER_ADDR: &'static str = "PROP_NAMESERVER_ADDR";
-    /// Whether it consumes in order.
+    /// The property key for whether consumption is ordered.
     pub const PROP_CONSUME_ORDERLY: &'static str = "PROP_CONSUMEORDERLY";
-    /// `CONSUME_PASSIVELY`: it is handed messages; `CONSUME_ACTIVELY`: it pulls.
+    /// The property key for the consumer type: `CONSUME_PASSIVELY` (push) or `CONSUME_ACTIVELY`
+    /// (pull).
     pub const PROP_CONSUME_TYPE: &'static str = "PROP_CONSUME_TYPE";
-    /// Its release.
+    /// The property key for the client version.
     pub const PROP_CLIENT_VERSION: &'static str = "PROP_CLIENT_VERSION";
-    /// When it started, in ms.
+    /// The property key for the consumer's start time, in milliseconds since the Unix epoch.
     pub const PROP_CONSUMER_START_TIMESTAMP: &'static str = "PROP_CONSUMER_START_TIMESTAMP";
-    /// How many messages it handles at once.
+    /// The property key for the consumer's concurrency.
     pub const PROP_THREADPOOL_CORE_SIZE: &'static str = "PROP_THREADPOOL_CORE_SIZE";
 
-    /// The body's bytes, queues as object keys.
+    /// Encodes the body in fastjson's format, with queue objects as map keys.
     pub fn encode(&self) -> Bytes {
         let mut to = b"{".to_vec();
         if let Some(jstack) = &self.jstack {
@@ -104,110 +105,110 @@ impl ConsumerRunningInfo {
         Bytes::from(to)
     }
 
-    /// Reads a body.
+    /// Decodes the body.
     ///
     /// # Errors
-    /// The bytes are no such body.
+    /// Returns an error if the input is not a valid body of this type.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read_object(from, "ConsumerRunningInfo")
     }
 }
 
-/// How a consumer stands in one queue.
+/// A consumer's state in one queue.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ProcessQueueInfo {
-    /// How many messages wait in memory.
+    /// The number of messages cached in memory.
     #[serde(deserialize_with = "integer")]
     pub cached_msg_count: i32,
-    /// The last of them.
+    /// The highest cached offset.
     #[serde(deserialize_with = "integer")]
     pub cached_msg_max_offset: i64,
-    /// The first of them.
+    /// The lowest cached offset.
     #[serde(deserialize_with = "integer")]
     pub cached_msg_min_offset: i64,
-    /// Their size.
+    /// The total size of the cached messages, in MiB.
     #[serde(deserialize_with = "integer")]
     pub cached_msg_size_in_mi_b: i32,
-    /// The offset that it commits.
+    /// The offset that the consumer commits.
     #[serde(deserialize_with = "integer")]
     pub commit_offset: i64,
-    /// Whether it has given the queue up.
+    /// Whether the consumer has released the queue. The misspelling is RocketMQ's.
     pub droped: bool,
-    /// When it last consumed, in ms.
+    /// The time of the last listener call, in milliseconds since the Unix epoch.
     #[serde(deserialize_with = "integer")]
     pub last_consume_timestamp: i64,
-    /// When it last locked the queue, in ms.
+    /// The time at which the queue was last locked, in milliseconds since the Unix epoch.
     #[serde(deserialize_with = "integer")]
     pub last_lock_timestamp: i64,
-    /// When it last pulled, in ms.
+    /// The time of the last pull, in milliseconds since the Unix epoch.
     #[serde(deserialize_with = "integer")]
     pub last_pull_timestamp: i64,
-    /// Whether it has locked the queue.
+    /// Whether the consumer currently has the queue locked.
     pub locked: bool,
-    /// How many messages it is consuming in order.
+    /// The number of messages being processed by ordered consumption.
     #[serde(deserialize_with = "integer")]
     pub transaction_msg_count: i32,
-    /// The last of them.
+    /// The highest offset being processed by ordered consumption.
     #[serde(deserialize_with = "integer")]
     pub transaction_msg_max_offset: i64,
-    /// The first of them.
+    /// The lowest offset being processed by ordered consumption.
     #[serde(deserialize_with = "integer")]
     pub transaction_msg_min_offset: i64,
-    /// How often it failed to give the lock back.
+    /// The number of failed attempts to unlock the queue.
     #[serde(deserialize_with = "integer")]
     pub try_unlock_times: i64,
 }
 
-/// How a consumer does in one topic.
+/// A consumer's statistics for one topic.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ConsumeStatus {
-    /// Messages that it failed on within the last hour.
+    /// The number of messages that failed in the last hour.
     #[serde(rename = "consumeFailedMsgs", deserialize_with = "integer")]
     pub consume_failed_msgs: i64,
-    /// The same, a second.
+    /// Failed messages per second.
     #[serde(rename = "consumeFailedTPS")]
     pub consume_failed_tps: f64,
-    /// Messages consumed, a second.
+    /// Successfully consumed messages per second.
     #[serde(rename = "consumeOKTPS")]
     pub consume_ok_tps: f64,
-    /// Milliseconds to consume a message.
+    /// The processing time per message, in milliseconds.
     #[serde(rename = "consumeRT")]
     pub consume_rt: f64,
-    /// Milliseconds to pull.
+    /// The pull latency, in milliseconds.
     #[serde(rename = "pullRT")]
     pub pull_rt: f64,
-    /// Messages pulled, a second.
+    /// Pulled messages per second.
     #[serde(rename = "pullTPS")]
     pub pull_tps: f64,
 }
 
-/// The answer to CONSUME_MESSAGE_DIRECTLY.
+/// The response body of `CONSUME_MESSAGE_DIRECTLY`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ConsumeMessageDirectlyResult {
-    /// Whether the progress of an orderly consumer is committed by itself.
+    /// Whether an ordered consumer commits its offsets automatically.
     pub auto_commit: bool,
-    /// How it went; the `CR_…` constants name some ways.
+    /// The outcome. The `CR_…` constants are some of the possible values.
     #[serde(deserialize_with = "text")]
     pub consume_result: String,
-    /// Whether it consumes in order.
+    /// Whether the consumer uses ordered consumption.
     pub order: bool,
-    /// What went wrong, for people.
+    /// A human-readable error message.
     #[serde(deserialize_with = "some_text", skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
-    /// How long it took, in ms.
+    /// The processing time, in milliseconds.
     #[serde(deserialize_with = "integer")]
     pub spent_time_mills: i64,
 }
 
 impl ConsumeMessageDirectlyResult {
-    /// It is consumed.
+    /// The listener processed the message successfully.
     pub const CR_SUCCESS: &'static str = "CR_SUCCESS";
-    /// It would be tried again later.
+    /// The listener requested a retry.
     pub const CR_LATER: &'static str = "CR_LATER";
-    /// The listener broke down.
+    /// The listener threw an exception.
     pub const CR_THROW_EXCEPTION: &'static str = "CR_THROW_EXCEPTION";
 }
 

@@ -1,4 +1,4 @@
-//! Messages that wait for their time.
+//! Lists of pending delayed messages.
 
 use std::collections::BTreeMap;
 
@@ -6,47 +6,49 @@ use serde::{Deserialize, Serialize};
 
 use crate::body::json::json_body;
 
-/// One message that waits.
+/// A summary of one pending delayed message.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct DelayedMessage {
-    /// The topic that it is meant for.
+    /// The destination topic.
     pub topic: String,
-    /// The queue that it is meant for.
+    /// The destination queue ID.
     pub queue_id: u32,
-    /// When it is due, in ms.
+    /// The delivery time, in milliseconds since the Unix epoch.
     pub due_ms: u64,
-    /// When it was stored, in ms.
+    /// The store time, in milliseconds since the Unix epoch.
     pub stored_ms: u64,
-    /// Its delay level, if it has one.
+    /// The delay level, if the message uses one.
     pub level: Option<u32>,
-    /// The id that its producer gave it, or else its offset message id.
+    /// The unique ID assigned by the producer, or the offset message ID if there is none.
     pub msg_id: String,
-    /// Its keys.
+    /// The message's space-separated keys.
     pub keys: Option<String>,
-    /// Its tag.
+    /// The message's tag.
     pub tags: Option<String>,
-    /// The bytes of its body.
+    /// The body size, in bytes.
     pub body_len: u32,
-    /// How often it was handed back.
+    /// The number of times the message has been redelivered.
     pub reconsume_times: u32,
-    /// What takes it back: see RECALL_MESSAGE.
+    /// The handle for cancelling the message with `RECALL_MESSAGE`.
     pub recall_handle: String,
 }
 
-/// The answer to LIST_DELAYED.
+/// The response body of `LIST_DELAYED`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct DelayedList {
-    /// How many messages wait in the broker, whatever their topic.
+    /// The number of pending delayed messages on the broker, across all topics.
     pub total: u64,
-    /// How many could not be delivered and are set aside until the broker's next start.
+    /// The number of messages that could not be delivered and are skipped until the broker
+    /// restarts.
     pub set_aside: u64,
-    /// The earliest of those wanted.
+    /// The matching messages with the earliest delivery times.
     pub messages: Vec<DelayedMessage>,
-    /// How many of those looked at are meant for each topic.
+    /// The number of scanned messages for each destination topic.
     pub by_topic: BTreeMap<String, u64>,
-    /// Whether all that wait were looked at. A broker does not read all of millions.
+    /// Whether all pending messages were scanned. The broker limits the scan if there are very
+    /// many.
     pub is_complete: bool,
 }
 

@@ -1,18 +1,19 @@
-//! Why a body could not be decoded.
+//! The error for an invalid body.
 
-/// A body that is none. Answer SYSTEM_ERROR with it as the remark.
+/// An error from decoding a body. Servers should respond with `SYSTEM_ERROR` and use this error as
+/// the remark.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
-    /// Not JSON, even leniently, or not the JSON of that type.
+    /// The body is not valid JSON, even with lenient parsing, or does not match the expected type.
     #[error("the body is no {kind}: {source}; send its JSON")]
     Json {
-        /// The wanted type.
+        /// The name of the expected type.
         kind: &'static str,
-        /// What is wrong with it.
+        /// The underlying JSON error.
         #[source]
         source: serde_json::Error,
     },
-    /// A compressed registration that is cut off, malformed or far too great.
+    /// A compressed broker registration is truncated, malformed or too large.
     #[error("the compressed registration is broken at its {0}; register again")]
     Compressed(&'static str),
 }

@@ -1,4 +1,4 @@
-//! A client's sign of life.
+//! The client heartbeat, which registers a client's groups and subscriptions.
 
 use serde::de::Deserializer;
 use serde::{Deserialize, Serialize};
@@ -6,54 +6,54 @@ use serde::{Deserialize, Serialize};
 use crate::body::json::{integer, json_body, ordinal, text};
 use crate::body::subscription::SubscriptionData;
 
-/// The body of HEART_BEAT. Any list may be missing (C++ omits empty ones).
+/// The request body of `HEART_BEAT`. Any list may be missing, because C++ clients omit empty lists.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct HeartbeatData {
-    /// Who lives.
+    /// The ID of the sending client.
     #[serde(rename = "clientID", deserialize_with = "text")]
     pub client_id: String,
-    /// The consumer groups it is a member of.
+    /// The client's consumer groups.
     pub consumer_data_set: Vec<ConsumerData>,
-    /// Hash of the rest (5.x); 0: not used.
+    /// A hash of the rest of the heartbeat (RocketMQ 5.x), or 0 if unused.
     #[serde(deserialize_with = "integer", skip_serializing_if = "is_zero")]
     pub heartbeat_fingerprint: i32,
-    /// The producer groups it is a member of.
+    /// The client's producer groups.
     pub producer_data_set: Vec<ProducerData>,
-    /// Whether subscriptions are left out because they are known (5.x).
+    /// Whether subscriptions are omitted because the broker already has them (RocketMQ 5.x).
     #[serde(skip_serializing_if = "is_false")]
     pub without_sub: bool,
 }
 
-/// Membership in a producer group.
+/// A client's membership in a producer group.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ProducerData {
-    /// The group.
+    /// The producer group name.
     #[serde(deserialize_with = "text")]
     pub group_name: String,
 }
 
-/// Membership in a consumer group.
+/// A client's membership in a consumer group.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ConsumerData {
-    /// Where a new group begins.
+    /// Where the group starts in queues without a committed offset.
     pub consume_from_where: ConsumeFromWhere,
-    /// Pull or push.
+    /// Whether this is a pull, push or pop consumer.
     pub consume_type: ConsumeType,
-    /// The group.
+    /// The consumer group name.
     #[serde(deserialize_with = "text")]
     pub group_name: String,
-    /// Whether members share the messages.
+    /// Whether the group uses clustering or broadcasting.
     pub message_model: MessageModel,
-    /// What the group wants.
+    /// The group's subscriptions.
     pub subscription_data_set: Vec<SubscriptionData>,
-    /// Whether it is of a unit.
+    /// Whether the consumer runs in RocketMQ's unit mode.
     pub unit_mode: bool,
 }
 
-/// Declares an enum of Java, which peers send by name or by ordinal.
+/// Declares an enum that mirrors a Java enum, which peers send by name or by ordinal.
 macro_rules! java_enum {
     ($(#[$meta:meta])* $kind:ident ($unknown:ident) {
         $($(#[$variant_meta:meta])* $variant:ident = $name:literal,)*
@@ -80,42 +80,43 @@ macro_rules! java_enum {
 }
 
 java_enum! {
-    /// Who asks whom; push when not said.
+    /// The type of a consumer. Defaults to push.
     ConsumeType (Passively) {
-        /// Pull: the application asks.
+        /// A pull consumer, which the application polls.
         Actively = "CONSUME_ACTIVELY",
-        /// Push: a listener is called.
+        /// A push consumer, which calls a listener.
         Passively = "CONSUME_PASSIVELY",
-        /// Pop (5.x).
+        /// A pop consumer (RocketMQ 5.x).
         Pop = "CONSUME_POP",
     }
 }
 
 java_enum! {
-    /// Who gets a message; one member when not said.
+    /// How messages are distributed within a consumer group. Defaults to clustering.
     MessageModel (Clustering) {
-        /// Each member.
+        /// Every consumer receives every message.
         Broadcasting = "BROADCASTING",
-        /// One member.
+        /// Each message goes to one consumer of the group.
         Clustering = "CLUSTERING",
     }
 }
 
 java_enum! {
-    /// Where a group without offsets begins; at the end when not said.
+    /// Where a group starts in a queue without a committed offset. Defaults to the end of the
+    /// queue.
     ConsumeFromWhere (LastOffset) {
-        /// At the end.
+        /// The end of the queue.
         LastOffset = "CONSUME_FROM_LAST_OFFSET",
-        /// Deprecated: as [`ConsumeFromWhere::LastOffset`].
+        /// A deprecated value that behaves like [`ConsumeFromWhere::LastOffset`].
         LastOffsetAndFromMinWhenBootFirst =
             "CONSUME_FROM_LAST_OFFSET_AND_FROM_MIN_WHEN_BOOT_FIRST",
-        /// Deprecated: as [`ConsumeFromWhere::LastOffset`].
+        /// A deprecated value that behaves like [`ConsumeFromWhere::LastOffset`].
         MinOffset = "CONSUME_FROM_MIN_OFFSET",
-        /// Deprecated: as [`ConsumeFromWhere::LastOffset`].
+        /// A deprecated value that behaves like [`ConsumeFromWhere::LastOffset`].
         MaxOffset = "CONSUME_FROM_MAX_OFFSET",
-        /// At the beginning.
+        /// The start of the queue.
         FirstOffset = "CONSUME_FROM_FIRST_OFFSET",
-        /// At a time.
+        /// The first message stored at or after a configured time.
         Timestamp = "CONSUME_FROM_TIMESTAMP",
     }
 }

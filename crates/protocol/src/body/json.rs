@@ -1,7 +1,7 @@
-//! What all JSON bodies share: how they are read and written.
+//! Encoding and decoding helpers shared by all JSON bodies.
 //!
-//! Reading: the text is mended if it is no JSON, nulls are dropped, so that a field that is null
-//! is as good as missing, and numbers are taken in any dress.
+//! Decoding is lenient: non-standard JSON is normalized, null fields are treated as missing, and
+//! integers may be written as numbers or as strings.
 
 use bytes::Bytes;
 use serde::de::{DeserializeOwned, Deserializer, Error};
@@ -12,19 +12,19 @@ use crate::body::error::BodyError;
 use crate::lenient;
 use crate::scalar::Scalar;
 
-/// Gives a body its `encode` and `decode`.
+/// Implements `encode` and `decode` for the given body types.
 macro_rules! json_body {
     ($($kind:ident),*) => {$(
         impl $kind {
-            /// The body's bytes: compact standard JSON.
+            /// Encodes the body as compact, standard JSON.
             pub fn encode(&self) -> bytes::Bytes {
                 $crate::body::json::write(self)
             }
 
-            /// Reads a body, with fastjson's liberties.
+            /// Decodes the body, accepting fastjson's non-standard syntax.
             ///
             /// # Errors
-            /// The bytes are no such body.
+            /// Returns an error if the input is not a valid body of this type.
             pub fn decode(from: &[u8]) -> Result<Self, $crate::body::error::BodyError> {
                 $crate::body::json::read_object(from, stringify!($kind))
             }
@@ -44,16 +44,16 @@ pub(crate) fn read<T: DeserializeOwned>(from: &[u8], kind: &'static str) -> Resu
     let text = lenient::text(from);
     let mut value: Value = match serde_json::from_str(&text) {
         Ok(value) => value,
-        Err(error) => lenient::mend(&text)
-            .and_then(|mended| serde_json::from_str(&mended).ok())
+        Err(error) => lenient::normalize(&text)
+            .and_then(|normalized| serde_json::from_str(&normalized).ok())
             .ok_or_else(|| wrap(error))?,
     };
     drop_nulls(&mut value);
     T::deserialize(value).map_err(wrap)
 }
 
-/// Reads a body that has named fields. serde would take an array for one, and `[]` for one none of
-/// whose fields is there.
+/// Decodes a body that must be a JSON object. Arrays are rejected explicitly, because serde would
+/// accept an array as a struct and decode `[]` as all defaults.
 pub(crate) fn read_object<T: DeserializeOwned>(
     from: &[u8],
     kind: &'static str,
@@ -66,7 +66,7 @@ pub(crate) fn read_object<T: DeserializeOwned>(
     read(from, kind)
 }
 
-/// Recursion is bounded by the parser's own bound on depth (128).
+/// Removes nulls recursively. The parser's depth limit of 128 bounds the recursion.
 fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(members) => {
@@ -81,7 +81,7 @@ fn drop_nulls(value: &mut Value) {
     }
 }
 
-/// An integer, or the text of one (C++ writes 64-bit integers as strings).
+/// Deserializes an integer from a number or a string. C++ clients write 64-bit integers as strings.
 pub(crate) fn integer<'de, D: Deserializer<'de>, T: TryFrom<i64>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
@@ -90,19 +90,19 @@ pub(crate) fn integer<'de, D: Deserializer<'de>, T: TryFrom<i64>>(
     whole.ok_or_else(|| D::Error::custom("an integer is wanted"))
 }
 
-/// A text, or a scalar taken for its text.
+/// Deserializes a string, converting other values to their string form.
 pub(crate) fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     Ok(Scalar::deserialize(deserializer)?.into_text().unwrap_or_default())
 }
 
-/// A text that may be missing.
+/// Deserializes an optional string, converting other values to their string form.
 pub(crate) fn some_text<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
     Ok(Scalar::deserialize(deserializer)?.into_text())
 }
 
-/// An enum of Java: by name, by ordinal, or `unknown`.
+/// Deserializes a Java enum by name or by ordinal, falling back to `unknown`.
 pub(crate) fn ordinal<'de, D: Deserializer<'de>, T: Copy>(
     deserializer: D,
     names: &[(&str, T)],

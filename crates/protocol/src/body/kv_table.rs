@@ -1,4 +1,4 @@
-//! A table of texts: runtime figures of a broker, keys of a namespace.
+//! A string map, used for broker runtime statistics and for the entries of a key-value namespace.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::body::json::json_body;
 
-/// Names and values.
+/// A body that consists of string key-value pairs.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KvTable {
-    /// The table.
+    /// The key-value pairs.
     pub table: BTreeMap<String, String>,
 }
 

@@ -1,4 +1,4 @@
-//! Locks on queues, for orderly consumption.
+//! Queue locks for ordered consumption.
 
 use message::MessageQueue;
 use serde::{Deserialize, Serialize};
@@ -6,41 +6,41 @@ use serde::{Deserialize, Serialize};
 use crate::body::json::{json_body, text};
 use crate::body::wire_queue;
 
-/// The body of LOCK_BATCH_MQ.
+/// The request body of `LOCK_BATCH_MQ`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LockBatchRequestBody {
-    /// Who locks.
+    /// The ID of the client that requests the locks.
     #[serde(deserialize_with = "text")]
     pub client_id: String,
-    /// For which group.
+    /// The consumer group name.
     #[serde(deserialize_with = "text")]
     pub consumer_group: String,
-    /// Which queues.
+    /// The queues to lock.
     #[serde(with = "wire_queue")]
     pub mq_set: Vec<MessageQueue>,
 }
 
-/// The answer to LOCK_BATCH_MQ.
+/// The response body of `LOCK_BATCH_MQ`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LockBatchResponseBody {
-    /// The queues that the client has locked now.
+    /// The queues that are now locked by the client.
     #[serde(rename = "lockOKMQSet", with = "wire_queue")]
     pub lock_ok_mq_set: Vec<MessageQueue>,
 }
 
-/// The body of UNLOCK_BATCH_MQ.
+/// The request body of `UNLOCK_BATCH_MQ`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UnlockBatchRequestBody {
-    /// Who unlocks.
+    /// The ID of the client that releases the locks.
     #[serde(deserialize_with = "text")]
     pub client_id: String,
-    /// For which group.
+    /// The consumer group name.
     #[serde(deserialize_with = "text")]
     pub consumer_group: String,
-    /// Which queues.
+    /// The queues to unlock.
     #[serde(with = "wire_queue")]
     pub mq_set: Vec<MessageQueue>,
 }

@@ -1,7 +1,7 @@
-//! Bodies: JSON documents, one file per subject (protocol.md §3).
+//! The JSON bodies of requests and responses (protocol.md §3).
 //!
-//! Every type has `encode`, which writes standard JSON that Java, Go and C++ clients parse, and
-//! `decode`, which takes fastjson's liberties: see the crate's `lenient` pass, and below.
+//! Each type's `encode` writes JSON that Java, Go and C++ clients can parse. Its `decode` also
+//! accepts the non-standard JSON that fastjson produces; see the crate's `lenient` module.
 
 mod accounts;
 mod assignment;

@@ -1,7 +1,8 @@
-//! Tables of offsets: what groups have consumed, and how far the delay levels are.
+//! Offset tables for consumer groups and delay levels.
 //!
-//! fastjson leaves integer keys bare, `{0:7,1:4}`, which is no JSON: these are written so, because
-//! RocketMQ's own files are (internals.md §1.6), and read in either dress.
+//! fastjson writes integer keys without quotes, as in `{0:7,1:4}`, which is not valid JSON. These
+//! tables are written the same way to match RocketMQ's files (internals.md §1.6). Decoding accepts
+//! quoted and unquoted keys.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,36 +14,36 @@ use crate::body::data_version::DataVersion;
 use crate::body::error::BodyError;
 use crate::body::json;
 
-/// Every committed offset of a broker: the form of `consumerOffset.json` and the body of
-/// GET_ALL_CONSUMER_OFFSET.
+/// All committed offsets on a broker. This is the format of `consumerOffset.json` and of the
+/// `GET_ALL_CONSUMER_OFFSET` response.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ConsumerOffsetSerializeWrapper {
-    /// `topic@group` → queue id → offset.
+    /// The committed offsets, keyed by `topic@group` and then by queue ID.
     pub offset_table: BTreeMap<String, BTreeMap<i32, i64>>,
 }
 
-/// How far each delay level has been delivered: the form of `delayOffset.json` and the body of
-/// GET_ALL_DELAY_OFFSET.
+/// The delivery progress of each delay level. This is the format of `delayOffset.json` and of the
+/// `GET_ALL_DELAY_OFFSET` response.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct DelayOffsetSerializeWrapper {
-    /// Level, from 1, → offset in the level's queue of `SCHEDULE_TOPIC_XXXX`, whose id is a less.
+    /// Maps each level, starting at 1, to an offset in queue `level - 1` of `SCHEDULE_TOPIC_XXXX`.
     pub offset_table: BTreeMap<i32, i64>,
-    /// How new the table is (5.x); 4.9 has none.
+    /// The table's version. RocketMQ 5.x writes it, and 4.9 does not.
     pub data_version: Option<DataVersion>,
 }
 
-/// The answer to QUERY_CORRECTION_OFFSET.
+/// The response body of `QUERY_CORRECTION_OFFSET`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QueryCorrectionOffsetBody {
-    /// Queue id → offset.
+    /// The offsets, keyed by queue ID.
     pub correction_offsets: BTreeMap<i32, i64>,
 }
 
 impl QueryCorrectionOffsetBody {
-    /// The text, integer keys bare.
+    /// Encodes the table with unquoted integer keys.
     pub fn encode(&self) -> Bytes {
         let mut text = String::from("{\"correctionOffsets\":");
         write_offsets(&mut text, &self.correction_offsets);
@@ -50,17 +51,17 @@ impl QueryCorrectionOffsetBody {
         text.into()
     }
 
-    /// Reads the text, integer keys bare or quoted.
+    /// Decodes the table, accepting quoted and unquoted integer keys.
     ///
     /// # Errors
-    /// The bytes are no such table.
+    /// Returns an error if the input is not a valid table.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read_object(from, "QueryCorrectionOffsetBody")
     }
 }
 
 impl ConsumerOffsetSerializeWrapper {
-    /// The text, integer keys bare.
+    /// Encodes the table with unquoted integer keys.
     pub fn encode(&self) -> Bytes {
         let mut text = String::from("{\"offsetTable\":{");
         for (number, (key, queues)) in self.offset_table.iter().enumerate() {
@@ -72,17 +73,17 @@ impl ConsumerOffsetSerializeWrapper {
         text.into()
     }
 
-    /// Reads the text, integer keys bare or quoted.
+    /// Decodes the table, accepting quoted and unquoted integer keys.
     ///
     /// # Errors
-    /// The bytes are no such table.
+    /// Returns an error if the input is not a valid table.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read_object(from, "ConsumerOffsetSerializeWrapper")
     }
 }
 
 impl DelayOffsetSerializeWrapper {
-    /// The text, integer keys bare.
+    /// Encodes the table with unquoted integer keys.
     pub fn encode(&self) -> Bytes {
         let mut text = String::from("{");
         if let Some(version) = &self.data_version {
@@ -95,16 +96,16 @@ impl DelayOffsetSerializeWrapper {
         text.into()
     }
 
-    /// Reads the text, integer keys bare or quoted.
+    /// Decodes the table, accepting quoted and unquoted integer keys.
     ///
     /// # Errors
-    /// The bytes are no such table.
+    /// Returns an error if the input is not a valid table.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read_object(from, "DelayOffsetSerializeWrapper")
     }
 }
 
-/// `{2:5,10:3}`.
+/// Appends a map with unquoted integer keys, such as `{2:5,10:3}`.
 fn write_offsets(text: &mut String, offsets: &BTreeMap<i32, i64>) {
     for (number, (key, offset)) in offsets.iter().enumerate() {
         let comma = if number > 0 { ',' } else { '{' };
@@ -118,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_offsets_of_groups_read_back_and_their_queue_ids_are_bare() {
+    fn group_offsets_round_trip_with_unquoted_queue_ids() {
         let mut table = ConsumerOffsetSerializeWrapper::default();
         table.offset_table.insert("%RETRY%g@g".to_owned(), [(0, 1 << 40)].into());
         table.offset_table.insert("T@g".to_owned(), [(10, 3), (2, 5)].into());
@@ -131,19 +132,19 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_rocketmq_with_bare_integer_keys_reads_back() {
+    fn decodes_a_rocketmq_file_with_unquoted_keys() {
         let text =
             b"{\n\t\"offsetTable\":{\n\t\t\"TopicA@c\\\"g:1\":{0:7,1:4,2 :3,3:-1\n\t\t}\n\t}\n}";
         let read = ConsumerOffsetSerializeWrapper::decode(text).expect("fastjson's form is taken");
         assert_eq!(read.offset_table["TopicA@c\"g:1"], [(0, 7), (1, 4), (2, 3), (3, -1)].into());
-        for damaged in [&b"{\"offsetTable\":"[..], b"", b"[]", b"{\"offsetTable\":{\"a@b\":{x:1}}}"]
+        for corrupt in [&b"{\"offsetTable\":"[..], b"", b"[]", b"{\"offsetTable\":{\"a@b\":{x:1}}}"]
         {
-            assert!(ConsumerOffsetSerializeWrapper::decode(damaged).is_err());
+            assert!(ConsumerOffsetSerializeWrapper::decode(corrupt).is_err());
         }
     }
 
     #[test]
-    fn delay_levels_read_back_with_and_without_a_version() {
+    fn delay_offsets_round_trip_with_and_without_a_version() {
         let read =
             DelayOffsetSerializeWrapper::decode(b"{\n\t\"offsetTable\":{1:4,2:0,18:7\n\t}\n}");
         let mut table = read.expect("it is a table of 4.9");

@@ -1,4 +1,4 @@
-//! What a broker tells a name server of itself.
+//! The registration that a broker sends to name servers.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,37 +8,39 @@ use crate::body::json::json_body;
 use crate::body::register_broker_zlib;
 use crate::body::topic_config::TopicConfigSerializeWrapper;
 
-/// The body of REGISTER_BROKER.
+/// The request body of `REGISTER_BROKER`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RegisterBrokerBody {
-    /// A removed feature; empty.
+    /// Always empty, because filter servers were removed from RocketMQ.
     pub filter_server_list: Vec<String>,
-    /// The broker's topics: all of them, or those that changed.
+    /// Either all of the broker's topics or only the changed topics.
     pub topic_config_serialize_wrapper: TopicConfigSerializeWrapper,
 }
 
 json_body!(RegisterBrokerBody);
 
 impl RegisterBrokerBody {
-    /// The compressed form (`compressed=true` in the header), as 4.9 writes it: it says neither
-    /// `order` nor `topicSysFlag` nor attributes of a topic.
+    /// Encodes the compressed format (`compressed=true` in the header) as RocketMQ 4.9 writes it.
+    /// This format omits each topic's `order`, `topicSysFlag` and attributes.
     pub fn encode_compressed(&self) -> Bytes {
         let topics = &self.topic_config_serialize_wrapper;
         register_broker_zlib::encode(topics, &self.filter_server_list)
     }
 
-    /// Reads the compressed form of 4.9 or 5.x.
+    /// Decodes the compressed format of RocketMQ 4.9 or 5.x.
     ///
     /// # Errors
-    /// It is cut off, malformed, or inflates to more than three frames could carry.
+    /// Returns an error if the input is truncated or malformed, or if it decompresses to more than
+    /// three times the maximum frame size.
     pub fn decode_compressed(from: &[u8]) -> Result<Self, BodyError> {
         let (topic_config_serialize_wrapper, filter_server_list) =
             register_broker_zlib::decode(from)?;
         Ok(Self { filter_server_list, topic_config_serialize_wrapper })
     }
 
-    /// The `bodyCrc32` that goes with `body` as sent: CRC32 without its top bit.
+    /// Returns the `bodyCrc32` header value for an encoded body: its CRC-32 with the top bit
+    /// cleared.
     pub fn crc32(body: &[u8]) -> i32 {
         i32::try_from(crc32fast::hash(body) & 0x7FFF_FFFF).expect("31 bits fit")
     }

@@ -1,4 +1,5 @@
-//! The compressed form of a registration (protocol.md §3.4), in a zlib stream:
+//! The compressed format of a broker registration (protocol.md §3.4). It is a zlib stream with this
+//! content:
 //!
 //! ```text
 //! i32 length · DataVersion JSON
@@ -21,8 +22,8 @@ use crate::body::json;
 use crate::body::topic_config::{TopicConfig, TopicConfigSerializeWrapper};
 use crate::frame::FRAME_SIZE_MAX;
 
-/// The most that a registration may inflate to. Brokers compress it because their tables are large,
-/// so it may be more than a frame; and it is bounded, because zeros shrink to a thousandth.
+/// The maximum decompressed size of a registration. Large topic tables can legitimately exceed the
+/// frame size, but a limit is needed because zlib can compress by a factor of 1,000.
 const PLAIN_BYTES_MAX: usize = 3 * FRAME_SIZE_MAX;
 
 pub(crate) fn encode(topics: &TopicConfigSerializeWrapper, filter_servers: &[String]) -> Bytes {
@@ -80,7 +81,8 @@ fn take<'a>(from: &mut &'a [u8], part: &'static str) -> Result<&'a [u8], BodyErr
     Ok(taken)
 }
 
-/// A topic of five fields, or of six whose last one is JSON.
+/// Parses a topic entry: five space-separated fields, optionally followed by the attributes as
+/// JSON.
 fn topic(text: &[u8]) -> Option<TopicConfig> {
     let text = std::str::from_utf8(text).ok()?;
     let mut fields = text.splitn(6, ' ');

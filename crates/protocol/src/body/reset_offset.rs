@@ -1,4 +1,4 @@
-//! Where a group shall go on.
+//! The new offsets of a consumer group after a reset.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,18 @@ use crate::body::error::BodyError;
 use crate::body::json;
 use crate::body::wire_queue::{read_table, write_table};
 
-/// The body of RESET_CONSUMER_CLIENT_OFFSET, and the answer to INVOKE_BROKER_TO_RESET_OFFSET.
+/// The request body of `RESET_CONSUMER_CLIENT_OFFSET` and the response body of
+/// `INVOKE_BROKER_TO_RESET_OFFSET`.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ResetOffsetBody {
-    /// Next offsets by queue.
+    /// The next offset to consume in each queue.
     #[serde(deserialize_with = "read_table")]
     pub offset_table: BTreeMap<MessageQueue, i64>,
 }
 
 impl ResetOffsetBody {
-    /// The body's bytes for Java and Go: queues as object keys.
+    /// Encodes the body for Java and Go clients, which expect queue objects as map keys.
     pub fn encode(&self) -> Bytes {
         let mut to = b"{\"offsetTable\":".to_vec();
         write_table(&self.offset_table, &mut to);
@@ -28,7 +29,7 @@ impl ResetOffsetBody {
         Bytes::from(to)
     }
 
-    /// The body's bytes for C++: a list.
+    /// Encodes the body for C++ clients, which expect an array.
     pub fn encode_for_cpp(&self) -> Bytes {
         let entries: Vec<serde_json::Value> = self
             .offset_table
@@ -45,10 +46,10 @@ impl ResetOffsetBody {
         Bytes::from(serde_json::json!({ "offsetTable": entries }).to_string())
     }
 
-    /// Reads a body in the form for Java.
+    /// Decodes a body in the format for Java clients.
     ///
     /// # Errors
-    /// The bytes are no such body.
+    /// Returns an error if the input is not a valid body of this type.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read(from, "ResetOffsetBody")
     }

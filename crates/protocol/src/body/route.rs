@@ -1,4 +1,4 @@
-//! Who serves a topic.
+//! Topic routes, which list the brokers and queues of a topic.
 
 use std::collections::BTreeMap;
 
@@ -6,52 +6,54 @@ use serde::{Deserialize, Serialize};
 
 use crate::body::json::{integer, json_body, some_text, text};
 
-/// The answer to GET_ROUTEINFO_BY_TOPIC. Go reads the addresses with a knife: compact JSON only.
+/// The response body of `GET_ROUTEINFO_BY_TOPIC`. It must be compact JSON, because the Go client
+/// parses the addresses by splitting strings.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TopicRouteData {
-    /// The brokers that have the topic.
+    /// The brokers that host the topic.
     pub broker_datas: Vec<BrokerData>,
-    /// A removed feature; always empty, always there.
+    /// Always present and always empty, because filter servers were removed from RocketMQ.
     pub filter_server_table: BTreeMap<String, Vec<String>>,
-    /// `brokerA:4;brokerB:4`: alone defines the queues to publish to.
+    /// An ordered topic's queue counts, such as `brokerA:4;brokerB:4`. If set, it alone defines the
+    /// writable queues.
     #[serde(deserialize_with = "some_text", skip_serializing_if = "Option::is_none")]
     pub order_topic_conf: Option<String>,
-    /// The topic's queues, per broker.
+    /// The topic's queue counts and permissions on each broker.
     pub queue_datas: Vec<QueueData>,
 }
 
-/// A topic's queues on one broker.
+/// A topic's queue counts and permissions on one broker.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QueueData {
-    /// The broker.
+    /// The broker name.
     #[serde(deserialize_with = "text")]
     pub broker_name: String,
-    /// Bits, see `message::permission`.
+    /// The permission bits. See `message::permission`.
     #[serde(deserialize_with = "integer")]
     pub perm: u32,
-    /// Queues `0..` to read from.
+    /// The number of readable queues.
     #[serde(deserialize_with = "integer")]
     pub read_queue_nums: u32,
-    /// Unit bits.
+    /// The topic's flags for RocketMQ's unit mode.
     #[serde(deserialize_with = "integer")]
     pub topic_sys_flag: u32,
-    /// Queues `0..` to write to.
+    /// The number of writable queues.
     #[serde(deserialize_with = "integer")]
     pub write_queue_nums: u32,
 }
 
-/// Where a broker name is served.
+/// The addresses of a master and its slaves.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BrokerData {
-    /// `ip:port` by broker id: 0 the master, others slaves.
+    /// The `ip:port` addresses, keyed by broker ID. ID 0 is the master, and other IDs are slaves.
     pub broker_addrs: BTreeMap<i64, String>,
-    /// The name that a master and its slaves share.
+    /// The broker name, shared by a master and its slaves.
     #[serde(deserialize_with = "text")]
     pub broker_name: String,
-    /// The cluster.
+    /// The cluster name.
     #[serde(deserialize_with = "text")]
     pub cluster: String,
 }

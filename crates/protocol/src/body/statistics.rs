@@ -1,31 +1,31 @@
-//! What a broker counts.
+//! Broker statistics over fixed time windows.
 
 use serde::{Deserialize, Serialize};
 
 use crate::body::json::{integer, json_body};
 
-/// The answer to VIEW_BROKER_STATS_DATA: one statistic over three times.
+/// The response body of `VIEW_BROKER_STATS_DATA`: one statistic over three time windows.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BrokerStatsData {
-    /// The last day.
+    /// The values for the last day.
     pub stats_day: BrokerStatsItem,
-    /// The last hour.
+    /// The values for the last hour.
     pub stats_hour: BrokerStatsItem,
-    /// The last minute.
+    /// The values for the last minute.
     pub stats_minute: BrokerStatsItem,
 }
 
-/// What was counted in one of them.
+/// The values of a statistic in one time window.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerStatsItem {
-    /// The mean of what was counted at once.
+    /// The average value per recorded event.
     pub avgpt: f64,
-    /// All of it.
+    /// The sum of the recorded values.
     #[serde(deserialize_with = "integer")]
     pub sum: i64,
-    /// A second.
+    /// The rate per second.
     pub tps: f64,
 }
 

@@ -1,4 +1,4 @@
-//! Where the queues of a topic end, and how far a group has come.
+//! Queue offset ranges and consumer group progress.
 
 use std::collections::BTreeMap;
 
@@ -10,72 +10,72 @@ use crate::body::error::BodyError;
 use crate::body::json::{self, integer, text};
 use crate::body::wire_queue::{read_table, write_table};
 
-/// The answer to GET_TOPIC_STATS_INFO: one entry per queue to write to.
+/// The response body of `GET_TOPIC_STATS_INFO`, with one entry per writable queue.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TopicStatsTable {
-    /// Offsets by queue.
+    /// The offset range of each queue.
     #[serde(deserialize_with = "read_table")]
     pub offset_table: BTreeMap<MessageQueue, TopicOffset>,
 }
 
-/// The offsets of a queue.
+/// The offset range of a queue.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TopicOffset {
-    /// When its last message was stored, in ms.
+    /// The store time of the queue's last message, in milliseconds since the Unix epoch.
     #[serde(deserialize_with = "integer")]
     pub last_update_timestamp: i64,
-    /// One past its last offset.
+    /// The queue's end offset, which is one past its last message.
     #[serde(deserialize_with = "integer")]
     pub max_offset: i64,
-    /// Its first offset.
+    /// The offset of the queue's first message.
     #[serde(deserialize_with = "integer")]
     pub min_offset: i64,
 }
 
-/// The answer to GET_CONSUME_STATS: one entry per queue to read from.
+/// The response body of `GET_CONSUME_STATS`, with one entry per readable queue.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ConsumeStats {
-    /// Messages per second.
+    /// The group's consumption rate, in messages per second.
     pub consume_tps: f64,
-    /// Progress by queue.
+    /// The group's progress in each queue.
     #[serde(deserialize_with = "read_table")]
     pub offset_table: BTreeMap<MessageQueue, OffsetWrapper>,
 }
 
-/// A group's progress in a queue.
+/// A consumer group's progress in one queue.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct OffsetWrapper {
-    /// One past the queue's last offset.
+    /// The queue's end offset, which is one past its last message.
     #[serde(deserialize_with = "integer")]
     pub broker_offset: i64,
-    /// The committed offset.
+    /// The group's committed offset.
     #[serde(deserialize_with = "integer")]
     pub consumer_offset: i64,
-    /// When the last consumed message was stored, in ms.
+    /// The store time of the last consumed message, in milliseconds since the Unix epoch.
     #[serde(deserialize_with = "integer")]
     pub last_timestamp: i64,
 }
 
-/// The answer to GET_BROKER_CONSUME_STATS.
+/// The response body of `GET_BROKER_CONSUME_STATS`.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ConsumeStatsList {
-    /// Who answers.
+    /// The address of the responding broker.
     #[serde(deserialize_with = "text")]
     pub broker_addr: String,
-    /// For each group one table with its name and its progress, topic by topic.
+    /// One map per group, from the group name to its progress in each topic.
     pub consume_stats_list: Vec<BTreeMap<String, Vec<ConsumeStats>>>,
-    /// How many messages are not consumed, over all groups.
+    /// The total lag of all groups, in messages.
     #[serde(deserialize_with = "integer")]
     pub total_diff: i64,
 }
 
 impl ConsumeStatsList {
-    /// The body's bytes, queues as object keys.
+    /// Encodes the body in fastjson's format, with queue objects as map keys.
     pub fn encode(&self) -> Bytes {
         let name = |text: &str| serde_json::Value::from(text).to_string();
         let mut to = format!("{{\"brokerAddr\":{},", name(&self.broker_addr)).into_bytes();
@@ -97,17 +97,17 @@ impl ConsumeStatsList {
         Bytes::from(to)
     }
 
-    /// Reads a body.
+    /// Decodes the body.
     ///
     /// # Errors
-    /// The bytes are no such body.
+    /// Returns an error if the input is not a valid body of this type.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read_object(from, "ConsumeStatsList")
     }
 }
 
 impl TopicStatsTable {
-    /// The body's bytes, queues as object keys.
+    /// Encodes the body in fastjson's format, with queue objects as map keys.
     pub fn encode(&self) -> Bytes {
         let mut to = b"{\"offsetTable\":".to_vec();
         write_table(&self.offset_table, &mut to);
@@ -115,17 +115,17 @@ impl TopicStatsTable {
         Bytes::from(to)
     }
 
-    /// Reads a body.
+    /// Decodes the body.
     ///
     /// # Errors
-    /// The bytes are no such body.
+    /// Returns an error if the input is not a valid body of this type.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read(from, "TopicStatsTable")
     }
 }
 
 impl ConsumeStats {
-    /// The body's bytes, queues as object keys.
+    /// Encodes the body in fastjson's format, with queue objects as map keys.
     pub fn encode(&self) -> Bytes {
         let mut to = Vec::new();
         self.write(&mut to);
@@ -133,22 +133,22 @@ impl ConsumeStats {
     }
 
     fn write(&self, to: &mut Vec<u8>) {
-        // No JSON number is not-a-number or infinite.
+        // JSON cannot represent NaN or infinity.
         let tps = if self.consume_tps.is_finite() { self.consume_tps } else { 0.0 };
         to.extend_from_slice(format!("{{\"consumeTps\":{tps:?},\"offsetTable\":").as_bytes());
         write_table(&self.offset_table, to);
         to.push(b'}');
     }
 
-    /// How many messages are not consumed, over all queues.
+    /// Returns the group's total lag across all queues, in messages.
     pub fn total_diff(&self) -> i64 {
         self.offset_table.values().map(|queue| queue.broker_offset - queue.consumer_offset).sum()
     }
 
-    /// Reads a body.
+    /// Decodes the body.
     ///
     /// # Errors
-    /// The bytes are no such body.
+    /// Returns an error if the input is not a valid body of this type.
     pub fn decode(from: &[u8]) -> Result<Self, BodyError> {
         json::read(from, "ConsumeStats")
     }

@@ -1,4 +1,4 @@
-//! What a group wants of a topic.
+//! The wire format of a subscription.
 
 use std::collections::BTreeSet;
 
@@ -8,41 +8,42 @@ use serde::{Deserialize, Serialize};
 use crate::body::json::{integer, json_body, text};
 use crate::scalar::Scalar;
 
-/// A subscription to one topic.
+/// A consumer group's subscription to one topic.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SubscriptionData {
-    /// A removed feature; false.
+    /// Always false, because class filters were removed from RocketMQ.
     pub class_filter_mode: bool,
-    /// Java's `hashCode` of each tag.
+    /// The Java `hashCode` of each tag.
     #[serde(deserialize_with = "codes")]
     pub code_set: BTreeSet<i32>,
-    /// `TAG` or `SQL92`; ali-ons omits it.
+    /// The expression type: `TAG` or `SQL92`. The ali-ons client omits it.
     #[serde(deserialize_with = "text")]
     pub expression_type: String,
-    /// The expression; `*` wants everything.
+    /// The filter expression. `*` matches all messages.
     #[serde(deserialize_with = "text")]
     pub sub_string: String,
-    /// When it was made or last changed, in ms: the newest wins.
+    /// The time at which the subscription was created or last changed, in milliseconds since the
+    /// Unix epoch. The highest version wins.
     #[serde(deserialize_with = "integer")]
     pub sub_version: i64,
-    /// The tags.
+    /// The subscribed tags.
     pub tags_set: BTreeSet<String>,
-    /// The topic.
+    /// The topic name.
     #[serde(deserialize_with = "text")]
     pub topic: String,
 }
 
 impl SubscriptionData {
-    /// The expression that wants everything.
+    /// The expression that matches all messages.
     pub const ALL: &'static str = "*";
-    /// Expressions are tags joined by `||`.
+    /// The expression type for tags separated by `||`.
     pub const TAG: &'static str = "TAG";
-    /// Expressions are conditions on properties.
+    /// The expression type for SQL92 conditions on properties.
     pub const SQL92: &'static str = "SQL92";
 
-    /// A subscription to tags: `*`, or tags joined by `||`. `None` when there is no tag between
-    /// the bars.
+    /// Creates a subscription from `*` or from tags separated by `||`. Returns `None` if the
+    /// expression contains only separators and whitespace.
     pub fn for_tags(topic: &str, expression: &str) -> Option<Self> {
         let base = Self { topic: topic.to_owned(), ..Self::default() };
         if expression.is_empty() || expression == Self::ALL {
@@ -56,7 +57,7 @@ impl SubscriptionData {
     }
 }
 
-/// Wants everything of no topic.
+/// Defaults to the `*` tag expression with an empty topic name.
 impl Default for SubscriptionData {
     fn default() -> Self {
         Self {
@@ -77,17 +78,17 @@ fn codes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeSet<i32>, D:
     Ok(codes.iter().filter_map(code).collect())
 }
 
-/// The answer to QUERY_SUBSCRIPTION_BY_CONSUMER (5.x).
+/// The response body of `QUERY_SUBSCRIPTION_BY_CONSUMER` (RocketMQ 5.x).
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QuerySubscriptionResponseBody {
-    /// The group.
+    /// The consumer group name.
     #[serde(deserialize_with = "text")]
     pub group: String,
-    /// What it wants; nothing while no member is connected.
+    /// The group's subscription, or `None` if no consumer is connected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscription_data: Option<SubscriptionData>,
-    /// The topic.
+    /// The topic name.
     #[serde(deserialize_with = "text")]
     pub topic: String,
 }

@@ -1,4 +1,4 @@
-//! A broker's consumer groups.
+//! Consumer group configuration.
 
 use std::collections::BTreeMap;
 
@@ -7,48 +7,48 @@ use serde::{Deserialize, Serialize};
 use crate::body::data_version::DataVersion;
 use crate::body::json::{integer, json_body, text};
 
-/// The configuration of a consumer group. 5.x's retry policies and fixed subscriptions are
-/// ignored.
+/// The configuration of a consumer group. The retry policies and static subscriptions of RocketMQ
+/// 5.x are ignored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SubscriptionGroupConfig {
-    /// Attributes (5.x).
+    /// Additional group attributes (RocketMQ 5.x).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
-    /// The broker id to pull from; 0 the master.
+    /// The ID of the broker that consumers should pull from. The master has ID 0.
     #[serde(deserialize_with = "integer")]
     pub broker_id: i64,
-    /// Whether it may broadcast.
+    /// Whether the group may use broadcast consumption.
     pub consume_broadcast_enable: bool,
-    /// Whether it may consume.
+    /// Whether the group may consume messages.
     pub consume_enable: bool,
-    /// Whether a new group may begin at the beginning.
+    /// Whether a new group may start at the minimum offset.
     pub consume_from_min_enable: bool,
-    /// Whether it is orderly (5.x).
+    /// Whether the group uses ordered consumption (RocketMQ 5.x).
     pub consume_message_orderly: bool,
-    /// After how many minutes consuming one message has failed (5.x).
+    /// The time limit, in minutes, for consuming one message (RocketMQ 5.x).
     #[serde(deserialize_with = "integer")]
     pub consume_timeout_minute: i32,
-    /// The name.
+    /// The consumer group name.
     #[serde(deserialize_with = "text")]
     pub group_name: String,
-    /// Unit bits (5.x).
+    /// The group's unit mode flags (RocketMQ 5.x).
     #[serde(deserialize_with = "integer")]
     pub group_sys_flag: i32,
-    /// Whether members are told of changes.
+    /// Whether consumers are notified of membership changes.
     pub notify_consumer_ids_changed_enable: bool,
-    /// After how many failures a message is a dead letter.
+    /// The maximum number of retries before a message becomes a dead letter.
     #[serde(deserialize_with = "integer")]
     pub retry_max_times: i32,
-    /// Queues of the retry topic; 0: failed messages are dropped.
+    /// The number of queues in the retry topic. If 0, failed messages are dropped.
     #[serde(deserialize_with = "integer")]
     pub retry_queue_nums: i32,
-    /// The broker id to pull from while lagging.
+    /// The ID of the broker that lagging consumers should pull from.
     #[serde(deserialize_with = "integer")]
     pub which_broker_when_consume_slowly: i64,
 }
 
-/// As Java's; no name.
+/// Uses RocketMQ's defaults and an empty group name.
 impl Default for SubscriptionGroupConfig {
     fn default() -> Self {
         Self {
@@ -69,21 +69,21 @@ impl Default for SubscriptionGroupConfig {
     }
 }
 
-/// All groups of a broker; also the form of its `subscriptionGroup.json`.
+/// All consumer groups of a broker. This is also the format of `subscriptionGroup.json`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SubscriptionGroupWrapper {
-    /// How new the table is.
+    /// The table's version.
     pub data_version: DataVersion,
-    /// Configurations by name.
+    /// The group configurations, keyed by group name.
     pub subscription_group_table: BTreeMap<String, SubscriptionGroupConfig>,
 }
 
-/// The body of UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST (5.3).
+/// The request body of `UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST` (RocketMQ 5.3).
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SubscriptionGroupList {
-    /// The groups.
+    /// The groups to create or update.
     pub group_config_list: Vec<SubscriptionGroupConfig>,
 }
 

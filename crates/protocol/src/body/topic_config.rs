@@ -1,4 +1,4 @@
-//! A broker's topics.
+//! Topic configuration.
 
 use std::collections::BTreeMap;
 
@@ -11,39 +11,39 @@ use crate::body::json::{integer, json_body, text};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TopicConfig {
-    /// Attributes (5.x).
+    /// Additional topic attributes (RocketMQ 5.x).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
-    /// Whether order matters.
+    /// Whether this is an ordered topic.
     pub order: bool,
-    /// Bits, see `message::permission`.
+    /// The permission bits. See `message::permission`.
     #[serde(deserialize_with = "integer")]
     pub perm: u32,
-    /// Queues `0..` to read from.
+    /// The number of readable queues.
     #[serde(deserialize_with = "integer")]
     pub read_queue_nums: u32,
-    /// `SINGLE_TAG` or `MULTI_TAG`.
+    /// The filter type: `SINGLE_TAG` or `MULTI_TAG`.
     #[serde(deserialize_with = "text")]
     pub topic_filter_type: String,
-    /// The name.
+    /// The topic name.
     #[serde(deserialize_with = "text")]
     pub topic_name: String,
-    /// Unit bits.
+    /// The topic's flags for RocketMQ's unit mode.
     #[serde(deserialize_with = "integer")]
     pub topic_sys_flag: u32,
-    /// Queues `0..` to write to.
+    /// The number of writable queues.
     #[serde(deserialize_with = "integer")]
     pub write_queue_nums: u32,
 }
 
 impl TopicConfig {
-    /// A message has one tag.
+    /// The filter type for messages with one tag.
     pub const SINGLE_TAG: &'static str = "SINGLE_TAG";
-    /// A message may have several.
+    /// The filter type for messages with multiple tags.
     pub const MULTI_TAG: &'static str = "MULTI_TAG";
 }
 
-/// As Java's: 16 queues, read and write, no name.
+/// Uses RocketMQ's defaults (16 queues, readable and writable) and an empty topic name.
 impl Default for TopicConfig {
     fn default() -> Self {
         Self {
@@ -59,21 +59,21 @@ impl Default for TopicConfig {
     }
 }
 
-/// All topics of a broker; also the form of its `topics.json`.
+/// All topics of a broker. This is also the format of `topics.json`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TopicConfigSerializeWrapper {
-    /// How new the table is.
+    /// The table's version.
     pub data_version: DataVersion,
-    /// Configurations by name.
+    /// The topic configurations, keyed by topic name.
     pub topic_config_table: BTreeMap<String, TopicConfig>,
 }
 
-/// The body of UPDATE_AND_CREATE_TOPIC_LIST (5.3).
+/// The request body of `UPDATE_AND_CREATE_TOPIC_LIST` (RocketMQ 5.3).
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct CreateTopicListRequestBody {
-    /// The topics.
+    /// The topics to create or update.
     pub topic_config_list: Vec<TopicConfig>,
 }
 

@@ -1,25 +1,25 @@
-//! Lists of names.
+//! Lists of topic names and group names.
 
 use serde::{Deserialize, Serialize};
 
 use crate::body::json::{json_body, some_text};
 
-/// Names of topics.
+/// A list of topic names.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TopicList {
-    /// With the system topics of a name server: the address of one broker.
+    /// The address of one broker. Set only in a name server's list of system topics.
     #[serde(deserialize_with = "some_text", skip_serializing_if = "Option::is_none")]
     pub broker_addr: Option<String>,
-    /// The names.
+    /// The topic names.
     pub topic_list: Vec<String>,
 }
 
-/// Names of groups.
+/// A list of group names.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct GroupList {
-    /// The names.
+    /// The group names.
     pub group_list: Vec<String>,
 }
 

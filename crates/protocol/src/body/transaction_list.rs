@@ -1,42 +1,42 @@
-//! Transactions that nobody has decided.
+//! Lists of pending transactions.
 
 use serde::{Deserialize, Serialize};
 
 use crate::body::json::json_body;
 
-/// One half message that waits for its producer's decision.
+/// A summary of a half message that has not been committed or rolled back.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UndecidedTransaction {
-    /// The topic that it is meant for.
+    /// The destination topic.
     pub topic: String,
-    /// The queue that it is meant for.
+    /// The destination queue ID.
     pub queue_id: u32,
-    /// The producer group that is asked about it.
+    /// The producer group that receives transaction checks for the message.
     pub producer_group: String,
-    /// When it was stored, in ms.
+    /// The store time, in milliseconds since the Unix epoch.
     pub stored_ms: u64,
-    /// How often a producer was asked.
+    /// The number of transaction checks sent so far.
     pub checks: u32,
-    /// The id that its producer gave it, or else its offset message id.
+    /// The unique ID assigned by the producer, or the offset message ID if there is none.
     pub msg_id: String,
-    /// Its keys.
+    /// The message's space-separated keys.
     pub keys: Option<String>,
-    /// The bytes of its body.
+    /// The body size, in bytes.
     pub body_len: u32,
-    /// Its place in the queue of half messages.
+    /// The message's offset in the half message queue.
     pub queue_offset: u64,
-    /// Its place in the log.
+    /// The message's offset in the commit log.
     pub physical_offset: u64,
 }
 
-/// The answer to LIST_TRANSACTIONS.
+/// The response body of `LIST_TRANSACTIONS`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TransactionList {
-    /// How many are undecided in the broker, whatever their group.
+    /// The number of pending transactions on the broker, across all groups.
     pub total: u64,
-    /// The oldest of those wanted.
+    /// The oldest matching transactions.
     pub transactions: Vec<UndecidedTransaction>,
 }
 

@@ -1,7 +1,8 @@
-//! How a [`MessageQueue`] stands in JSON: as a list's item, and as an object's key.
+//! The JSON representation of a [`MessageQueue`], both as a value and as a map key.
 //!
-//! Java prints a map whose keys are queues as `{{"brokerName":…}:value}` (Q3). Java and Go read
-//! that, and neither reads every standard form, so this is what is written.
+//! Java writes a map with queue keys as `{{"brokerName":…}:value}` (quirk Q3 in protocol.md). This
+//! module writes the same non-standard form, because it is the form that both Java and Go clients
+//! can read.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ impl WireQueue {
     }
 }
 
-/// Writes a list of queues.
+/// Serializes a list of queues.
 pub(crate) fn serialize<S: Serializer>(
     queues: &[MessageQueue],
     serializer: S,
@@ -41,7 +42,7 @@ pub(crate) fn serialize<S: Serializer>(
     serializer.collect_seq(queues.iter().map(WireQueue::from_queue))
 }
 
-/// Reads a list of queues.
+/// Deserializes a list of queues.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<MessageQueue>, D::Error> {
@@ -49,7 +50,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
     Ok(queues.into_iter().map(WireQueue::into_queue).collect())
 }
 
-/// Writes one queue.
+/// Serializes one queue.
 pub(crate) fn write_one<S: Serializer>(
     queue: &MessageQueue,
     serializer: S,
@@ -57,14 +58,14 @@ pub(crate) fn write_one<S: Serializer>(
     WireQueue::from_queue(queue).serialize(serializer)
 }
 
-/// Reads one queue.
+/// Deserializes one queue.
 pub(crate) fn read_one<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<MessageQueue, D::Error> {
     WireQueue::deserialize(deserializer).map(WireQueue::into_queue)
 }
 
-/// Appends a table keyed by queues, as Q3.
+/// Appends a map that has unquoted queue objects as its keys.
 pub(crate) fn write_table<V: Serialize>(table: &BTreeMap<MessageQueue, V>, to: &mut Vec<u8>) {
     to.push(b'{');
     for (at, (queue, value)) in table.iter().enumerate() {
@@ -82,7 +83,8 @@ fn write_value(value: &impl Serialize, to: &mut Vec<u8>) {
     serde_json::to_writer(to, value).expect("a flat record with string keys serialises");
 }
 
-/// Reads a table keyed by queues; the keys are the texts of objects by now.
+/// Deserializes a map keyed by queues. The `lenient` pass has already turned each key into a string
+/// that contains a JSON object.
 pub(crate) fn read_table<'de, D: Deserializer<'de>, V: DeserializeOwned>(
     deserializer: D,
 ) -> Result<BTreeMap<MessageQueue, V>, D::Error> {

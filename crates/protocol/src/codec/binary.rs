@@ -1,11 +1,11 @@
-//! The ROCKETMQ form of a header (protocol.md §1.3):
+//! The binary (`ROCKETMQ`) header serialization (protocol.md §1.3):
 //!
 //! ```text
 //! code i16 · language u8 · version i16 · opaque i32 · flag i32
 //! remark length i32 · remark · fields length i32 · fields: (i16 name · i32 value)*
 //! ```
 //!
-//! Code and version have 16 bits: greater ones lose their upper half, as with every other peer.
+//! The code and version are truncated to 16 bits, as in every other implementation.
 
 use bytes::{BufMut, BytesMut};
 
@@ -14,7 +14,7 @@ use crate::ext_fields::ExtFields;
 use crate::head::{Head, HeadRef};
 use crate::language::Language;
 
-/// Takes what a header is made of from its front.
+/// A reader that consumes fields from the front of a binary header.
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -42,20 +42,20 @@ impl<'a> Reader<'a> {
         self.fixed::<1>(part).map(|[byte]| byte)
     }
 
-    /// Bytes after their 16-bit length.
+    /// Reads a byte string that has a 16-bit length prefix.
     pub(crate) fn short(&mut self, part: &'static str) -> Result<&'a [u8], DecodeError> {
         let length = self.i16(part)?;
         self.bytes(usize::try_from(length).map_err(|_| DecodeError::Negative(part))?, part)
     }
 
-    /// Bytes after their 32-bit length.
+    /// Reads a byte string that has a 32-bit length prefix.
     pub(crate) fn long(&mut self, part: &'static str) -> Result<&'a [u8], DecodeError> {
         let length = self.i32(part)?;
         self.bytes(usize::try_from(length).map_err(|_| DecodeError::Negative(part))?, part)
     }
 }
 
-/// Decodes a header; broken UTF-8 is mended as Java does it.
+/// Decodes a binary header. Invalid UTF-8 is replaced with U+FFFD, as in Java.
 pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
     let mut reader = Reader(header);
     let code = i32::from(reader.i16("code")?);
@@ -78,7 +78,8 @@ pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
     Ok(Head { code, language, version, opaque, flag, remark, ext_fields })
 }
 
-/// Appends a header. A field whose name exceeds 32,767 bytes cannot be said and is left out.
+/// Appends a binary header. Fields whose name exceeds 32,767 bytes cannot be encoded and are
+/// skipped.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "16-bit code and version are the format; the lengths are below the frame bound"

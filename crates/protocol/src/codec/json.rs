@@ -1,5 +1,7 @@
-//! The JSON form of a header (protocol.md §1.2): strict in what it writes (compact,
-//! every ext field a string), lenient in what it reads (any scalar anywhere, nulls, strangers).
+//! The JSON header serialization (protocol.md §1.2).
+//!
+//! The encoder writes compact JSON in which every extension field is a string. The decoder also
+//! accepts other value types, nulls and unknown members.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -17,7 +19,7 @@ use crate::number::put_integer;
 use crate::scalar::Scalar;
 use crate::swar::{Stop, string_stop};
 
-/// Decodes a header; broken UTF-8 and lone surrogates are mended as Java does it.
+/// Decodes a JSON header. Invalid UTF-8 and lone surrogates are replaced with U+FFFD, as in Java.
 pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
     if let Some(head) = decode_compact(header) {
         return Ok(head);
@@ -25,18 +27,19 @@ pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
     let text = lenient::text(header);
     match serde_json::from_str::<JsonHead>(&text) {
         Ok(head) => Ok(head.0),
-        Err(error) => lenient::mend(&text)
-            .and_then(|mended| serde_json::from_str::<JsonHead>(&mended).ok())
+        Err(error) => lenient::normalize(&text)
+            .and_then(|normalized| serde_json::from_str::<JsonHead>(&normalized).ok())
             .map(|head| head.0)
             .ok_or(DecodeError::Json(error)),
     }
 }
 
-/// Decodes what clients usually print, without an allocation for each name and value. `None` leaves white space,
-/// escapes, nulls and unknown members to the parser.
+/// Decodes the compact JSON that clients usually send, without allocating per name and value.
+/// Returns `None` if the header has whitespace, escapes, nulls or unknown members, which need the
+/// full parser.
 fn decode_compact(header: &[u8]) -> Option<Head> {
     let all = std::str::from_utf8(header).ok()?;
-    let text = |part: &[u8]| all.get(json_scan::place_of(part, header));
+    let text = |part: &[u8]| all.get(json_scan::range_of(part, header));
     let number =
         |scan: &mut Scan<'_>| i32::try_from(json_scan::integer(scan.scalar()?.bytes)?).ok();
     let (mut head, mut scan) = (empty_head(), Scan { rest: header });
@@ -68,7 +71,7 @@ fn decode_compact(header: &[u8]) -> Option<Head> {
     scan.is_at_end().then_some(head)
 }
 
-/// What a header without members means.
+/// Returns the values that apply to missing header members.
 fn empty_head() -> Head {
     let (language, ext_fields) = (Language::JAVA, ExtFields::new());
     Head { code: 0, language, version: 0, opaque: 0, flag: 0, remark: None, ext_fields }
@@ -127,7 +130,7 @@ fn integer<'de, A: MapAccess<'de>>(map: &mut A) -> Result<i32, A::Error> {
     whole.ok_or_else(|| A::Error::custom("a number of the header is no 32-bit integer"))
 }
 
-/// A name, or an ordinal as some clients send it.
+/// Decodes a language from its name or, as some clients send it, from its ordinal.
 fn language(scalar: &Scalar) -> Language {
     match scalar {
         Scalar::Text(name) if name.parse::<u8>().is_err() => Language::from_name(name),
@@ -170,7 +173,8 @@ impl<'de> Deserialize<'de> for Fields {
     }
 }
 
-/// Appends a header. `extFields` is always there: some clients dereference it unasked.
+/// Appends a JSON header. `extFields` is always written, because some clients do not check it for
+/// null.
 pub(crate) fn encode(head: HeadRef<'_>, to: &mut BytesMut) {
     to.put_slice(b"{\"code\":");
     put_integer(i64::from(head.code), to);
@@ -198,14 +202,14 @@ pub(crate) fn encode(head: HeadRef<'_>, to: &mut BytesMut) {
     to.put_u8(b'}');
 }
 
-/// Appends a JSON string: control characters, quote and backslash escaped, the rest as it is.
+/// Appends a quoted JSON string, escaping only control characters, quotes and backslashes.
 pub(crate) fn put_string(text: &str, to: &mut BytesMut) {
     to.put_u8(b'"');
     put_escaped(text.as_bytes(), to);
     to.put_u8(b'"');
 }
 
-/// Appends the inside of a JSON string.
+/// Appends the escaped contents of a JSON string, without the quotes.
 pub(crate) fn put_escaped(bytes: &[u8], to: &mut BytesMut) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     let mut rest = bytes;

@@ -1,34 +1,34 @@
-//! A scan over the compact JSON that clients print. Not a parser: it refuses what it has no need
-//! to know (white space inside, nested values, `null`).
+//! A scanner for the compact JSON that clients send. It is not a full parser, and rejects
+//! whitespace, nested values and `null`.
 
 use std::ops::Range;
 
 use crate::swar::{eight_digits, string_stop};
 
-/// Where the scan stands.
+/// The scanner state, which is the remaining input.
 pub(crate) struct Scan<'a> {
     pub(crate) rest: &'a [u8],
 }
 
-/// A scalar, not interpreted.
+/// An uninterpreted JSON scalar.
 #[derive(Clone, Copy)]
 pub(crate) struct Raw<'a> {
-    /// The inside of a string; or a number without a fraction, or a truth value.
+    /// The contents of a string without its quotes, or an integer or boolean literal.
     pub(crate) bytes: &'a [u8],
-    /// What is known about it. A whole word: flags of one byte each would be written one by one
-    /// and read together, for which the processor waits longer than the scan takes.
+    /// A bit set of `TEXT`, `ESCAPED` and `WIDE`. It is a single word because writing separate
+    /// one-byte flags and reading them together stalls the CPU for longer than the scan takes.
     traits: usize,
 }
 
-/// It is a string.
+/// The scalar is a string.
 const TEXT: usize = 1;
-/// There is a backslash in it.
+/// The string contains a backslash escape.
 const ESCAPED: usize = 2;
-/// It may be something else than ASCII, and so broken UTF-8.
+/// The string may contain non-ASCII bytes, so its UTF-8 must be validated.
 const WIDE: usize = 4;
 
 impl<'a> Raw<'a> {
-    /// A text without escapes about which nothing else is known.
+    /// Creates a string value that has no escapes and has not been validated as UTF-8.
     #[inline]
     pub(crate) fn text(bytes: &'a [u8]) -> Self {
         Self { bytes, traits: TEXT | WIDE }
@@ -39,28 +39,30 @@ impl<'a> Raw<'a> {
         self.traits & TEXT != 0
     }
 
-    /// Whether there is a backslash in it.
+    /// Returns true if the string contains a backslash escape.
     #[inline]
     pub(crate) fn has_escapes(self) -> bool {
         self.traits & ESCAPED != 0
     }
 
-    /// Its bytes, if they stand for themselves.
+    /// Returns the bytes if they contain no escapes.
     #[inline]
     pub(crate) fn plain(self) -> Option<&'a [u8]> {
         (!self.has_escapes()).then_some(self.bytes)
     }
 
-    /// Its bytes, if they are sound UTF-8: the ordinary path mends what is not.
+    /// Returns the bytes if they are valid UTF-8. Invalid UTF-8 is left to the ordinary path, which
+    /// replaces it.
     #[inline]
     pub(crate) fn utf8(self) -> Option<&'a [u8]> {
-        let is_sound = self.traits & WIDE == 0 || std::str::from_utf8(self.bytes).is_ok();
-        is_sound.then_some(self.bytes)
+        let is_valid = self.traits & WIDE == 0 || std::str::from_utf8(self.bytes).is_ok();
+        is_valid.then_some(self.bytes)
     }
 }
 
 impl<'a> Scan<'a> {
-    /// Takes an object. `member` is given each key, and takes its value or refuses.
+    /// Consumes an object. `member` is called with each key and must consume the value, or return
+    /// `None` to abort.
     #[inline(always)]
     pub(crate) fn members(
         &mut self,
@@ -78,14 +80,15 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Takes `byte`, if it is next.
+    /// Consumes `byte` if it is the next byte.
     #[inline]
     fn take(&mut self, byte: u8) -> Option<()> {
         let (first, rest) = self.rest.split_first()?;
         (*first == byte).then(|| self.rest = rest)
     }
 
-    /// Behind a member of an object: true for a comma, false for the closing brace.
+    /// Consumes the delimiter after an object member. Returns true for a comma and false for the
+    /// closing brace.
     #[inline]
     fn more(&mut self) -> Option<bool> {
         let (first, rest) = self.rest.split_first()?;
@@ -97,10 +100,10 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Takes a key without escapes, and its colon.
+    /// Consumes a key without escapes, and the colon after it.
     #[inline(always)]
     fn key(&mut self) -> Option<&'a [u8]> {
-        // Keys of a send are one letter: look for those first.
+        // Try one-letter keys first, because send headers use them.
         if let [b'"', letter, b'"', b':', rest @ ..] = self.rest
             && letter.is_ascii_alphabetic()
         {
@@ -116,11 +119,11 @@ impl<'a> Scan<'a> {
         Some(key)
     }
 
-    /// Takes a string, a whole number or a truth value.
+    /// Consumes a string, an integer or a boolean.
     #[inline(always)]
     pub(crate) fn scalar(&mut self) -> Option<Raw<'a>> {
         match self.rest {
-            // Most values of a send are one digit.
+            // Most values in a send header are a single digit.
             [b'"', b'0'..=b'9', b'"', rest @ ..] => {
                 let digit = &self.rest[1..2];
                 self.rest = rest;
@@ -163,20 +166,20 @@ impl<'a> Scan<'a> {
         Some(Raw { bytes: &start[..length], traits })
     }
 
-    /// Whether nothing but line ends is left (C++ clients send one).
+    /// Returns true if only line terminators remain. C++ clients append a newline to the header.
     pub(crate) fn is_at_end(&self) -> bool {
         self.rest.iter().all(|byte| *byte == b'\n' || *byte == b'\r')
     }
 }
 
-/// Where a part of a text is in it.
-pub(crate) fn place_of(part: &[u8], text: &[u8]) -> Range<usize> {
+/// Returns the range that the subslice `part` occupies within `text`.
+pub(crate) fn range_of(part: &[u8], text: &[u8]) -> Range<usize> {
     let start = part.as_ptr().addr() - text.as_ptr().addr();
     start..start + part.len()
 }
 
-/// The bytes of an escape, given what follows its backslash. Half of a surrogate pair is sound
-/// here: the ordinary path mends it.
+/// Returns the length of an escape sequence, given the bytes after its backslash. Lone surrogates
+/// are accepted here, because the ordinary path replaces them.
 fn escape_length(after: &[u8]) -> Option<usize> {
     match after {
         [b'u', b'0', b'0', b'0', b'1' | b'2', ..] => Some(6),
@@ -186,11 +189,11 @@ fn escape_length(after: &[u8]) -> Option<usize> {
     }
 }
 
-/// As JSON has it: no leading zero, no plus, no fraction.
+/// Returns true if `text` is a JSON integer: no leading zero, plus sign or fraction.
 fn is_integer(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let zero_led = digits.len() > 1 && digits[0] == b'0';
-    // "-0" is a decimal number to JSON parsers; nobody sends it.
+    // JSON parsers read "-0" as a float. No client sends it.
     let negative_zero = text == b"-0";
     !digits.is_empty()
         && digits.len() < 19
@@ -199,7 +202,7 @@ fn is_integer(text: &[u8]) -> bool {
         && digits.iter().all(u8::is_ascii_digit)
 }
 
-/// The integer that a text is: an optional minus and up to 18 digits.
+/// Parses an optional minus sign followed by up to 18 digits.
 #[inline]
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let (digits, negative) = match text {
@@ -221,6 +224,6 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
         }
         value = value * 10 + u64::from(digit);
     }
-    // 18 digits are less than 2^63.
+    // An 18-digit number is less than 2^63, so the cast cannot overflow.
     Some(if negative { -(value as i64) } else { value as i64 })
 }

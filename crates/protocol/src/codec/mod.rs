@@ -1,4 +1,4 @@
-//! The two forms of a header.
+//! The two header serializations: JSON and binary.
 
 pub(crate) mod binary;
 pub(crate) mod json;

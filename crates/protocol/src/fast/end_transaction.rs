@@ -1,32 +1,32 @@
-//! A decision about a half message, seen in its frame.
+//! Zero-copy decoding of `END_TRANSACTION` requests.
 
 use crate::fast::pull_commit::{number, once, text};
 use crate::fast::walk::walk;
 use crate::frame::Frame;
 use crate::request_code::RequestCode;
 
-/// An END_TRANSACTION, borrowed from its frame. The fields mean what those of
-/// `header::EndTransactionRequestHeader` mean.
+/// An `END_TRANSACTION` request, borrowed from its frame. The fields correspond to those of
+/// `header::EndTransactionRequestHeader`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndTransaction<'a> {
-    /// To be echoed.
+    /// The request ID, which the response repeats.
     pub opaque: i32,
-    /// 0, or 2 for oneway.
+    /// The command flag: 0, or 2 for a one-way request.
     pub flag: i32,
-    /// The producer's group.
+    /// The producer group name.
     pub group: &'a str,
-    /// Queue offset of the half message.
+    /// The half message's queue offset.
     pub queue_offset: i64,
-    /// Physical offset of the half message.
+    /// The half message's offset in the commit log.
     pub physical: i64,
-    /// 8 commit, 12 roll back, 0 not known yet.
+    /// The outcome: 8 to commit, 12 to roll back, or 0 if it is not known yet.
     pub decision: i64,
-    /// The UNIQ_KEY.
+    /// The half message's `UNIQ_KEY`.
     pub unique_key: &'a str,
 }
 
-/// Sees it; `None` when the request is another one, or anything about it is unusual (signed requests
-/// are).
+/// Decodes an `END_TRANSACTION` request in place. Returns `None` for other requests and for
+/// requests that need the ordinary path, such as signed requests.
 pub fn end_transaction(frame: &Frame) -> Option<EndTransaction<'_>> {
     let (mut group, mut unique_key) = (None, None);
     let (mut queue_offset, mut physical, mut decision) = (None, None, None);

@@ -1,8 +1,8 @@
-//! The fields of a send, by slot, interpreted as they come.
+//! Collects the fields of a send header into fixed slots while the header is scanned.
 
 use crate::codec::json_scan::{Raw, integer};
 
-/// How many fields a send has: `a` to `n`.
+/// The number of fields in a send header, whose short names are `a` to `n`.
 const SLOTS: usize = 14;
 
 pub(crate) const GROUP: usize = 0;
@@ -20,12 +20,13 @@ pub(crate) const MAX_RECONSUME_TIMES: usize = 11;
 pub(crate) const BATCH: usize = 12;
 pub(crate) const BROKER_NAME: usize = 13;
 
-/// Behind the bits of the slots: a name of one letter has come, a long one has.
+/// Bits in `Fields::seen`, above the slot bits, that record whether short or long field names were
+/// used.
 const SHORT_NAMES: u32 = 1 << SLOTS;
 const LONG_NAMES: u32 = 2 << SLOTS;
 
-/// The fields that every send has.
-const NEEDED: u32 = 1 << GROUP
+/// The slot bits of the required fields.
+const REQUIRED: u32 = 1 << GROUP
     | 1 << TOPIC
     | 1 << DEFAULT_TOPIC
     | 1 << DEFAULT_TOPIC_QUEUE_NUMS
@@ -34,14 +35,14 @@ const NEEDED: u32 = 1 << GROUP
     | 1 << BORN_TIMESTAMP
     | 1 << FLAG;
 
-/// The values seen so far.
+/// The field values scanned so far.
 pub(crate) struct Fields<'a> {
-    /// A bit for each slot, and two for the kinds of names. One word: it is read and written for
-    /// every field.
+    /// One bit per scanned slot, plus two bits for the naming style. It is a single word because
+    /// every field reads and writes it.
     seen: u32,
-    /// By slot: group, topic, default topic.
+    /// The group, topic and default topic, indexed by slot.
     texts: [&'a [u8]; 3],
-    /// By slot; a truth value is 0 or 1, and what was not seen is 0.
+    /// The numeric fields, indexed by slot. Booleans are 0 or 1, and missing fields are 0.
     numbers: [i64; SLOTS],
     properties: Raw<'a>,
 }
@@ -51,7 +52,8 @@ impl<'a> Fields<'a> {
         Self { seen: 0, texts: [&[]; 3], numbers: [0; SLOTS], properties: Raw::text(&[]) }
     }
 
-    /// Takes a value; refuses strangers, repetitions, and what does not fit its field.
+    /// Stores a field. Returns `None` if the field is unknown, is repeated, or has an invalid
+    /// value.
     #[inline]
     pub(crate) fn put(&mut self, name: &[u8], value: Raw<'a>) -> Option<()> {
         if matches!(name, b"AccessKey" | b"Signature") {
@@ -70,52 +72,54 @@ impl<'a> Fields<'a> {
                 self.texts[slot] = value.utf8()?;
             }
             PROPERTIES => self.properties = value,
-            UNIT_MODE | BATCH => self.numbers[slot] = i64::from(truth(value)?),
-            // Nobody looks at it.
+            UNIT_MODE | BATCH => self.numbers[slot] = i64::from(parse_bool(value)?),
+            // The broker name is not used.
             BROKER_NAME => {}
             _ => self.numbers[slot] = integer(value.plain()?)?,
         }
         Some(())
     }
 
-    /// Whether the names are those that the code asks for, and only those, and none is missing.
+    /// Returns true if all required fields are present and all names have the expected style (short
+    /// or long).
     pub(crate) fn are_complete(&self, short: bool) -> bool {
         let names = if short { SHORT_NAMES } else { LONG_NAMES };
-        self.seen & (SHORT_NAMES | LONG_NAMES) == names && self.seen & NEEDED == NEEDED
+        self.seen & (SHORT_NAMES | LONG_NAMES) == names && self.seen & REQUIRED == REQUIRED
     }
 
-    /// Group, topic and default topic.
+    /// Returns the group, topic and default topic.
     pub(crate) fn texts(&self) -> [&'a [u8]; 3] {
         self.texts
     }
 
-    /// The properties, not looked into.
+    /// Returns the raw properties, which have not been validated or unescaped.
     pub(crate) fn properties(&self) -> Raw<'a> {
         self.properties
     }
 
-    /// A number as it came, 0 when it did not.
+    /// Returns a numeric field, or 0 if it is missing.
     pub(crate) fn number(&self, slot: usize) -> i64 {
         self.numbers[slot]
     }
 
-    /// A number of 32 bits.
+    /// Returns a numeric field as an `i32`, or `None` if it is out of range.
     pub(crate) fn small(&self, slot: usize) -> Option<i32> {
         i32::try_from(self.numbers[slot]).ok()
     }
 
-    /// A number of 32 bits, if it came.
+    /// Returns an optional `i32` field: `Some(None)` if it is missing, and `None` if it is out of
+    /// range.
     pub(crate) fn optional(&self, slot: usize) -> Option<Option<i32>> {
         if self.seen & 1 << slot == 0 { Some(None) } else { self.small(slot).map(Some) }
     }
 
-    /// A truth value.
+    /// Returns a boolean field, or false if it is missing.
     pub(crate) fn is_true(&self, slot: usize) -> bool {
         self.numbers[slot] != 0
     }
 }
 
-fn truth(raw: Raw<'_>) -> Option<bool> {
+fn parse_bool(raw: Raw<'_>) -> Option<bool> {
     match raw.plain()? {
         b"true" | b"1" => Some(true),
         b"false" | b"0" => Some(false),
@@ -123,7 +127,7 @@ fn truth(raw: Raw<'_>) -> Option<bool> {
     }
 }
 
-/// The slot of a field, by its short name or its long one.
+/// Returns the slot for a short or long field name.
 #[inline]
 pub(crate) fn slot(name: &[u8]) -> Option<usize> {
     Some(match name {

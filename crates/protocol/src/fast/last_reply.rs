@@ -1,4 +1,4 @@
-//! The answers to the sends of one connection, each read with the help of the one before.
+//! Decodes the send responses on one connection, using an earlier response as a template.
 
 use crate::fast::pattern::{OPAQUE, Pattern, take_number};
 use crate::fast::reply_view::send_reply_view;
@@ -11,17 +11,19 @@ const MESSAGE_ID: usize = 0;
 const QUEUE_ID: usize = 1;
 const QUEUE_OFFSET: usize = 2;
 
-/// What is known of an answer of a connection that meant "stored". Most often the next one differs from it in
-/// the place of its message and its opaque, and costs a tenth of [`send_reply_view`].
+/// A per-connection decoder for successful send responses.
+///
+/// Consecutive responses usually differ only in the message's location and the `opaque`. Matching
+/// against an earlier response then costs a tenth of [`send_reply_view`].
 #[derive(Default)]
 pub struct LastReply {
     pattern: Pattern,
-    /// Its code.
+    /// The response code of the template.
     code: i32,
 }
 
 impl LastReply {
-    /// As [`send_reply_view`].
+    /// Decodes a response, with the same result as [`send_reply_view`].
     pub fn view(&mut self, frame: &Frame) -> Option<(i32, ResponseCode, u32, u64)> {
         if frame.serialize_type != SerializeType::Json {
             return send_reply_view(frame);

@@ -1,8 +1,8 @@
-//! The sends of one connection, each read with the help of the one before.
+//! Decodes the send requests on one connection, using an earlier request as a template.
 
 use std::ops::Range;
 
-use crate::codec::json_scan::place_of;
+use crate::codec::json_scan::range_of;
 use crate::fast::fields::{BORN_TIMESTAMP, PROPERTIES, QUEUE_ID, TOPIC, slot};
 use crate::fast::pattern::{OPAQUE, Pattern, take_number};
 use crate::fast::send_view::{SendView, send_view};
@@ -10,33 +10,35 @@ use crate::frame::Frame;
 use crate::serialize_type::SerializeType;
 use crate::swar::string_stop;
 
-/// What is known of the last send of a connection. Most often the next one differs from it in its topic,
-/// queue, time, properties and opaque, and costs a tenth of [`send_view`].
+/// A per-connection decoder for send requests.
+///
+/// Consecutive sends usually differ only in their topic, queue, timestamp, properties and `opaque`.
+/// Matching against an earlier request then costs a tenth of [`send_view`].
 #[derive(Default)]
 pub struct LastSend {
     pattern: Pattern,
-    /// What does not change, without its texts.
+    /// The template's constant fields, with the string fields left empty.
     rest: SendView<'static>,
-    /// Where these stand in the header that was learned.
+    /// The ranges of the group and the default topic in the template header.
     group: Range<usize>,
     default_topic: Range<usize>,
-    /// Where a header's escapes are undone.
+    /// A buffer for unescaped properties.
     scratch: Vec<u8>,
 }
 
-/// What changes from one send to the next.
+/// The fields that vary between consecutive sends.
 #[derive(Default)]
-struct Changing<'a> {
+struct VariableFields<'a> {
     opaque: i64,
     queue_id: i64,
     born_timestamp: i64,
     topic: &'a [u8],
     properties: &'a [u8],
-    /// The properties had escapes, and stand in the scratch buffer.
+    /// True if the properties contained escapes and were unescaped into the scratch buffer.
     is_unescaped: bool,
 }
 
-impl<'a> Changing<'a> {
+impl<'a> VariableFields<'a> {
     #[inline]
     fn take(&mut self, number: usize, rest: &mut &'a [u8], scratch: &mut Vec<u8>) -> Option<()> {
         match number {
@@ -55,11 +57,11 @@ impl<'a> Changing<'a> {
 }
 
 impl LastSend {
-    /// As [`send_view`].
+    /// Decodes a request, with the same result as [`send_view`].
     pub fn view<'a>(&'a mut self, frame: &'a Frame) -> Option<SendView<'a>> {
         let Self { pattern, rest, group, default_topic, scratch } = self;
         let is_json = frame.serialize_type == SerializeType::Json;
-        let mut now = Changing::default();
+        let mut now = VariableFields::default();
         let take = |number, rest: &mut &'a [u8]| now.take(number, rest, scratch);
         if is_json && pattern.read(&frame.header, take).is_some() {
             let header = pattern.header();
@@ -78,17 +80,17 @@ impl LastSend {
         if is_json {
             let changes = [TOPIC, QUEUE_ID, BORN_TIMESTAMP, PROPERTIES];
             if pattern.learn(frame, |name| slot(name).filter(|slot| changes.contains(slot))) {
-                *rest = view.without_texts();
-                *group = place_of(view.group, &frame.header);
-                *default_topic = place_of(view.default_topic, &frame.header);
+                *rest = view.without_strings();
+                *group = range_of(view.group, &frame.header);
+                *default_topic = range_of(view.default_topic, &frame.header);
             }
         }
         Some(view)
     }
 }
 
-/// Takes the properties up to their closing quote: as they stand, or into `scratch` when they have escapes,
-/// of which only the separators are known here.
+/// Consumes the properties string up to its closing quote. If it has escapes, it is unescaped into
+/// `scratch` and the returned flag is true. Only the escapes of the two separators are supported.
 #[inline]
 fn take_properties<'a>(rest: &mut &'a [u8], scratch: &mut Vec<u8>) -> Option<(&'a [u8], bool)> {
     let text = *rest;
@@ -106,8 +108,8 @@ fn take_properties<'a>(rest: &mut &'a [u8], scratch: &mut Vec<u8>) -> Option<(&'
                 if is_unescaped {
                     scratch.extend_from_slice(before);
                 }
-                let is_sound = is_ascii || std::str::from_utf8(whole).is_ok();
-                return is_sound.then_some((whole, is_unescaped));
+                let is_valid = is_ascii || std::str::from_utf8(whole).is_ok();
+                return is_valid.then_some((whole, is_unescaped));
             }
             [b'\\', b'u', b'0', b'0', b'0', digit @ (b'1' | b'2'), after @ ..] => {
                 scratch.extend_from_slice(before);

@@ -1,9 +1,11 @@
-//! The send path without maps of owned strings.
+//! The fast path: encoders and decoders for sends and related requests that avoid maps of owned
+//! strings.
 //!
-//! Headers are scanned in place, replies and requests are written straight into a buffer. These
-//! functions know the common shapes only: whatever is unusual (a repeated key, an escape, white
-//! space, a missing or a strange field) is `None`, and the ordinary path decides what it means.
-//! Where a fast function answers, its answer is the ordinary one's; tests hold it to that.
+//! Headers are scanned in place, and requests and responses are written directly into a buffer. The
+//! decoders handle only the common cases. They return `None` for anything unusual, such as a
+//! repeated key, an escape, whitespace, or a missing or unknown field, and the caller then uses the
+//! ordinary path ([`crate::Frame::decode`]). Tests verify that both paths agree whenever the fast
+//! path returns a result.
 
 mod end_transaction;
 mod fields;

@@ -1,37 +1,38 @@
-//! Headers that repeat: the next one of a connection mostly differs from the last in a few values.
-//!
-//! What is the same is compared, and only what changes is read, or written.
+//! Header templates. Consecutive headers on a connection usually differ in only a few values, so
+//! the constant parts are compared or copied, and only the variable values are parsed or formatted.
 
 use std::ops::Range;
 
 use bytes::{BufMut, BytesMut};
 
-use crate::codec::json_scan::place_of;
+use crate::codec::json_scan::range_of;
 use crate::fast::walk::walk;
 use crate::frame::Frame;
 use crate::swar::eight_digits;
 
-/// The value of the header itself that always changes; others are named by whoever learns.
+/// The slot number of `opaque`, which is always variable. The caller numbers the other variable
+/// fields.
 pub(crate) const OPAQUE: usize = usize::MAX;
 
-/// A JSON header, and where the values stand that change.
+/// A JSON header and the positions of its variable values.
 #[derive(Default)]
 pub(crate) struct Pattern {
     header: Vec<u8>,
-    /// From the first to the last.
+    /// The slot number and byte range of each variable value, in header order.
     changing: Vec<(usize, Range<usize>)>,
-    /// How many headers in a row were others.
+    /// The number of consecutive headers that did not match the template.
     misses: u32,
 }
 
 impl Pattern {
-    /// The header that was learned; empty before.
+    /// Returns the template header, which is empty until a template is set.
     pub(crate) fn header(&self) -> &[u8] {
         &self.header
     }
 
-    /// Reads a header that is the one learned but for what changes: `take` is given the number of each such
-    /// value, and what begins with it, and takes it from there. `None` when it is another.
+    /// Matches `header` against the template, and returns `None` if it does not match. For each
+    /// variable value, `take` receives the slot number and the remaining input, and must consume
+    /// the value.
     #[inline]
     pub(crate) fn read<'a>(
         &mut self,
@@ -47,7 +48,7 @@ impl Pattern {
         (at > 0 && rest == &self.header[at..]).then(|| self.misses = 0)
     }
 
-    /// Writes the header with other values.
+    /// Writes the template header, calling `put` to write each variable value.
     #[inline]
     pub(crate) fn write(&self, to: &mut BytesMut, mut put: impl FnMut(usize, &mut BytesMut)) {
         let mut at = 0;
@@ -59,8 +60,12 @@ impl Pattern {
         to.put_slice(&self.header[at..]);
     }
 
-    /// Learns a header that was sound, and says whether it did: when many in a row were others than expected,
-    /// the next one will be, too. `number` says which fields change.
+    /// Records a mismatch and possibly adopts the valid header in `frame` as the new template.
+    /// Returns true if it did.
+    ///
+    /// The template is replaced only when the number of consecutive mismatches is a power of two,
+    /// because further mismatches are then likely. `number` returns the slot number of each
+    /// variable field.
     pub(crate) fn learn(&mut self, frame: &Frame, number: impl Fn(&[u8]) -> Option<usize>) -> bool {
         self.misses = self.misses.saturating_add(1);
         let is_worth_it = self.misses.is_power_of_two();
@@ -70,17 +75,17 @@ impl Pattern {
         is_worth_it
     }
 
-    /// Takes this header, which was sound.
+    /// Adopts the valid header in `frame` as the template.
     pub(crate) fn set(&mut self, frame: &Frame, number: impl Fn(&[u8]) -> Option<usize>) {
         let header = &frame.header[..];
         self.changing.clear();
         self.header.clear();
         let changing = &mut self.changing;
         let walked = walk(frame, |name, value| {
-            changing.extend(number(name).map(|number| (number, place_of(value.bytes, header))));
+            changing.extend(number(name).map(|number| (number, range_of(value.bytes, header))));
             Some(())
         });
-        // A quote within a text has a backslash before it, so that this can only be the name.
+        // Quotes inside strings are escaped, so this pattern can match only the member name.
         const NAME: &[u8] = b"\"opaque\":";
         let opaque = header.windows(NAME.len()).position(|name| name == NAME);
         let (Some(_), Some(opaque)) = (walked, opaque) else { return self.changing.clear() };
@@ -92,7 +97,7 @@ impl Pattern {
     }
 }
 
-/// Takes a number of up to 18 digits, as JSON writes it, without a sign.
+/// Consumes an unsigned JSON integer of up to 18 digits.
 #[inline]
 pub(crate) fn take_number(rest: &mut &[u8]) -> Option<i64> {
     let (mut value, mut len) = (0, 0);
@@ -110,6 +115,6 @@ pub(crate) fn take_number(rest: &mut &[u8]) -> Option<i64> {
     }
     let is_plain = len == 1 || len > 1 && len < 19 && rest[0] != b'0';
     *rest = &rest[len..];
-    // 18 digits are less than 2^63.
+    // An 18-digit number is less than 2^63, so the cast cannot overflow.
     is_plain.then_some(value as i64)
 }

@@ -1,4 +1,4 @@
-//! Which request or response is this?
+//! Identifies a frame without fully decoding it.
 
 use crate::codec::binary::Reader;
 use crate::ext_fields::ExtFields;
@@ -6,7 +6,8 @@ use crate::fast::walk::{Peeked, binary_numbers, walk};
 use crate::frame::Frame;
 use crate::serialize_type::SerializeType;
 
-/// Looks into a header without decoding it.
+/// Extracts a frame's code, `opaque` and flag without decoding its header. Returns `None` if the
+/// header needs the ordinary path.
 pub fn peek(frame: &Frame) -> Option<Peeked> {
     if frame.serialize_type == SerializeType::RocketMq {
         return binary_numbers(&mut Reader(&frame.header));

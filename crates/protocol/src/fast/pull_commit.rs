@@ -1,26 +1,27 @@
-//! What a pull commits, seen in its frame.
+//! Zero-copy decoding of the offset commit that a pull request can carry.
 
 use crate::codec::json_scan::{Raw, integer};
 use crate::fast::walk::walk;
 use crate::frame::Frame;
 
-/// The fields of a PULL_MESSAGE or LITE_PULL_MESSAGE that are about a commit, borrowed from its frame.
-/// They mean what those of `header::PullMessageRequestHeader` mean.
+/// The commit-related fields of a `PULL_MESSAGE` or `LITE_PULL_MESSAGE` request, borrowed from its
+/// frame. They correspond to the fields of `header::PullMessageRequestHeader`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PullCommit<'a> {
-    /// The consumer group.
+    /// The consumer group name.
     pub group: &'a str,
-    /// The topic.
+    /// The topic name.
     pub topic: &'a str,
-    /// The queue.
+    /// The queue ID.
     pub queue_id: i32,
-    /// Bit 0: `offset` is to be committed.
+    /// The pull flags. Bit 0 is set if `offset` should be committed.
     pub sys_flag: i32,
-    /// The offset.
+    /// The offset to commit.
     pub offset: i64,
 }
 
-/// Sees them; `None` when anything about the request is unusual.
+/// Decodes the commit fields of a pull in place. Returns `None` if the request needs the ordinary
+/// path.
 pub fn pull_commit(frame: &Frame) -> Option<PullCommit<'_>> {
     let (mut group, mut topic) = (None, None);
     let (mut queue_id, mut sys_flag, mut offset) = (None, None, None);

@@ -1,4 +1,4 @@
-//! The answer to a stored message, straight into a buffer.
+//! Encodes successful send responses directly into a buffer.
 
 use bytes::{BufMut, BytesMut};
 
@@ -10,43 +10,46 @@ use crate::response_code::ResponseCode;
 use crate::serialize_type::SerializeType;
 use crate::version::VERSION;
 
-/// An answer that means "stored". Errors take the ordinary path: they carry a remark.
+/// A response that acknowledges a stored message. Error responses use the ordinary path, because
+/// they carry a remark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SendReply<'a> {
-    /// The request's.
+    /// The request's `opaque`.
     pub opaque: i32,
-    /// The request's.
+    /// The request's header serialization.
     pub serialize_type: SerializeType,
-    /// One of the four that mean "stored".
+    /// The response code, which must satisfy [`ResponseCode::is_stored`].
     pub code: ResponseCode,
-    /// The offset message id; comma-joined ids for a batch.
+    /// The offset message ID, or a comma-separated list of IDs for a batch.
     pub message_id: &'a str,
-    /// The queue that was used.
+    /// The ID of the queue in which the message is stored.
     pub queue_id: u32,
-    /// The offset in that queue; the first one for a batch.
+    /// The message's queue offset. For a batch, this is the offset of the first message.
     pub queue_offset: u64,
-    /// The region, `DefaultRegion` unless configured.
+    /// The broker's region, which defaults to `DefaultRegion`.
     pub region: &'a str,
-    /// Whether clients may trace.
+    /// Whether clients may record message traces.
     pub trace_on: bool,
 }
 
-/// Appends the frame of a reply.
+/// Appends the frame of a send response.
 pub fn encode_send_reply(reply: &SendReply<'_>, to: &mut BytesMut) {
     encode(reply, Extra::None, to);
 }
 
-/// The same for a half message: its client hands `transaction_id`, its unique key, on to whoever sent it.
+/// Appends the response for a half message. `transaction_id` is the message's unique key, which the
+/// client returns to the application.
 pub fn encode_half_reply(reply: &SendReply<'_>, transaction_id: &str, to: &mut BytesMut) {
     encode(reply, Extra::TransactionId(transaction_id), to);
 }
 
-/// The same for a delayed message: its client takes it back with `recall_handle`.
+/// Appends the response for a delayed message. The client can cancel the message with
+/// `recall_handle`.
 pub fn encode_delayed_reply(reply: &SendReply<'_>, recall_handle: &str, to: &mut BytesMut) {
     encode(reply, Extra::RecallHandle(recall_handle), to);
 }
 
-/// What some answers say besides.
+/// An optional additional field in a send response.
 #[derive(Clone, Copy)]
 enum Extra<'a> {
     None,
@@ -117,7 +120,7 @@ fn put_binary(reply: &SendReply<'_>, extra: Extra<'_>, to: &mut BytesMut) {
 }
 
 impl SendReply<'_> {
-    /// The offset as headers have it.
+    /// Returns the queue offset as the signed integer that headers use.
     pub(crate) fn offset(&self) -> i64 {
         i64::try_from(self.queue_offset).expect("a queue has less than 2^63 messages")
     }
@@ -127,7 +130,7 @@ fn trace(reply: &SendReply<'_>) -> &'static [u8] {
     if reply.trace_on { b"true" } else { b"false" }
 }
 
-/// Appends a field of a binary header.
+/// Appends one extension field of a binary header.
 pub(crate) fn put_field(name: &[u8], to: &mut BytesMut, value: impl FnOnce(&mut BytesMut)) {
     to.put_i16(i16::try_from(name.len()).expect("our names are short"));
     to.put_slice(name);
@@ -137,7 +140,7 @@ pub(crate) fn put_field(name: &[u8], to: &mut BytesMut, value: impl FnOnce(&mut 
     fill_length(length_at, to);
 }
 
-/// Fills in a 32-bit length with what follows it.
+/// Fills in the 32-bit length prefix at `at` with the number of bytes written after it.
 pub(crate) fn fill_length(at: usize, to: &mut BytesMut) {
     let length = u32::try_from(to.len() - at - 4).expect("a header is far below 4 GiB");
     to[at..at + 4].copy_from_slice(&length.to_be_bytes());

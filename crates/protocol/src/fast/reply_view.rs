@@ -1,4 +1,4 @@
-//! The answer to a send, seen in its frame.
+//! Zero-copy decoding of send responses.
 
 use crate::codec::json_scan::integer;
 use crate::fast::pull_commit::{number, once, text};
@@ -6,8 +6,8 @@ use crate::fast::walk::walk;
 use crate::frame::Frame;
 use crate::response_code::ResponseCode;
 
-/// Sees an answer that means "stored": its opaque, code, queue id and queue offset. `None` when
-/// it is anything else; the ordinary path says what.
+/// Decodes a response for a stored message into its `opaque`, code, queue ID and queue offset.
+/// Returns `None` for any other frame, which needs the ordinary path.
 pub fn send_reply_view(frame: &Frame) -> Option<(i32, ResponseCode, u32, u64)> {
     let (mut queue_id, mut queue_offset, mut fields) = (None, None, 0);
     let peeked = walk(frame, |name, value| {
@@ -28,7 +28,8 @@ pub fn send_reply_view(frame: &Frame) -> Option<(i32, ResponseCode, u32, u64)> {
     Some((peeked.opaque, code, u32::try_from(queue_id?).ok()?, queue_offset?))
 }
 
-/// Sees the answer to a half message that is stored: its opaque, message id and queue offset.
+/// Decodes a successful response for a half message into its `opaque`, offset message ID and queue
+/// offset.
 pub fn half_reply_view(frame: &Frame) -> Option<(i32, &str, i64)> {
     let (mut message_id, mut queue_offset) = (None, None);
     let peeked = walk(frame, |name, value| match name {
@@ -41,5 +42,5 @@ pub fn half_reply_view(frame: &Frame) -> Option<(i32, &str, i64)> {
     Some((peeked.opaque, message_id?, queue_offset?))
 }
 
-/// More fields than any answer to a send has.
+/// An upper bound on the number of fields in a send response.
 const FIELDS_MAX: usize = 32;

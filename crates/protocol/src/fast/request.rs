@@ -1,4 +1,4 @@
-//! Requests of a client that keeps many in flight, straight into a buffer.
+//! Encodes requests directly into a buffer, for clients that keep many requests in flight.
 
 use bytes::{BufMut, BytesMut};
 
@@ -12,49 +12,49 @@ use crate::request_code::RequestCode;
 use crate::serialize_type::SerializeType;
 use crate::version::VERSION;
 
-/// A SEND_MESSAGE_V2 request, or SEND_BATCH_MESSAGE when `batch`.
+/// A `SEND_MESSAGE_V2` request, or a `SEND_BATCH_MESSAGE` request if `batch` is set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SendRequest<'a> {
-    /// To be echoed.
+    /// The request ID, which the response repeats.
     pub opaque: i32,
-    /// Whether nobody shall answer.
+    /// Whether the request is one-way and gets no response.
     pub oneway: bool,
-    /// The form of the header.
+    /// The header serialization.
     pub serialize_type: SerializeType,
-    /// The producer's group.
+    /// The producer group name.
     pub group: &'a str,
-    /// Where the message goes.
+    /// The destination topic.
     pub topic: &'a str,
-    /// The topic whose configuration a new topic copies, normally `TBW102`.
+    /// The template for an auto-created topic, normally `TBW102`.
     pub default_topic: &'a str,
-    /// How many queues a new topic shall have.
+    /// The number of queues for an auto-created topic.
     pub default_topic_queue_nums: i32,
-    /// The queue.
+    /// The destination queue ID.
     pub queue_id: i32,
-    /// Bits, see `message::SysFlag`.
+    /// The system flags. See `message::SysFlag`.
     pub sys_flag: i32,
-    /// When the message was made, in ms.
+    /// The message's creation time, in milliseconds since the Unix epoch.
     pub born_timestamp: u64,
-    /// The user's own flag.
+    /// The application-defined message flag.
     pub message_flag: i32,
-    /// Encoded properties.
+    /// The encoded message properties.
     pub properties: &'a str,
-    /// How often a consumer has failed on it.
+    /// The number of failed deliveries of the message.
     pub reconsume_times: i32,
-    /// Whether the body holds many messages.
+    /// Whether the body is a batch of messages.
     pub batch: bool,
-    /// The broker that the client believes it talks to.
+    /// The name of the broker that the request is intended for.
     pub broker_name: &'a str,
-    /// The message's body, or a batch.
+    /// The message body, or an encoded batch.
     pub body: &'a [u8],
 }
 
-/// What a request's header is made of.
+/// A request whose header can be encoded directly.
 trait Request {
-    /// Code, opaque and flag.
+    /// Returns the request code, `opaque` and flag.
     fn numbers(&self) -> (RequestCode, i32, i32);
 
-    /// Writes the fields in order, one call each.
+    /// Calls `field` with each extension field, in order.
     fn each_field(&self, field: impl FnMut(&[u8], Value<'_>));
 }
 
@@ -105,12 +105,12 @@ impl Request for EndTransaction<'_> {
     }
 }
 
-/// Appends the frame of a send.
+/// Appends the frame of a send request.
 pub fn encode_send_request(request: &SendRequest<'_>, to: &mut BytesMut) {
     encode(request, request.serialize_type, request.body, to);
 }
 
-/// Appends the frame of a decision that nobody has asked for.
+/// Appends the frame of an `END_TRANSACTION` request that is not a response to a transaction check.
 pub fn encode_end_transaction(
     request: &EndTransaction<'_>,
     serialize_type: SerializeType,

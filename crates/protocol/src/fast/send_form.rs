@@ -1,4 +1,4 @@
-//! Sends of one producer, written from one form.
+//! Encodes a producer's send requests from a template.
 
 use bytes::{BufMut, BytesMut};
 
@@ -11,17 +11,17 @@ use crate::number::put_integer;
 use crate::prefix::{self, PREFIX_SIZE};
 use crate::serialize_type::SerializeType;
 
-/// Writes requests with JSON headers that differ in opaque, queue, time, properties and body only: at a fifth
-/// of the cost of [`encode_send_request`].
+/// A template for send requests with JSON headers that differ only in their `opaque`, queue,
+/// timestamp, properties and body. Using it costs a fifth of [`encode_send_request`].
 pub struct SendForm {
     pattern: Pattern,
-    /// The properties that were written last, and as JSON has them.
+    /// The most recently written properties, in raw and in JSON-escaped form.
     properties: String,
     escaped: BytesMut,
 }
 
 impl SendForm {
-    /// A form for requests like this one; `None` when it is not to be JSON.
+    /// Creates a template from `request`. Returns `None` if the request does not use JSON headers.
     pub fn new(request: &SendRequest<'_>) -> Option<Self> {
         let mut pattern = Pattern::default();
         let mut bytes = BytesMut::new();
@@ -37,7 +37,7 @@ impl SendForm {
         })
     }
 
-    /// Appends the frame of a request.
+    /// Appends the frame of a request that matches the template.
     pub fn encode(&mut self, request: &SendRequest<'_>, to: &mut BytesMut) {
         if self.properties != request.properties {
             request.properties.clone_into(&mut self.properties);

@@ -1,4 +1,4 @@
-//! A send, seen in its frame.
+//! Zero-copy decoding of send requests.
 
 use crate::codec::json_scan::Raw;
 use crate::fast::fields::{self, Fields};
@@ -7,47 +7,48 @@ use crate::frame::Frame;
 use crate::request_code::RequestCode;
 use crate::swar::string_stop;
 
-/// A SEND_MESSAGE, SEND_MESSAGE_V2 or SEND_BATCH_MESSAGE request, borrowed from its frame. The
-/// fields mean what those of `header::SendMessageRequestHeader` mean; texts are sound UTF-8.
+/// A `SEND_MESSAGE`, `SEND_MESSAGE_V2` or `SEND_BATCH_MESSAGE` request, borrowed from its frame.
+/// The fields correspond to those of `header::SendMessageRequestHeader`, and all byte strings are
+/// valid UTF-8.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct SendView<'a> {
-    /// 10, 310 or 320.
+    /// The request code: 10, 310 or 320.
     pub code: i32,
-    /// To be echoed.
+    /// The request ID, which the response repeats.
     pub opaque: i32,
-    /// 0, or 2 for oneway.
+    /// The command flag: 0, or 2 for a one-way request.
     pub flag: i32,
-    /// The producer's group.
+    /// The producer group name.
     pub group: &'a [u8],
-    /// Where the message goes.
+    /// The destination topic.
     pub topic: &'a [u8],
-    /// The topic whose configuration a new topic copies.
+    /// The template for an auto-created topic.
     pub default_topic: &'a [u8],
-    /// How many queues the producer wants a new topic to have.
+    /// The requested number of queues for an auto-created topic.
     pub default_topic_queue_nums: i32,
-    /// The queue; negative: the broker chooses.
+    /// The destination queue ID. If it is negative, the broker chooses a queue.
     pub queue_id: i32,
-    /// Bits, see `message::SysFlag`.
+    /// The system flags. See `message::SysFlag`.
     pub sys_flag: i32,
-    /// When the message was made, in ms.
+    /// The message's creation time, in milliseconds since the Unix epoch.
     pub born_timestamp: u64,
-    /// The user's own flag.
+    /// The application-defined message flag.
     pub message_flag: i32,
-    /// Encoded properties, escapes undone.
+    /// The encoded message properties, with JSON escapes removed.
     pub properties: &'a [u8],
-    /// How often a consumer has failed on it.
+    /// The number of failed deliveries of the message.
     pub reconsume_times: i32,
-    /// Whether the producer is of a unit.
+    /// Whether the producer runs in RocketMQ's unit mode.
     pub unit_mode: bool,
-    /// On a retry topic: after how many failures it is a dead letter.
+    /// For a retry topic, the failure count at which the message becomes a dead letter.
     pub max_reconsume_times: Option<i32>,
-    /// Whether the body holds many messages: said by the field, or by code 320.
+    /// Whether the body is a batch, according to the header field or request code 320.
     pub batch: bool,
 }
 
 impl SendView<'_> {
-    /// The same with empty texts.
-    pub(crate) fn without_texts(&self) -> SendView<'static> {
+    /// Returns a copy with empty string fields, which no longer borrows from the frame.
+    pub(crate) fn without_strings(&self) -> SendView<'static> {
         let Self { code, opaque, flag, default_topic_queue_nums, queue_id, sys_flag, .. } = *self;
         let Self { born_timestamp, message_flag, reconsume_times, unit_mode, .. } = *self;
         let Self { max_reconsume_times, batch, .. } = *self;
@@ -69,8 +70,10 @@ impl SendView<'_> {
     }
 }
 
-/// Sees a send in its frame; `None` when it is none, or anything about it is unusual. Who signed it is not
-/// looked at. `scratch` takes the properties when they had escapes.
+/// Decodes a send request in place. Returns `None` for other requests and for sends that need the
+/// ordinary path.
+///
+/// ACL signature fields are ignored. `scratch` stores the properties if they must be unescaped.
 pub fn send_view<'a>(frame: &'a Frame, scratch: &'a mut Vec<u8>) -> Option<SendView<'a>> {
     let mut fields = Fields::new();
     let peeked = walk(frame, |name, value| fields.put(name, value))?;
@@ -109,7 +112,7 @@ fn properties<'a>(raw: Raw<'a>, scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     if raw.has_escapes() { unescape(text, scratch) } else { Some(text) }
 }
 
-/// Undoes `\u0001` and `\u0002`, the separators of properties; refuses any other escape.
+/// Unescapes the property separators `\u0001` and `\u0002`. Returns `None` for any other escape.
 fn unescape<'a>(text: &[u8], scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     scratch.clear();
     scratch.reserve(text.len());

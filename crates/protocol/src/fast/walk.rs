@@ -1,22 +1,23 @@
-//! One pass over a header of either form: the numbers that say where it goes, and its fields.
+//! A single-pass scan over a JSON or binary header that visits each extension field.
 
 use crate::codec::binary::Reader;
 use crate::codec::json_scan::{Raw, Scan, integer};
 use crate::frame::Frame;
 use crate::serialize_type::SerializeType;
 
-/// The three numbers that tell where a frame goes.
+/// The header fields that are needed to dispatch a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Peeked {
-    /// A `RequestCode`, or a `ResponseCode` when bit 0 of `flag` is set.
+    /// A `RequestCode`, or a `ResponseCode` if bit 0 of `flag` is set.
     pub code: i32,
-    /// Matches a response to its request.
+    /// The request ID, which matches a response to its request.
     pub opaque: i32,
-    /// Bit 0: a response. Bit 1: oneway.
+    /// Flag bits: bit 0 marks a response, and bit 1 marks a one-way request.
     pub flag: i32,
 }
 
-/// Hands each ext field to `field`, which may refuse it.
+/// Scans a header and calls `field` for each extension field. The callback can return `None` to
+/// abort the scan.
 pub(crate) fn walk<'a>(
     frame: &'a Frame,
     field: impl FnMut(&'a [u8], Raw<'a>) -> Option<()>,
@@ -27,7 +28,7 @@ pub(crate) fn walk<'a>(
     }
 }
 
-/// The fixed part of a binary header.
+/// Reads the fixed-size fields at the start of a binary header.
 pub(crate) fn binary_numbers(reader: &mut Reader<'_>) -> Option<Peeked> {
     let code = i32::from(reader.i16("code").ok()?);
     reader.u8("language").ok()?;
@@ -52,7 +53,7 @@ fn walk_binary<'a>(
     Some(peeked)
 }
 
-/// The members of a JSON header that matter, each at most once.
+/// The relevant members of a JSON header. Each may appear at most once.
 #[derive(Default)]
 struct Members {
     code: Option<i32>,
@@ -83,7 +84,7 @@ fn walk_json<'a>(
             seen.ext_fields.replace(()).is_none().then_some(())?;
             scan.members(|name, scan| field(name, scan.scalar()?))
         }
-        // None of them matters here, whatever it says; but it must be a sound scalar.
+        // These values are not needed, but they must be valid scalars.
         b"language" | b"serializeTypeCurrentRPC" | b"remark" => scan.scalar().map(drop),
         _ => None,
     })?;

@@ -1,83 +1,83 @@
-//! Accounts: codes 50 to 54 and 3001 to 3010.
+//! Headers for ACL management: request codes 50 to 54 and 3001 to 3010.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// Makes or changes an account; what is missing stays.
+    /// Creates or updates an ACL account. Omitted fields keep their current values.
     CreateAccessConfigRequestHeader {
-        /// Its name.
+        /// The account name.
         access_key: String = "accessKey",
-        /// What its clients sign with.
+        /// The secret with which the account's clients sign requests.
         secret_key: Option<String> = "secretKey",
-        /// Addresses from which it needs no signature.
+        /// The client addresses from which the account's requests need no signature.
         white_remote_address: Option<String> = "whiteRemoteAddress",
-        /// Whether it may change the broker.
+        /// Whether the account may perform admin operations.
         admin: Option<bool> = "admin",
-        /// For topics that are not named.
+        /// The permission for topics that are not listed in `topic_perms`.
         default_topic_perm: Option<String> = "defaultTopicPerm",
-        /// For groups that are not named.
+        /// The permission for groups that are not listed in `group_perms`.
         default_group_perm: Option<String> = "defaultGroupPerm",
-        /// `name=PUB|SUB`, with commas between.
+        /// Comma-separated per-topic permissions, each in the form `name=PUB|SUB`.
         topic_perms: Option<String> = "topicPerms",
-        /// The same of groups.
+        /// Per-group permissions, in the same form as `topic_perms`.
         group_perms: Option<String> = "groupPerms",
     }
 }
 
 command_header! {
-    /// Drops an account.
+    /// Deletes an ACL account.
     DeleteAccessConfigRequestHeader {
-        /// Its name.
+        /// The account name.
         access_key: String = "accessKey",
     }
 }
 
 command_header! {
-    /// Sets the addresses that need no account.
+    /// Sets the client addresses that are allowed without an account.
     UpdateGlobalWhiteAddrsConfigRequestHeader {
-        /// With commas between.
+        /// The comma-separated addresses.
         global_white_addrs: String = "globalWhiteAddrs",
     }
 }
 
 command_header! {
-    /// How new the accounts are.
+    /// Reports the version of a broker's ACL configuration.
     GetBrokerAclConfigResponseHeader {
-        /// The version, as JSON.
+        /// The configuration's `DataVersion`, as JSON.
         version: String = "version",
-        /// The same by file, as JSON.
+        /// The version of each ACL file, as JSON.
         all_acl_file_version: String = "allAclFileVersion",
-        /// The broker's name.
+        /// The broker name.
         broker_name: String = "brokerName",
-        /// Its address.
+        /// The broker's address.
         broker_addr: String = "brokerAddr",
-        /// Its cluster.
+        /// The broker's cluster name.
         cluster_name: String = "clusterName",
     }
 }
 
 command_header! {
-    /// Names a user of RocketMQ 5, or some.
+    /// Selects one or more RocketMQ 5 users.
     UserRequestHeader {
-        /// The name.
+        /// The name of a single user.
         username: Option<String> = "username",
-        /// A part of the names.
+        /// A substring that the listed user names must contain.
         filter: Option<String> = "filter",
     }
 }
 
 command_header! {
-    /// Names whose rules are meant, or some.
+    /// Selects RocketMQ 5 access rules.
     AclRequestHeader {
-        /// `User:` and the name.
+        /// The user whose rules are selected, as `User:NAME`.
         subject: Option<String> = "subject",
-        /// `Custom` or `Default`.
+        /// The policy type: `Custom` or `Default`.
         policy_type: Option<String> = "policyType",
-        /// The rule for it.
+        /// The resource whose rule is selected.
         resource: Option<String> = "resource",
-        /// A part of the subjects.
+        /// A substring that the listed subjects must contain.
         subject_filter: Option<String> = "subjectFilter",
-        /// A part of the resources.
+        /// A substring that the listed resources must contain.
         resource_filter: Option<String> = "resourceFilter",
     }
 }

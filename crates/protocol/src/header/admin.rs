@@ -1,189 +1,192 @@
-//! What tools ask about members, progress and statistics: codes 203, 204, 207, 208, 221, 223, 300,
-//! 303, 307 to 309, 314, 315, 317, 321, 343, 345.
+//! Headers for admin requests about groups, progress and statistics: request codes 203, 204, 207,
+//! 208, 221, 223, 300, 303, 307 to 309, 314, 315, 317, 321, 343 and 345.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// Names a consumer group: GET_CONSUMER_CONNECTION_LIST.
+    /// Requests a group's connected consumers (`GET_CONSUMER_CONNECTION_LIST`).
     GetConsumerConnectionListRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
     }
 }
 
 command_header! {
-    /// Names a producer group: GET_PRODUCER_CONNECTION_LIST.
+    /// Requests a group's connected producers (`GET_PRODUCER_CONNECTION_LIST`).
     GetProducerConnectionListRequestHeader {
-        /// The producer group.
+        /// The producer group name.
         producer_group: String = "producerGroup",
     }
 }
 
 command_header! {
-    /// Drops a consumer group.
+    /// Deletes a consumer group.
     DeleteSubscriptionGroupRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         group_name: String = "groupName",
-        /// 4.9: whether its committed offsets go, too.
+        /// Whether to also delete the group's committed offsets (RocketMQ 4.9).
         remove_offset: Option<bool> = "removeOffset",
-        /// 5.x: the same.
+        /// Whether to also delete the group's committed offsets (RocketMQ 5.x).
         clean_offset: Option<bool> = "cleanOffset",
     }
 }
 
 command_header! {
-    /// How far a group has come.
+    /// Requests a consumer group's progress.
     GetConsumeStatsRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// In this topic only.
+        /// If set, limits the result to this topic.
         topic: Option<String> = "topic",
     }
 }
 
 command_header! {
-    /// Asks members where they are: INVOKE_BROKER_TO_GET_CONSUMER_STATUS, and what the broker sends
-    /// to each of them for it.
+    /// Requests the current offsets of a group's consumers. Used for
+    /// `INVOKE_BROKER_TO_GET_CONSUMER_STATUS` and for the request that the broker then sends to
+    /// each consumer.
     GetConsumerStatusRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The consumer group.
+        /// The consumer group name.
         group: String = "group",
-        /// Only the member with this client id.
+        /// If set, only the consumer with this client ID is queried.
         client_addr: Option<String> = "clientAddr",
     }
 }
 
 command_header! {
-    /// The times that a group's consumption spans.
+    /// Requests a consumer group's progress, expressed as message store times.
     QueryConsumeTimeSpanRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The consumer group.
+        /// The consumer group name.
         group: String = "group",
     }
 }
 
 command_header! {
-    /// Asks a member for its inner state.
+    /// Requests a consumer's runtime information.
     GetConsumerRunningInfoRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The member.
+        /// The consumer's client ID.
         client_id: String = "clientId",
-        /// Whether its threads' stacks are wanted.
+        /// Whether to include thread stack traces.
         jstack_enable: bool = "jstackEnable" or false,
     }
 }
 
 command_header! {
-    /// The least offsets of a topic's groups, against those of one group.
+    /// Requests the minimum offsets among a topic's consumer groups, compared with the offsets of
+    /// one group.
     QueryCorrectionOffsetRequestHeader {
-        /// Groups that do not count, separated by commas.
+        /// The comma-separated groups to exclude.
         filter_groups: Option<String> = "filterGroups",
         /// The group to compare with.
         compare_group: String = "compareGroup",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
     }
 }
 
 command_header! {
-    /// Lets a member consume one message now.
+    /// Makes a consumer process one message immediately.
     ConsumeMessageDirectlyRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The member.
+        /// The consumer's client ID.
         client_id: Option<String> = "clientId",
-        /// The offset message id.
+        /// The offset message ID of the message to consume.
         msg_id: Option<String> = "msgId",
-        /// The broker that holds it; set by the broker on the way to the member.
+        /// The name of the broker that stores the message. The broker sets it when it forwards the
+        /// request.
         broker_name: Option<String> = "brokerName",
     }
 }
 
 command_header! {
-    /// Gives a group the offsets of another one.
+    /// Copies one consumer group's offsets to another group.
     CloneGroupOffsetRequestHeader {
-        /// Whose offsets.
+        /// The group whose offsets are copied.
         src_group: String = "srcGroup",
-        /// For whom.
+        /// The group that receives the offsets.
         dest_group: String = "destGroup",
-        /// In this topic only.
+        /// If set, only this topic's offsets are copied.
         topic: Option<String> = "topic",
-        /// Also in topics that the members of the first do not subscribe to any more.
+        /// Whether to include topics to which the source group's consumers no longer subscribe.
         offline: bool = "offline" or false,
     }
 }
 
 command_header! {
-    /// One statistic.
+    /// Requests one broker statistic.
     ViewBrokerStatsDataRequestHeader {
-        /// What is counted, such as `TOPIC_PUT_NUMS`.
+        /// The name of the statistic, such as `TOPIC_PUT_NUMS`.
         stats_name: String = "statsName",
-        /// Of what: a topic, or `topic@group`.
+        /// The key of the statistic: a topic name or `topic@group`.
         stats_key: String = "statsKey",
     }
 }
 
 command_header! {
-    /// How far all groups have come.
+    /// Requests the progress of all consumer groups on a broker.
     GetConsumeStatsInBrokerRequestHeader {
-        /// Only ordered topics.
+        /// Whether to include only ordered topics.
         is_order: bool = "isOrder" or false,
     }
 }
 
 command_header! {
-    /// Entries of a consume queue.
+    /// Requests raw consume queue entries.
     QueryConsumeQueueRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
-        /// The offset of the first entry.
+        /// The offset of the first entry to return.
         index: i64 = "index",
-        /// How many.
+        /// The number of entries to return.
         count: i32 = "count",
-        /// Also what this group would select.
+        /// If set, the response also describes this group's subscription.
         consumer_group: Option<String> = "consumerGroup",
     }
 }
 
 command_header! {
-    /// The topics of a group: QUERY_TOPICS_BY_CONSUMER.
+    /// Requests the topics that a group consumes (`QUERY_TOPICS_BY_CONSUMER`).
     QueryTopicsByConsumerRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         group: String = "group",
     }
 }
 
 command_header! {
-    /// What a group wants of a topic: QUERY_SUBSCRIPTION_BY_CONSUMER.
+    /// Requests a group's subscription to a topic (`QUERY_SUBSCRIPTION_BY_CONSUMER`).
     QuerySubscriptionByConsumerRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         group: String = "group",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
     }
 }
 
 command_header! {
-    /// Names a consumer group: GET_SUBSCRIPTIONGROUP_CONFIG.
+    /// Requests a consumer group's configuration (`GET_SUBSCRIPTIONGROUP_CONFIG`).
     GetSubscriptionGroupConfigRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         group: String = "group",
     }
 }
 
 command_header! {
-    /// Takes a member of a broker name that elects its leader in or out, or gives up those that are lost.
+    /// Adds a replica to a replica group, removes a replica, or accepts the loss of the majority.
     ChangeMembersRequestHeader {
-        /// `add`, `learn`, `remove` or `acceptLoss`.
+        /// The operation: `add`, `learn`, `remove` or `acceptLoss`.
         change: String = "change",
-        /// The member's number, counted from 1.
+        /// The replica's number, starting at 1.
         member: i64 = "member" or 0,
-        /// Where it listens for the others.
+        /// The address on which the replica accepts connections from its peers.
         address: Option<String> = "address",
     }
 }

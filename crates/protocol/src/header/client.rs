@@ -1,35 +1,35 @@
-//! Members of groups: codes 35, 38, 40, 46.
+//! Headers for group membership: request codes 35, 38, 40 and 46.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// A member leaves a group, or one group of each kind.
+    /// Unregisters a client from a producer group, a consumer group, or both.
     UnregisterClientRequestHeader {
-        /// Who leaves.
+        /// The ID of the client to unregister.
         client_id: String = "clientID",
-        /// The producer group it leaves; C++ sends an empty one.
+        /// The producer group to leave. C++ clients send an empty string for none.
         producer_group: Option<String> = "producerGroup",
-        /// The consumer group it leaves; C++ sends an empty one.
+        /// The consumer group to leave. C++ clients send an empty string for none.
         consumer_group: Option<String> = "consumerGroup",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// The members of a group.
+    /// Requests the client IDs of a group's consumers.
     GetConsumerListByGroupRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// Broker to member: the group's membership changed.
+    /// Notifies a consumer that its group's membership has changed.
     NotifyConsumerIdsChangedRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
     }
 }

@@ -1,39 +1,40 @@
-//! RECALL_MESSAGE (370) and LIST_DELAYED (330001).
+//! Headers for `RECALL_MESSAGE` (370) and `LIST_DELAYED` (330001).
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// Takes a delayed message back.
+    /// Cancels a pending delayed message.
     RecallMessageRequestHeader {
-        /// The producer's group.
+        /// The producer group name.
         producer_group: Option<String> = "producerGroup",
-        /// The topic that the message is meant for.
+        /// The message's destination topic.
         topic: String = "topic",
-        /// What the answer to its send named: a [`RecallHandle`](crate::RecallHandle).
+        /// The encoded [`RecallHandle`](crate::RecallHandle) from the send response.
         recall_handle: String = "recallHandle",
-        /// The broker that the client believes it talks to.
+        /// The name of the broker that the request is intended for.
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// The message was taken back.
+    /// Confirms that a delayed message was recalled.
     RecallMessageResponseHeader {
-        /// The id that its producer gave it.
+        /// The unique ID that the producer assigned to the message.
         msg_id: String = "msgId",
     }
 }
 
 command_header! {
-    /// Which waiting messages are wanted; the earliest come first.
+    /// Lists pending delayed messages, earliest delivery time first.
     ListDelayedRequestHeader {
-        /// Only those meant for this topic.
+        /// If set, matches only messages for this topic.
         topic: Option<String> = "topic",
-        /// Only the one with this id: the one its producer gave it, or its offset message id.
+        /// If set, matches only the message with this unique ID or offset message ID.
         msg_id: Option<String> = "msgId",
-        /// Not due before this time, in ms.
+        /// Matches only messages that are due at or after this time, in milliseconds since the Unix
+        /// epoch.
         from_ms: i64 = "fromMs" or 0,
-        /// The most messages wanted.
+        /// The maximum number of messages to return.
         max_num: i32 = "maxNum" or 0,
     }
 }

@@ -1,5 +1,5 @@
-//! Custom headers, one file per family (protocol.md §2.3 to §2.8). A field that a client
-//! may omit is an `Option`, or says what a missing one means.
+//! The typed custom headers of requests and responses (protocol.md §2.3 to §2.8). A field that
+//! clients may omit is either an `Option` or has a default value.
 
 mod accounts;
 mod admin;

@@ -1,173 +1,174 @@
-//! What a name server is asked: codes 100 to 105, 205, 216, 219, 224, 322, 327.
+//! Headers for name server requests: codes 100 to 105, 205, 216, 219, 224, 322 and 327.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// Who serves a topic?
+    /// Requests a topic's route.
     GetRouteInfoRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// Whether map keys must be quoted; ours always are.
+        /// Whether the client requires quoted map keys. hotfire always quotes them.
         accept_standard_json_only: Option<bool> = "acceptStandardJsonOnly",
     }
 }
 
 command_header! {
-    /// A broker's sign of life; its body is a `RegisterBrokerBody`.
+    /// Registers a broker, and also serves as its heartbeat. The body is a `RegisterBrokerBody`.
     RegisterBrokerRequestHeader {
-        /// The name that a master and its slaves share.
+        /// The broker name, shared by a master and its slaves.
         broker_name: String = "brokerName",
-        /// Its address, `ip:port`.
+        /// The broker's address, as `ip:port`.
         broker_addr: String = "brokerAddr",
-        /// Its cluster.
+        /// The broker's cluster name.
         cluster_name: String = "clusterName",
-        /// Where slaves replicate from.
+        /// The address from which slaves replicate.
         ha_server_addr: String = "haServerAddr",
-        /// 0 the master, else a slave.
+        /// The broker ID: 0 for the master, and any other value for a slave.
         broker_id: i64 = "brokerId",
-        /// Whether the body is in the compressed form.
+        /// Whether the body uses the compressed format.
         compressed: bool = "compressed" or false,
-        /// CRC32 of the body as sent, without its sign bit; 0: not checked.
+        /// The CRC-32 of the encoded body with its top bit cleared, or 0 to skip the check.
         body_crc32: i32 = "bodyCrc32" or 0,
-        /// 5.x: how long silence is life.
+        /// The time without a heartbeat after which the broker is considered dead (RocketMQ 5.x).
         heartbeat_timeout_millis: Option<i64> = "heartbeatTimeoutMillis",
-        /// 5.x: whether a slave may act as master.
+        /// Whether a slave may act as master (RocketMQ 5.x).
         enable_acting_master: Option<bool> = "enableActingMaster",
     }
 }
 
 command_header! {
-    /// To a slave: its master.
+    /// Returns the master's addresses to a slave that has registered.
     RegisterBrokerResponseHeader {
-        /// Where to replicate from.
+        /// The master's replication address.
         ha_server_addr: Option<String> = "haServerAddr",
-        /// Where the master serves.
+        /// The master's client address.
         master_addr: Option<String> = "masterAddr",
     }
 }
 
 command_header! {
-    /// A broker leaves.
+    /// Unregisters a broker.
     UnregisterBrokerRequestHeader {
-        /// The name that a master and its slaves share.
+        /// The broker name, shared by a master and its slaves.
         broker_name: String = "brokerName",
-        /// Its address, `ip:port`.
+        /// The broker's address, as `ip:port`.
         broker_addr: String = "brokerAddr",
-        /// Its cluster.
+        /// The broker's cluster name.
         cluster_name: String = "clusterName",
-        /// 0 the master, else a slave.
+        /// The broker ID: 0 for the master, and any other value for a slave.
         broker_id: i64 = "brokerId",
     }
 }
 
 command_header! {
-    /// Is my topic table news? The body is a `DataVersion`.
+    /// Checks whether the name server has the broker's current topic table. The body is a
+    /// `DataVersion`.
     QueryDataVersionRequestHeader {
-        /// The name that a master and its slaves share.
+        /// The broker name, shared by a master and its slaves.
         broker_name: String = "brokerName",
-        /// Its address, `ip:port`.
+        /// The broker's address, as `ip:port`.
         broker_addr: String = "brokerAddr",
-        /// Its cluster.
+        /// The broker's cluster name.
         cluster_name: String = "clusterName",
-        /// 0 the master, else a slave.
+        /// The broker ID: 0 for the master, and any other value for a slave.
         broker_id: i64 = "brokerId",
     }
 }
 
 command_header! {
-    /// Whether it is.
+    /// The result of a `QUERY_DATA_VERSION` request.
     QueryDataVersionResponseHeader {
-        /// Whether the broker must register its topics.
+        /// True if the versions differ, so that the broker must register its topics.
         changed: bool = "changed",
     }
 }
 
 command_header! {
-    /// Sets a key.
+    /// Sets a key-value configuration entry.
     PutKvConfigRequestHeader {
-        /// The namespace.
+        /// The configuration namespace.
         namespace: String = "namespace",
-        /// The key.
+        /// The entry's key.
         key: String = "key",
-        /// Its value.
+        /// The new value.
         value: String = "value",
     }
 }
 
 command_header! {
-    /// Reads a key.
+    /// Reads a key-value configuration entry.
     GetKvConfigRequestHeader {
-        /// The namespace.
+        /// The configuration namespace.
         namespace: String = "namespace",
-        /// The key.
+        /// The entry's key.
         key: String = "key",
     }
 }
 
 command_header! {
-    /// Its value.
+    /// The result of a `GET_KV_CONFIG` request.
     GetKvConfigResponseHeader {
-        /// The value.
+        /// The entry's value.
         value: Option<String> = "value",
     }
 }
 
 command_header! {
-    /// Drops a key.
+    /// Deletes a key-value configuration entry.
     DeleteKvConfigRequestHeader {
-        /// The namespace.
+        /// The configuration namespace.
         namespace: String = "namespace",
-        /// The key.
+        /// The entry's key.
         key: String = "key",
     }
 }
 
 command_header! {
-    /// Reads a namespace.
+    /// Lists the key-value configuration entries in a namespace.
     GetKvListByNamespaceRequestHeader {
-        /// The namespace.
+        /// The configuration namespace.
         namespace: String = "namespace",
     }
 }
 
 command_header! {
-    /// The topics of a cluster.
+    /// Lists the topics of a cluster.
     GetTopicsByClusterRequestHeader {
-        /// The cluster.
+        /// The cluster name.
         cluster: String = "cluster",
     }
 }
 
 command_header! {
-    /// Forgets a topic.
+    /// Deletes a topic's route from a name server.
     DeleteTopicInNamesrvRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// Only on that cluster's brokers.
+        /// If set, the route is deleted only for this cluster's brokers.
         cluster_name: Option<String> = "clusterName",
     }
 }
 
 command_header! {
-    /// Stops sends to a broker (205), or allows them again (327).
+    /// Revokes (code 205) or restores (code 327) a broker's write permission.
     WipeWritePermRequestHeader {
-        /// The broker.
+        /// The broker name.
         broker_name: String = "brokerName",
     }
 }
 
 command_header! {
-    /// Of a wipe.
+    /// The result of revoking a broker's write permission.
     WipeWritePermResponseHeader {
-        /// How many topics lost the permission.
+        /// The number of topics whose write permission was revoked.
         wipe_topic_count: i32 = "wipeTopicCount",
     }
 }
 
 command_header! {
-    /// Of the opposite.
+    /// The result of restoring a broker's write permission.
     AddWritePermResponseHeader {
-        /// How many topics got it back.
+        /// The number of topics whose write permission was restored.
         add_topic_count: i32 = "addTopicCount",
     }
 }

@@ -1,129 +1,129 @@
-//! Offsets of queues and of groups: codes 14, 15, 29, 30, 31, 32.
+//! Headers for queue offsets and consumer offsets: request codes 14, 15 and 29 to 32.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// A group's committed offset of a queue.
+    /// Requests a group's committed offset for a queue.
     QueryConsumerOffsetRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
-        /// 5.x: answer 0 instead of "none".
+        /// Whether the broker may return 0 if the group has no offset (RocketMQ 5.x).
         set_zero_if_not_found: Option<bool> = "setZeroIfNotFound",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// The committed offset.
+    /// The result of a `QUERY_CONSUMER_OFFSET` request.
     QueryConsumerOffsetResponseHeader {
-        /// The offset.
+        /// The committed offset.
         offset: i64 = "offset",
     }
 }
 
 command_header! {
-    /// Commits a group's offset of a queue.
+    /// Commits a group's offset for a queue.
     UpdateConsumerOffsetRequestHeader {
-        /// The consumer group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
         /// The next offset to consume.
         commit_offset: i64 = "commitOffset",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// The offset of the first message stored at or after a time.
+    /// Requests the offset of the first message stored at or after a given time.
     SearchOffsetRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
-        /// The time, in ms.
+        /// The store time to search for, in milliseconds since the Unix epoch.
         timestamp: i64 = "timestamp",
-        /// 5.x: `LOWER` (the default) or `UPPER`.
+        /// The boundary type: `LOWER` (the default) or `UPPER` (RocketMQ 5.x).
         boundary_type: Option<String> = "boundaryType",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// The offset found; 0 for an unknown queue.
+    /// The result of a `SEARCH_OFFSET_BY_TIMESTAMP` request.
     SearchOffsetResponseHeader {
-        /// The offset.
+        /// The matching offset, or 0 if the queue does not exist.
         offset: i64 = "offset",
     }
 }
 
 command_header! {
-    /// One past the last offset of a queue.
+    /// Requests a queue's end offset, which is one past its last message.
     GetMaxOffsetRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
-        /// 5.x: only what is committed.
+        /// Whether to consider only committed messages (RocketMQ 5.x).
         committed: Option<bool> = "committed",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// That offset; 0 for an unknown queue.
+    /// The result of a `GET_MAX_OFFSET` request.
     GetMaxOffsetResponseHeader {
-        /// The offset.
+        /// The queue's end offset, or 0 if the queue does not exist.
         offset: i64 = "offset",
     }
 }
 
 command_header! {
-    /// The first offset of a queue.
+    /// Requests the offset of a queue's first message.
     GetMinOffsetRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// That offset; 0 for an unknown queue.
+    /// The result of a `GET_MIN_OFFSET` request.
     GetMinOffsetResponseHeader {
-        /// The offset.
+        /// The queue's first offset, or 0 if the queue does not exist.
         offset: i64 = "offset",
     }
 }
 
 command_header! {
-    /// When the first message of a queue was stored.
+    /// Requests the store time of a queue's first message.
     GetEarliestMsgStoreTimeRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// That time.
+    /// The result of a `GET_EARLIEST_MSG_STORETIME` request.
     GetEarliestMsgStoreTimeResponseHeader {
-        /// In ms; -1 if the queue has no message.
+        /// The store time in milliseconds since the Unix epoch, or -1 if the queue is empty.
         timestamp: i64 = "timestamp",
     }
 }

@@ -1,150 +1,152 @@
-//! Popping (5.x): a group gets messages one by one, each for a time, and acknowledges each.
+//! Headers for pop consumption (RocketMQ 5.x), in which messages are leased for an invisible time
+//! and acknowledged individually.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// Asks for messages that no other member has at the moment.
+    /// Requests messages that are not currently leased to another consumer.
     PopMessageRequestHeader {
-        /// The group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue; negative: all of the broker's.
+        /// The queue ID, or a negative value for all of the topic's queues on the broker.
         queue_id: i32 = "queueId",
-        /// How many messages at most.
+        /// The maximum number of messages to return.
         max_msg_nums: i32 = "maxMsgNums",
-        /// For how long nobody else gets them, in ms.
+        /// How long the messages are hidden from other consumers, in milliseconds.
         invisible_time: i64 = "invisibleTime",
-        /// How long the request may be held, in ms.
+        /// The long-polling timeout, in milliseconds.
         poll_time: i64 = "pollTime",
-        /// When the client sent it, in ms.
+        /// The time at which the client sent the request, in milliseconds since the Unix epoch.
         born_time: i64 = "bornTime" or 0,
-        /// Where a new group begins: 0 with the first message, 1 with the next.
+        /// Where a new group starts: 0 for the first stored message, or 1 for the end of the queue.
         init_mode: i32 = "initMode" or 0,
-        /// `TAG` or `SQL92`.
+        /// The filter expression type: `TAG` or `SQL92`.
         exp_type: Option<String> = "expType",
-        /// Which messages are wanted.
+        /// The filter expression.
         exp: Option<String> = "exp",
-        /// Whether a queue gives nothing while one of its messages is out.
+        /// Whether a queue is blocked while any of its messages is in flight, to preserve order.
         order: bool = "order" or false,
-        /// Tells a repeated request from a new one.
+        /// An ID that distinguishes a retried request from a new request.
         attempt_id: Option<String> = "attemptId",
     }
 }
 
 command_header! {
-    /// What of the answer does not stand in the messages. Clients make the handle of each message
-    /// from it.
+    /// The metadata of a pop response, from which clients build each message's receipt handle.
     PopMessageResponseHeader {
-        /// When they were popped, in ms; part of every handle.
+        /// The pop time in milliseconds since the Unix epoch. It is part of every receipt handle.
         pop_time: i64 = "popTime",
-        /// For how long nobody else gets them, in ms.
+        /// How long the messages are hidden from other consumers, in milliseconds.
         invisible_time: i64 = "invisibleTime",
-        /// 999 for ordered ones.
+        /// The revive queue ID, which is 999 for ordered messages.
         revive_qid: i32 = "reviveQid",
-        /// How many messages are left.
+        /// The number of messages that remain to be popped.
         rest_num: i64 = "restNum",
-        /// `KIND QUEUE OFFSET`, with `;` between queues: the first offset of each.
+        /// The first returned offset of each queue, as `KIND QUEUE OFFSET` entries separated by
+        /// `;`.
         start_offset_info: Option<String> = "startOffsetInfo",
-        /// `KIND QUEUE OFFSET,OFFSET`, with `;` between queues: all offsets of each.
+        /// All returned offsets of each queue, as `KIND QUEUE OFFSET,OFFSET` entries separated by
+        /// `;`.
         msg_offset_info: Option<String> = "msgOffsetInfo",
-        /// How often ordered messages have failed.
+        /// The redelivery counts of ordered messages.
         order_count_info: Option<String> = "orderCountInfo",
     }
 }
 
 command_header! {
-    /// A message is done with.
+    /// Acknowledges a popped message.
     AckMessageRequestHeader {
-        /// The group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
-        /// The message's handle.
+        /// The message's receipt handle.
         extra_info: String = "extraInfo",
-        /// Its offset.
+        /// The message's queue offset.
         offset: i64 = "offset",
     }
 }
 
 command_header! {
-    /// A message shall stay away from others for longer, or come again sooner.
+    /// Extends or shortens the invisible time of a popped message.
     ChangeInvisibleTimeRequestHeader {
-        /// The group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue.
+        /// The queue ID.
         queue_id: i32 = "queueId",
-        /// The message's handle.
+        /// The message's receipt handle.
         extra_info: String = "extraInfo",
-        /// Its offset.
+        /// The message's queue offset.
         offset: i64 = "offset",
-        /// For how long from now, in ms.
+        /// The new invisible time, in milliseconds from now.
         invisible_time: i64 = "invisibleTime",
     }
 }
 
 command_header! {
-    /// The parts of the message's new handle.
+    /// The components of a message's new receipt handle.
     ChangeInvisibleTimeResponseHeader {
-        /// From when on, in ms.
+        /// The start of the new invisible time, in milliseconds since the Unix epoch.
         pop_time: i64 = "popTime",
-        /// For how long, in ms.
+        /// The new invisible time, in milliseconds.
         invisible_time: i64 = "invisibleTime",
-        /// 999 for ordered messages.
+        /// The revive queue ID, which is 999 for ordered messages.
         revive_qid: i32 = "reviveQid",
     }
 }
 
 command_header! {
-    /// Asks to be told when there is something to pop.
+    /// Waits until a message is available to pop, without popping it.
     NotificationRequestHeader {
-        /// The group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue; negative: all of the broker's.
+        /// The queue ID, or a negative value for all of the topic's queues on the broker.
         queue_id: i32 = "queueId",
-        /// How long the request may be held, in ms.
+        /// The long-polling timeout, in milliseconds.
         poll_time: i64 = "pollTime",
-        /// When the client sent it, in ms.
+        /// The time at which the client sent the request, in milliseconds since the Unix epoch.
         born_time: i64 = "bornTime" or 0,
-        /// Whether a queue gives nothing while one of its messages is out.
+        /// Whether a queue is blocked while any of its messages is in flight, to preserve order.
         order: bool = "order" or false,
-        /// Tells a repeated request from a new one.
+        /// An ID that distinguishes a retried request from a new request.
         attempt_id: Option<String> = "attemptId",
     }
 }
 
 command_header! {
-    /// Whether there is something to pop.
+    /// The result of a `NOTIFICATION` request.
     NotificationResponseHeader {
-        /// There is.
+        /// True if a message is available to pop.
         has_msg: bool = "hasMsg",
-        /// Nobody knows: too many wait.
+        /// True if the broker could not wait, because it has too many long polls pending.
         polling_full: bool = "pollingFull" or false,
     }
 }
 
 command_header! {
-    /// Asks how many requests are held.
+    /// Requests the number of pending long polls.
     PollingInfoRequestHeader {
-        /// The group.
+        /// The consumer group name.
         consumer_group: String = "consumerGroup",
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The queue that they name; negative: those for all.
+        /// The queue ID, or a negative value to count the polls that cover all queues.
         queue_id: i32 = "queueId",
     }
 }
 
 command_header! {
-    /// How many there are.
+    /// The result of a `POLLING_INFO` request.
     PollingInfoResponseHeader {
-        /// How many.
+        /// The number of pending long polls.
         polling_num: i32 = "pollingNum",
     }
 }

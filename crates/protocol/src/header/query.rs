@@ -1,45 +1,45 @@
-//! Messages by key or by physical offset: codes 12 and 33.
+//! Headers for looking up messages by key (request code 12) or by physical offset (33).
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// Messages by key.
+    /// Looks up messages by key.
     QueryMessageRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// One word of KEYS, or a UNIQ_KEY.
+        /// One of the keys in the `KEYS` property, or a `UNIQ_KEY` value.
         key: String = "key",
-        /// The most messages wanted.
+        /// The maximum number of messages to return.
         max_num: i32 = "maxNum",
-        /// Not stored before this, in ms.
+        /// The earliest store time, inclusive, in milliseconds since the Unix epoch.
         begin_timestamp: i64 = "beginTimestamp",
-        /// Not stored after this, in ms.
+        /// The latest store time, inclusive, in milliseconds since the Unix epoch.
         end_timestamp: i64 = "endTimestamp",
-        /// Whether the key is a UNIQ_KEY; outside the ACL signature.
+        /// Whether `key` is a `UNIQ_KEY` value. The ACL signature does not cover this field.
         unique_key_query: Option<bool> = "_UNIQUE_KEY_QUERY",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// How fresh the index is.
+    /// Reports the last message that the broker has indexed.
     QueryMessageResponseHeader {
-        /// Store time of the last indexed message, in ms.
+        /// The store time of the last indexed message, in milliseconds since the Unix epoch.
         index_last_update_timestamp: i64 = "indexLastUpdateTimestamp",
-        /// Physical offset of the last indexed message.
+        /// The physical offset of the last indexed message.
         index_last_update_phyoffset: i64 = "indexLastUpdatePhyoffset",
     }
 }
 
 command_header! {
-    /// The message at a physical offset.
+    /// Requests the message at a physical offset.
     ViewMessageRequestHeader {
-        /// The physical offset.
+        /// The message's offset in the commit log.
         offset: i64 = "offset",
-        /// Its topic (5.x).
+        /// The message's topic (RocketMQ 5.x).
         topic: Option<String> = "topic",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }

@@ -1,21 +1,21 @@
-//! Rewinding a group: codes 220 and 222.
+//! The header for offset resets: request codes 220 and 222.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// The group, and the time to go back to.
+    /// Resets a consumer group's offsets for a topic.
     ResetOffsetRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The consumer group.
+        /// The consumer group name.
         group: String = "group",
-        /// In ms; -1: to the end.
+        /// The target time in milliseconds since the Unix epoch, or -1 for the end of each queue.
         timestamp: i64 = "timestamp",
-        /// Also forward; else only back.
+        /// Whether offsets may also move forwards. If false, they only move backwards.
         is_force: bool = "isForce" or false,
-        /// 5.x: that queue only, -1 all.
+        /// The queue to reset, or -1 for all queues (RocketMQ 5.x).
         queue_id: Option<i32> = "queueId",
-        /// 5.x: to that offset, -1 by time.
+        /// The target offset, or -1 to use `timestamp` (RocketMQ 5.x).
         offset: Option<i64> = "offset",
     }
 }

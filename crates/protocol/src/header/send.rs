@@ -1,44 +1,45 @@
-//! SEND_MESSAGE (10), SEND_MESSAGE_V2 (310), SEND_BATCH_MESSAGE (320) and their answer.
+//! Headers for `SEND_MESSAGE` (10), `SEND_MESSAGE_V2` (310), `SEND_BATCH_MESSAGE` (320) and their
+//! response.
 
 use crate::command_header::{CommandHeader, FieldValue, HeaderError, command_header, read_or};
 use crate::ext_fields::ExtFields;
 use crate::request_code::RequestCode;
 
-/// What a producer says of a message. Written with one-letter names, and with long ones for the
-/// codes 10, 324 and 326; read from either.
+/// The header of a send request. It is encoded with long field names for request codes 10, 324 and
+/// 326, and with one-letter names otherwise. Decoding accepts both.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct SendMessageRequestHeader {
-    /// The producer's group.
+    /// The producer group name.
     pub producer_group: String,
-    /// Where the message goes.
+    /// The destination topic.
     pub topic: String,
-    /// The topic whose configuration a new topic copies, normally `TBW102`.
+    /// The template for an auto-created topic, normally `TBW102`.
     pub default_topic: String,
-    /// How many queues the producer wants a new topic to have.
+    /// The requested number of queues for an auto-created topic.
     pub default_topic_queue_nums: i32,
-    /// The queue; negative: the broker chooses.
+    /// The destination queue ID. If it is negative, the broker chooses a queue.
     pub queue_id: i32,
-    /// Bits, see `message::SysFlag`.
+    /// The system flags. See `message::SysFlag`.
     pub sys_flag: i32,
-    /// When the message was made, in ms.
+    /// The message's creation time, in milliseconds since the Unix epoch.
     pub born_timestamp: i64,
-    /// The user's own flag.
+    /// The application-defined message flag.
     pub flag: i32,
-    /// Encoded properties; none is an empty text.
+    /// The encoded message properties, or an empty string if there are none.
     pub properties: String,
-    /// How often a consumer has failed on it.
+    /// The number of failed deliveries of the message.
     pub reconsume_times: i32,
-    /// Whether the producer is of a unit.
+    /// Whether the producer runs in RocketMQ's unit mode.
     pub unit_mode: bool,
-    /// On a retry topic: after how many failures it is a dead letter.
+    /// For a retry topic, the failure count at which the message becomes a dead letter.
     pub max_reconsume_times: Option<i32>,
-    /// Whether the body holds many messages.
+    /// Whether the body is a batch of messages.
     pub batch: bool,
-    /// The broker that the client believes it talks to (since 4.9.5).
+    /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
     pub broker_name: Option<String>,
 }
 
-/// The names of the fields on the wire, in the struct's order.
+/// The wire names of the fields, in the struct's field order.
 struct Names([&'static str; 14]);
 
 const SHORT: Names = Names(["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n"]);
@@ -120,20 +121,20 @@ impl CommandHeader for SendMessageRequestHeader {
 }
 
 command_header! {
-    /// What a broker says of a stored message. Java dereferences the first three unasked, so they
-    /// go with every answer that means "stored".
+    /// The header of a send response. The first three fields must be sent whenever the message was
+    /// stored, because Java clients use them without a null check.
     SendMessageResponseHeader {
-        /// The offset message id; comma-joined ids for a batch.
+        /// The offset message ID, or a comma-separated list of IDs for a batch.
         msg_id: String = "msgId",
-        /// The queue that was used.
+        /// The ID of the queue in which the message is stored.
         queue_id: i32 = "queueId",
-        /// The offset in that queue; the first one for a batch.
+        /// The message's queue offset. For a batch, this is the offset of the first message.
         queue_offset: i64 = "queueOffset",
-        /// Set by transactional clients.
+        /// The transaction ID, for transactional messages.
         transaction_id: Option<String> = "transactionId",
-        /// The region, `DefaultRegion` unless configured.
+        /// The broker's region, which defaults to `DefaultRegion`.
         region: Option<String> = "MSG_REGION",
-        /// Whether clients may trace; `false` turns their tracing off.
+        /// Whether clients may record message traces.
         trace_on: Option<bool> = "TRACE_ON",
     }
 }

@@ -1,25 +1,27 @@
-//! CONSUMER_SEND_MSG_BACK (36).
+//! The header for `CONSUMER_SEND_MSG_BACK` (36).
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// A message that a consumer failed on, to be delivered again later.
+    /// Requests redelivery of a message that a consumer failed to process.
     ConsumerSendMsgBackRequestHeader {
-        /// Its physical offset.
+        /// The message's offset in the commit log.
         offset: i64 = "offset",
-        /// The consumer group.
+        /// The consumer group name.
         group: String = "group",
-        /// 0: by the number of failures; negative: to the dead letters; else that level.
+        /// The delay level for the retry. If 0, the broker chooses it from the retry count. If
+        /// negative, the message becomes a dead letter.
         delay_level: i32 = "delayLevel",
-        /// Its producer's id for it, or the id of its place.
+        /// The message's unique ID or offset message ID.
         origin_msg_id: Option<String> = "originMsgId",
-        /// The topic it was consumed from.
+        /// The topic from which the message was consumed.
         origin_topic: Option<String> = "originTopic",
-        /// Whether the consumer is of a unit.
+        /// Whether the consumer runs in RocketMQ's unit mode.
         unit_mode: bool = "unitMode" or false,
-        /// After how many failures it is a dead letter; counts from clients of 3.4.9 on.
+        /// The maximum number of retries before the message becomes a dead letter. It is honored
+        /// only for clients of version 3.4.9 or later.
         max_reconsume_times: Option<i32> = "maxReconsumeTimes",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }

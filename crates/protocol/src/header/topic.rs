@@ -1,45 +1,46 @@
-//! Topics of a broker: codes 17, 202, 215, 351.
+//! Headers for topic management on a broker: request codes 17, 202, 215 and 351.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// Creates or changes a topic.
+    /// Creates or updates a topic.
     CreateTopicRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
-        /// The template's name; of no effect.
+        /// The name of the template topic. It has no effect.
         default_topic: String = "defaultTopic",
-        /// Queues to read from.
+        /// The number of readable queues.
         read_queue_nums: i32 = "readQueueNums",
-        /// Queues to write to.
+        /// The number of writable queues.
         write_queue_nums: i32 = "writeQueueNums",
-        /// Bits, see `message::permission`.
+        /// The permission bits. See `message::permission`.
         perm: i32 = "perm",
-        /// `SINGLE_TAG` or `MULTI_TAG`.
+        /// The filter type: `SINGLE_TAG` or `MULTI_TAG`.
         topic_filter_type: String = "topicFilterType",
-        /// Unit bits.
+        /// The topic's flags for RocketMQ's unit mode.
         topic_sys_flag: Option<i32> = "topicSysFlag",
-        /// Whether order matters; 4.9 ignores it.
+        /// Whether this is an ordered topic. RocketMQ 4.9 ignores it.
         order: bool = "order" or false,
-        /// 5.x: `+k=v,-k2`.
+        /// Attribute changes, where `+key=value` sets and `-key` removes, separated by commas
+        /// (RocketMQ 5.x).
         attributes: Option<String> = "attributes",
-        /// 5.x: even over a static topic.
+        /// Whether to overwrite a static topic (RocketMQ 5.x).
         force: Option<bool> = "force",
     }
 }
 
 command_header! {
-    /// Drops a topic.
+    /// Deletes a topic from a broker.
     DeleteTopicRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
     }
 }
 
 command_header! {
-    /// Names a topic: GET_TOPIC_STATS_INFO and GET_TOPIC_CONFIG.
+    /// Identifies the topic for `GET_TOPIC_STATS_INFO` and `GET_TOPIC_CONFIG`.
     TopicRequestHeader {
-        /// The topic.
+        /// The topic name.
         topic: String = "topic",
     }
 }

@@ -1,67 +1,67 @@
-//! Transactions: codes 37 and 39.
+//! Headers for transactional messages, including request codes 37 and 39.
 
 use crate::command_header::command_header;
 
 command_header! {
-    /// Ends a half message.
+    /// Commits or rolls back a half message.
     EndTransactionRequestHeader {
-        /// The producer's group.
+        /// The producer group name.
         producer_group: String = "producerGroup",
-        /// Queue offset of the half message.
+        /// The half message's queue offset.
         tran_state_table_offset: i64 = "tranStateTableOffset",
-        /// Physical offset of the half message.
+        /// The half message's offset in the commit log.
         commit_log_offset: i64 = "commitLogOffset",
-        /// 8 commit, 12 roll back, 0 not known yet.
+        /// The outcome: 8 to commit, 12 to roll back, or 0 if it is not known yet.
         commit_or_rollback: i32 = "commitOrRollback",
-        /// Whether this answers a check.
+        /// Whether this request is the result of a transaction check.
         from_transaction_check: bool = "fromTransactionCheck" or false,
-        /// The UNIQ_KEY.
+        /// The half message's `UNIQ_KEY`.
         msg_id: String = "msgId",
-        /// The client's id of the transaction.
+        /// The client's transaction ID.
         transaction_id: Option<String> = "transactionId",
-        /// The topic (5.x).
+        /// The message's topic (RocketMQ 5.x).
         topic: Option<String> = "topic",
-        /// The broker that the client believes it talks to (since 4.9.5).
+        /// The name of the broker that the request is intended for (since RocketMQ 4.9.5).
         broker_name: Option<String> = "bname",
     }
 }
 
 command_header! {
-    /// Asks what became of a half message.
+    /// A transaction check, which requests the outcome of a half message's local transaction.
     CheckTransactionStateRequestHeader {
-        /// Queue offset of the half message.
+        /// The half message's queue offset.
         tran_state_table_offset: i64 = "tranStateTableOffset",
-        /// Physical offset of the half message.
+        /// The half message's offset in the commit log.
         commit_log_offset: i64 = "commitLogOffset",
-        /// The UNIQ_KEY.
+        /// The half message's `UNIQ_KEY`.
         msg_id: Option<String> = "msgId",
-        /// The same.
+        /// The transaction ID, which is also the half message's `UNIQ_KEY`.
         transaction_id: Option<String> = "transactionId",
-        /// The offset message id.
+        /// The half message's offset message ID.
         offset_msg_id: Option<String> = "offsetMsgId",
-        /// The topic (5.x).
+        /// The message's topic (RocketMQ 5.x).
         topic: Option<String> = "topic",
     }
 }
 
 command_header! {
-    /// Lets a half message that was set aside be checked again.
+    /// Resumes transaction checks for a half message that the broker has stopped checking.
     ResumeCheckHalfMessageRequestHeader {
-        /// Its offset message id, as it stands in `TRANS_CHECK_MAX_TIME_TOPIC`.
+        /// The offset message ID of the message in `TRANS_CHECK_MAX_TIME_TOPIC`.
         msg_id: String = "msgId",
-        /// The topic (5.x).
+        /// The message's topic (RocketMQ 5.x).
         topic: Option<String> = "topic",
     }
 }
 
 command_header! {
-    /// Which undecided transactions are wanted; the oldest come first.
+    /// Lists pending transactions, oldest first.
     ListTransactionsRequestHeader {
-        /// Only those of this producer group.
+        /// If set, matches only transactions of this producer group.
         producer_group: Option<String> = "producerGroup",
-        /// Only the one with this id: the one its producer gave it, or its offset message id.
+        /// If set, matches only the message with this unique ID or offset message ID.
         msg_id: Option<String> = "msgId",
-        /// The most wanted.
+        /// The maximum number of transactions to return.
         max_num: i32 = "maxNum" or 0,
     }
 }

@@ -1,10 +1,11 @@
-//! Any bytes are a value or an error: frames, headers of both forms, and bodies.
+//! Robustness checks that feed arbitrary bytes to the frame, header and body decoders.
 //!
-//! The first byte of an input chooses the decoder, so that one corpus serves all. Beyond not
-//! crashing, three things are held: what decodes can be said again and means the same, the fast
-//! path says what the ordinary path says, and no frame is larger than the bound.
+//! The first byte of an input selects the decoder, so one corpus serves all decoders. The checks
+//! verify that no decoder panics, that decoded values round-trip, that the fast path agrees with
+//! the ordinary path, and that no frame exceeds the size limit.
 //!
-//! `ci/fuzz` looks for inputs with these functions; here they meet its seeds, with changes.
+//! `ci/fuzz` uses these functions as fuzz targets. The tests in this crate run them on mutations of
+//! the fuzzer's seeds.
 
 use bytes::{Bytes, BytesMut};
 use protocol::body::{
@@ -17,7 +18,7 @@ use protocol::frame::{FRAME_SIZE_MAX, Frame, next_frame};
 use protocol::header::{PullMessageRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, SerializeType};
 
-/// Feeds the decoder that the first byte names with the rest.
+/// Passes the rest of `input` to the decoder selected by its first byte.
 pub(crate) fn feed(input: &[u8]) {
     let Some((choice, rest)) = input.split_first() else { return };
     match choice {
@@ -43,11 +44,11 @@ fn header(serialize_type: SerializeType, bytes: &[u8]) {
     look(&Frame { serialize_type, header, body: Bytes::new() });
 }
 
-/// Every reader of the frame says the same, and what decodes can be said again.
+/// Checks that all decoders agree on the frame, and that the decoded command round-trips.
 pub(crate) fn look(frame: &Frame) {
     let decoded = frame.decode();
     if frame.serialize_type == SerializeType::Json && frame.header.starts_with(b"{") {
-        // White space leaves it to the parser.
+        // Adding whitespace forces the full parser instead of the scanner.
         let spaced = Frame { header: [b"{ ", &frame.header[1..]].concat().into(), ..frame.clone() };
         assert_eq!(decoded.as_ref().ok(), spaced.decode().as_ref().ok(), "scan and parser differ");
     }
@@ -76,10 +77,10 @@ pub(crate) fn look(frame: &Frame) {
     }
     let _ = command.header::<SendMessageRequestHeader>();
     let _ = command.header::<PullMessageRequestHeader>();
-    said_again(&command);
+    assert_round_trips(&command);
 }
 
-fn said_again(command: &RemotingCommand) {
+fn assert_round_trips(command: &RemotingCommand) {
     let mut bytes = BytesMut::new();
     command.encode(&mut bytes);
     let again = next_frame(&mut bytes).expect("sound").expect("complete");
@@ -89,7 +90,7 @@ fn said_again(command: &RemotingCommand) {
     assert_eq!((again.remark, again.body), (command.remark.clone(), command.body.clone()));
 }
 
-/// Every body that these bytes are can be said again.
+/// Checks that every body type that can be decoded from `bytes` round-trips.
 pub(crate) fn bodies(bytes: &[u8]) {
     macro_rules! again {
         ($($kind:ty),*) => {$(

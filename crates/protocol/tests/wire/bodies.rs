@@ -1,4 +1,4 @@
-//! Every modelled body class reads what Java prints of it, and fastjson's odd cases.
+//! Decodes RocketMQ's serialization of every supported body class, and fastjson's edge cases.
 
 use crate::recorded::{unfold, unpack_text};
 use bytes::Bytes;
@@ -6,8 +6,9 @@ use protocol::body::*;
 use protocol::frame::Frame;
 use protocol::{BodyError, Language, SerializeType};
 
-/// Reads a body of that class and writes it again; `None` for a class that is not modelled.
-fn said_again(class: &str, text: &str) -> Option<Result<Bytes, BodyError>> {
+/// Decodes a body of the named Java class and re-encodes it. Returns `None` if the class is not
+/// supported.
+fn reencode(class: &str, text: &str) -> Option<Result<Bytes, BodyError>> {
     macro_rules! table {
         ($($name:literal $kind:ty),* $(,)?) => {
             match class {
@@ -67,13 +68,13 @@ fn classes_known(packed: &[u8]) -> usize {
     let text = unpack_text(packed);
     let mut known = 0;
     for (class, body) in text.lines().filter_map(|line| line.split_once(' ')) {
-        let Some(written) = said_again(class, body) else { continue };
+        let Some(written) = reencode(class, body) else { continue };
         let written = written.unwrap_or_else(|error| panic!("{class}: {error}"));
-        // What was written reads as itself: nothing is lost a second time.
+        // A second round trip must not change the encoding.
         let text = std::str::from_utf8(&written).expect("UTF-8");
-        let again = said_again(class, text).expect("known").expect("our own words");
+        let again = reencode(class, text).expect("known").expect("our own words");
         assert_eq!(again, written, "{class}");
-        // Every text "s" and every number 2 of the original is still there.
+        // The sample values "s" and 2 from the original must still be present.
         for sign in ["\"s\"", "2"] {
             assert!(text.contains(sign) || !body.contains(sign), "{class}: {text}");
         }
@@ -83,13 +84,13 @@ fn classes_known(packed: &[u8]) -> usize {
 }
 
 #[test]
-fn every_modelled_class_of_both_releases_reads_what_java_prints() {
+fn decodes_every_supported_class_of_both_releases() {
     assert_eq!(classes_known(include_bytes!("../data/bodies-4.9.8.txt.gz")), 36);
     assert_eq!(classes_known(include_bytes!("../data/bodies-5.3.3.txt.gz")), 43);
 }
 
 #[test]
-fn the_odd_json_that_java_accepts_is_accepted_and_what_it_rejects_is_rejected() {
+fn accepts_and_rejects_the_same_edge_cases_as_fastjson() {
     let text = unpack_text(include_bytes!("../data/fastjson-cases.txt.gz"));
     let (mut known, mut refused) = (0, Vec::new());
     for (class, body) in text.lines().filter_map(|line| line.split_once(' ')) {
@@ -99,7 +100,7 @@ fn the_odd_json_that_java_accepts_is_accepted_and_what_it_rejects_is_rejected() 
             let command = frame.decode().unwrap_or_else(|error| panic!("{body}: {error}"));
             assert!(command.is_response() && command.opaque == 5);
             known += 1;
-        } else if let Some(written) = said_again(class, body) {
+        } else if let Some(written) = reencode(class, body) {
             known += 1;
             if written.is_err() {
                 refused.push(body.to_owned());
@@ -114,7 +115,7 @@ fn the_odd_json_that_java_accepts_is_accepted_and_what_it_rejects_is_rejected() 
 }
 
 #[test]
-fn object_keys_read_alike_raw_and_as_texts() {
+fn raw_and_quoted_object_keys_decode_equally() {
     let raw = &unfold(
         r#"{"offsetTable":{{"brokerName":"b","queueId":0,"topic":"t"}:{"minOffset":2,
         "maxOffset":"3"}}}"#,
@@ -131,7 +132,7 @@ fn object_keys_read_alike_raw_and_as_texts() {
 }
 
 #[test]
-fn header_numbers_in_any_dress_and_languages_by_name_or_number_are_understood() {
+fn header_accepts_quoted_numbers_and_language_ordinals() {
     let cases = [
         (r#"{"code":"0","flag":"1","opaque":"5","language":12}"#, Language::RUST),
         (r#"{"code":0,"flag":1,"opaque":5,"language":"NOSUCH"}"#, Language::OTHER),

@@ -1,4 +1,4 @@
-//! The byte streams of real connections split into frames, whatever pieces they arrive in.
+//! Tests framing and decoding against packet captures of real connections, with varying read sizes.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use protocol::frame::next_frame;
 use protocol::header::{SendMessageRequestHeader, SendMessageResponseHeader};
 use protocol::{RemotingCommand, RequestCode, SerializeType};
 
-/// One direction of a connection: its ports, and its bytes in order.
+/// The reassembled bytes of each TCP direction, keyed by source and destination port.
 type Streams = BTreeMap<(u16, u16), Vec<u8>>;
 
 fn u16_at(bytes: &[u8], at: usize) -> u16 {
@@ -20,7 +20,7 @@ fn u32_le_at(bytes: &[u8], at: usize) -> usize {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes")) as usize
 }
 
-/// Reads a little-endian pcap of Ethernet, IPv4 and TCP; orders segments by sequence number.
+/// Reassembles the TCP streams in a little-endian pcap file of Ethernet and IPv4 packets.
 fn streams(pcap: &[u8]) -> Streams {
     let mut segments = BTreeMap::<(u16, u16), BTreeMap<u32, &[u8]>>::new();
     let mut rest = &pcap[24..];
@@ -63,7 +63,7 @@ fn commands(stream: &[u8], piece: usize) -> Vec<RemotingCommand> {
 }
 
 #[test]
-fn captured_streams_split_into_the_same_commands_in_any_pieces_and_encode_again() {
+fn captured_streams_decode_with_any_read_size_and_round_trip() {
     let (mut json, mut binary) = (0, 0);
     for stream in captures() {
         let all = commands(&stream, usize::MAX);
@@ -83,7 +83,7 @@ fn captured_streams_split_into_the_same_commands_in_any_pieces_and_encode_again(
 }
 
 #[test]
-fn binary_headers_encode_to_the_very_bytes_that_were_captured() {
+fn binary_headers_reencode_to_the_captured_bytes() {
     let mut compared = 0;
     for stream in captures() {
         let mut buffer = BytesMut::from(stream.as_slice());

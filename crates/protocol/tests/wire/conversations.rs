@@ -1,4 +1,4 @@
-//! Every header that real clients and servers sent is understood, and said again.
+//! Decodes and re-encodes every header and body recorded from real clients and servers.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,8 @@ fn again(command: &RemotingCommand) -> RemotingCommand {
     frame.decode().expect("what was encoded decodes")
 }
 
-/// An independent reading of a header: whatever JSON value stands there, as its text.
-fn fields_by_hand(header: &str) -> BTreeMap<String, String> {
+/// Extracts a header's extension fields as strings, independently of the decoder under test.
+fn reference_fields(header: &str) -> BTreeMap<String, String> {
     let value: serde_json::Value = serde_json::from_str(header).expect("recorded headers are JSON");
     let Some(fields) = value["extFields"].as_object() else { return BTreeMap::new() };
     let text = |value: &serde_json::Value| match value {
@@ -37,7 +37,7 @@ fn fields_by_hand(header: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn every_recorded_header_decodes_to_what_it_says_and_encodes_again_in_both_forms() {
+fn recorded_headers_round_trip_in_both_serializations() {
     let all = conversations();
     assert!(all.len() > 2_900, "only {} exchanges were found", all.len());
     for exchange in &all {
@@ -51,7 +51,7 @@ fn every_recorded_header_decodes_to_what_it_says_and_encodes_again_in_both_forms
         assert_eq!(command.is_response(), !exchange.is_request());
         let fields: BTreeMap<String, String> =
             command.ext_fields.iter().map(|(n, v)| (n.to_owned(), v.to_owned())).collect();
-        assert_eq!(fields, fields_by_hand(&exchange.header));
+        assert_eq!(fields, reference_fields(&exchange.header));
 
         assert_eq!(again(&command), command);
         let binary = RemotingCommand { serialize_type: SerializeType::RocketMq, ..command };
@@ -59,7 +59,8 @@ fn every_recorded_header_decodes_to_what_it_says_and_encodes_again_in_both_forms
     }
 }
 
-/// Decodes the typed header, writes it, and sees that nothing it knows was lost or changed.
+/// Decodes and re-encodes a typed header, and checks that no field is lost or changed. Fields in
+/// `beside` may be dropped.
 fn typed<H: CommandHeader>(exchange: &Exchange, beside: &[&str]) -> bool {
     let command = frame(&exchange.header).decode().expect("a recorded header decodes");
     let header: H = command.header().unwrap_or_else(|error| panic!("{error}: {exchange:?}"));
@@ -68,14 +69,14 @@ fn typed<H: CommandHeader>(exchange: &Exchange, beside: &[&str]) -> bool {
     header.encode_for(code, &mut written);
     for (name, value) in command.ext_fields.iter() {
         let known = written.get(name);
-        let is_beside = beside.contains(&name) || EVERYWHERE.contains(&name);
+        let is_beside = beside.contains(&name) || HOOK_FIELDS.contains(&name);
         assert!(known == Some(value) || (known.is_none() && is_beside), "{name} of {exchange:?}");
     }
     true
 }
 
-/// Fields of hooks, which no header has.
-const EVERYWHERE: [&str; 6] =
+/// Fields added by RPC hooks, which are not part of any typed header.
+const HOOK_FIELDS: [&str; 6] =
     ["AccessKey", "Signature", "SecurityToken", "OnsChannel", "ReqT", "lo"];
 
 fn request(exchange: &Exchange) -> bool {
@@ -184,8 +185,8 @@ fn typed_response_headers_lose_nothing_that_was_recorded() {
     assert!(known > 250, "only {known} responses have a typed header");
 }
 
-/// What a body says once read and written again, next to what it said.
-fn said_again(exchange: &Exchange, text: &str) -> Option<Bytes> {
+/// Decodes and re-encodes the body of an exchange. Returns `None` if its type is not supported.
+fn reencode_body(exchange: &Exchange, text: &str) -> Option<Bytes> {
     macro_rules! again {
         ($kind:ty) => {
             <$kind>::decode(text.as_bytes()).map(|body| body.encode())
@@ -237,7 +238,8 @@ fn said_again(exchange: &Exchange, text: &str) -> Option<Bytes> {
     Some(body.unwrap_or_else(|error| panic!("{error}: {exchange:?}")))
 }
 
-/// JSON as a value, with object keys as texts and lists in a fixed order: sets have none.
+/// Parses JSON into a canonical form: object keys become strings, and arrays are sorted because
+/// they may represent sets.
 fn canonical(text: &str) -> serde_json::Value {
     fn sort(value: &mut serde_json::Value) {
         if let Some(items) = value.as_array_mut() {
@@ -252,7 +254,7 @@ fn canonical(text: &str) -> serde_json::Value {
     value
 }
 
-/// Quotes numeric and object keys by a plain text search that knows the recorded bodies only.
+/// Quotes numeric and object keys with a simple search that is sufficient for the recorded bodies.
 fn quote_keys(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -276,47 +278,47 @@ fn quote_keys(text: &str) -> String {
     out + rest
 }
 
-/// Every member of `said` is in `again`, with the same value.
-fn holds(again: &serde_json::Value, said: &serde_json::Value, path: &str) {
-    match (again, said) {
-        (serde_json::Value::Object(again), serde_json::Value::Object(said)) => {
-            for (name, value) in said {
+/// Asserts that every member of `original` has the same value in `again`.
+fn assert_contains(again: &serde_json::Value, original: &serde_json::Value, path: &str) {
+    match (again, original) {
+        (serde_json::Value::Object(again), serde_json::Value::Object(original)) => {
+            for (name, value) in original {
                 if NOT_MODELLED.contains(&name.as_str()) {
                     continue;
                 }
                 let path = format!("{path}.{name}");
                 match again.get(name) {
-                    Some(found) => holds(found, value, &path),
-                    None => assert!(says_nothing(value), "{path} is lost"),
+                    Some(found) => assert_contains(found, value, &path),
+                    None => assert!(is_default_value(value), "{path} is lost"),
                 }
             }
         }
-        (serde_json::Value::Array(again), serde_json::Value::Array(said)) => {
-            assert_eq!(again.len(), said.len(), "{path}");
-            for (again, said) in again.iter().zip(said) {
-                holds(again, said, path);
+        (serde_json::Value::Array(again), serde_json::Value::Array(original)) => {
+            assert_eq!(again.len(), original.len(), "{path}");
+            for (again, original) in again.iter().zip(original) {
+                assert_contains(again, original, path);
             }
         }
-        (again, said) => assert_eq!(again, said, "{path}"),
+        (again, original) => assert_eq!(again, original, "{path}"),
     }
 }
 
-/// Members that are dropped on purpose.
+/// The JSON members that are intentionally not supported.
 const NOT_MODELLED: [&str; 3] = ["groupRetryPolicy", "onlyThisBroker", "enableActingMaster"];
 
-/// Members that mean this may be left out: their absence means the same.
-fn says_nothing(value: &serde_json::Value) -> bool {
+/// Returns true for default values, which the encoder may omit.
+fn is_default_value(value: &serde_json::Value) -> bool {
     *value == serde_json::json!({}) || *value == false || *value == 0 || value.is_null()
 }
 
 #[test]
-fn recorded_bodies_are_read_and_said_again_without_loss() {
+fn recorded_bodies_round_trip_without_loss() {
     let mut known = BTreeMap::<String, usize>::new();
     for exchange in conversations() {
         let Some(text) = &exchange.text else { continue };
-        if let Some(written) = said_again(&exchange, text) {
+        if let Some(written) = reencode_body(&exchange, text) {
             let written = std::str::from_utf8(&written).expect("UTF-8");
-            holds(&canonical(written), &canonical(text), &exchange.label);
+            assert_contains(&canonical(written), &canonical(text), &exchange.label);
             *known.entry(exchange.label).or_default() += 1;
         }
     }

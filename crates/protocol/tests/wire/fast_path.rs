@@ -1,4 +1,4 @@
-//! The fast path says what the ordinary path says, or nothing.
+//! Checks that the fast path either agrees with the ordinary path or returns `None`.
 
 use crate::any_bytes::look;
 use crate::recorded::{conversations, unfold};
@@ -32,7 +32,7 @@ fn json(header: &str) -> Frame {
     }
 }
 
-/// The ordinary path's word, in the fast path's terms.
+/// Asserts that a fast-path view matches the ordinary decoding of the same frame.
 fn agrees(view: &SendView<'_>, frame: &Frame) -> Result<(), TestCaseError> {
     let command = frame.decode().expect("what the fast path sees, the ordinary one decodes");
     let header: SendMessageRequestHeader = command.header().expect("and finds complete");
@@ -60,13 +60,13 @@ fn agrees(view: &SendView<'_>, frame: &Frame) -> Result<(), TestCaseError> {
 }
 
 #[test]
-fn every_recorded_send_is_seen_as_the_ordinary_path_decodes_it() {
+fn recorded_sends_match_the_ordinary_path() {
     let (mut seen, mut signed) = (0, 0);
     for exchange in conversations() {
         let is_send = ["REQ SEND_MESSAGE(", "REQ SEND_MESSAGE_V2(", "REQ SEND_BATCH_MESSAGE("]
             .iter()
             .any(|label| exchange.label.starts_with(label));
-        // Captured frames of the binary form were written down as JSON with white space.
+        // Binary frames were recorded as JSON with whitespace, so re-encode them first.
         let frame = frame_of(&json(&exchange.header).decode().expect("sound"));
         let as_sent = json(&exchange.header);
         let mut scratch = Vec::new();
@@ -84,7 +84,7 @@ fn every_recorded_send_is_seen_as_the_ordinary_path_decodes_it() {
 }
 
 #[test]
-fn what_a_recorded_pull_commits_is_seen_as_the_ordinary_path_decodes_it() {
+fn recorded_pull_commits_match_the_ordinary_path() {
     let mut seen = 0;
     for exchange in conversations() {
         let as_sent = json(&exchange.header);
@@ -101,7 +101,7 @@ fn what_a_recorded_pull_commits_is_seen_as_the_ordinary_path_decodes_it() {
         };
         assert_eq!(commit, expected);
         seen += 1;
-        // In the binary form, too.
+        // Repeat the check with a binary header.
         let binary = RemotingCommand { serialize_type: SerializeType::RocketMq, ..command };
         assert_eq!(pull_commit(&frame_of(&binary)), Some(expected));
     }
@@ -109,7 +109,7 @@ fn what_a_recorded_pull_commits_is_seen_as_the_ordinary_path_decodes_it() {
 }
 
 #[test]
-fn odd_members_decode_the_same_by_scan_and_by_parser() {
+fn scanner_and_parser_agree_on_edge_cases() {
     let members = [
         r#""code":"007""#,
         r#""code":"-0""#,
@@ -137,7 +137,7 @@ fn odd_members_decode_the_same_by_scan_and_by_parser() {
 }
 
 #[test]
-fn what_is_unusual_is_left_to_the_ordinary_path() {
+fn unusual_sends_fall_back_to_the_ordinary_path() {
     let usual = &unfold(
         r#"{"code":310,"extFields":{"a":"g","b":"t","c":"d","d":"4","e":"0","f":"0","g":"1",
         "h":"0","i":"k\u0001v","j":"0","k":"false"},"flag":0,"language":"JAVA","opaque":1,
@@ -183,7 +183,7 @@ fn what_is_unusual_is_left_to_the_ordinary_path() {
 }
 
 #[test]
-fn a_reply_that_says_not_stored_is_left_to_the_ordinary_path() {
+fn error_responses_fall_back_to_the_ordinary_path() {
     let request = RemotingCommand::request_without_header(RequestCode::SEND_MESSAGE_V2);
     let refused = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_BUSY)
         .with_remark("[OVERLOAD]\n");
@@ -207,7 +207,7 @@ proptest! {
     }
 
     #[test]
-    fn a_send_of_plain_names_and_encoded_properties_is_always_seen(
+    fn typical_sends_always_use_the_fast_path(
         topic in "[a-zA-Z0-9_%|-]{1,20}",
         properties in "([A-Z_]{1,8}\u{1}([ -!#-\\[\\]-~]|中){1,12}\u{2}){0,5}",
         opaque in any::<i32>(),
@@ -228,7 +228,7 @@ proptest! {
     }
 
     #[test]
-    fn the_end_of_a_transaction_is_seen_as_the_ordinary_path_decodes_it(
+    fn end_transaction_matches_the_ordinary_path(
         texts in (text(), text(), proptest::option::of(text())),
         offsets in (-1..1i64 << 59, -1..1i64 << 59), commit_or_rollback in any::<i32>(),
         checked in any::<bool>(),
@@ -282,7 +282,7 @@ proptest! {
     }
 
     #[test]
-    fn a_fast_reply_is_what_the_ordinary_path_would_have_said(
+    fn fast_response_encoding_matches_the_ordinary_path(
         opaque in any::<i32>(), stored in 0..4usize, queue_id in 0..i32::MAX.unsigned_abs(),
         queue_offset in 0..1u64 << 62, region in text(), trace_on in any::<bool>(),
         kind in serialize_type(), message_id in "([0-9A-F]{32},?){1,3}",
@@ -339,7 +339,7 @@ proptest! {
     }
 
     #[test]
-    fn a_fast_request_is_what_the_ordinary_path_would_have_said(
+    fn fast_request_encoding_matches_the_ordinary_path(
         names in (text(), text(), text(), text(), text()),
         numbers in any::<[i32; 6]>(),
         born in 0..1u64 << 62, oneway in any::<bool>(), batch in any::<bool>(),
@@ -374,7 +374,8 @@ proptest! {
     }
 }
 
-/// Headers of one connection: each is one of a few, with some bytes changed.
+/// Generates a sequence of headers for one connection by sampling `few` and occasionally mutating a
+/// byte.
 fn headers(few: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<Frame>> {
     let change = prop_oneof![
         3 => Just(None),
@@ -392,12 +393,12 @@ fn headers(few: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<Frame>> {
     prop::collection::vec(frame, 1..20)
 }
 
-/// Real sends and real answers, each with other numbers and texts, too.
-fn recorded(is_answer: bool) -> Vec<Vec<u8>> {
+/// Returns the recorded send requests or send responses, plus variants with different values.
+fn recorded(is_response: bool) -> Vec<Vec<u8>> {
     let mut found: Vec<Vec<u8>> = Vec::new();
     for exchange in conversations() {
         let frame = json(&exchange.header);
-        let is_wanted = match is_answer {
+        let is_wanted = match is_response {
             true => send_reply_view(&frame).is_some(),
             false => send_view(&frame, &mut Vec::new()).is_some(),
         };
@@ -417,7 +418,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn a_send_reads_the_same_whatever_came_before_it(frames in headers(recorded(false))) {
+    fn send_decoding_is_independent_of_earlier_frames(frames in headers(recorded(false))) {
         let mut last = LastSend::default();
         for frame in &frames {
             let mut scratch = Vec::new();
@@ -433,7 +434,7 @@ proptest! {
     }
 
     #[test]
-    fn an_answer_reads_the_same_whatever_came_before_it(frames in headers(recorded(true))) {
+    fn response_decoding_is_independent_of_earlier_frames(frames in headers(recorded(true))) {
         let mut last = LastReply::default();
         for frame in &frames {
             prop_assert_eq!(last.view(frame), send_reply_view(frame));
@@ -441,7 +442,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_form_writes_is_what_is_written_without_it(
+    fn template_encoding_matches_direct_encoding(
         messages in prop::collection::vec((any::<(i32, i32)>(), 0..1u64 << 62, text()), 1..5),
         names in (text(), text()), batch in any::<bool>(), kind in serialize_type(),
     ) {

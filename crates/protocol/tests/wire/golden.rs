@@ -1,4 +1,4 @@
-//! Bytes of live captures.
+//! Golden tests that compare encodings with bytes captured from real connections.
 
 use bytes::{Bytes, BytesMut};
 use protocol::body::{
@@ -40,7 +40,7 @@ fn a_binary_route_request_is_the_captured_frame_byte_by_byte() {
 }
 
 #[test]
-fn a_reply_is_in_kind_and_compact_with_texts_for_fields() {
+fn json_response_is_compact_and_escaped() {
     let mut request = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
     request.opaque = -7;
     let reply = RemotingCommand::response_to(&request, ResponseCode::TOPIC_NOT_EXIST)
@@ -59,7 +59,7 @@ fn a_reply_is_in_kind_and_compact_with_texts_for_fields() {
 }
 
 #[test]
-fn the_captured_heartbeat_reads_as_it_says() {
+fn captured_heartbeat_round_trips() {
     let text = &unfold(
         r#"{"clientID":"192.0.2.2@22936#756839156375",
         "consumerDataSet":[{"consumeFromWhere":"CONSUME_FROM_FIRST_OFFSET",
@@ -78,7 +78,7 @@ fn the_captured_heartbeat_reads_as_it_says() {
 }
 
 #[test]
-fn a_heartbeat_in_the_manner_of_cpp_means_the_same() {
+fn decodes_a_cpp_style_heartbeat() {
     let text = &unfold(
         r#"{"clientID":"c","consumerDataSet":[{"groupName":"g","consumeType":1,"messageModel":0,
         "consumeFromWhere":4,"subscriptionDataSet":[{"topic":"t","subString":"a",
@@ -122,7 +122,7 @@ fn a_reset_body_has_objects_as_keys_and_a_list_for_cpp() {
 }
 
 #[test]
-fn a_compressed_registration_of_five_or_six_fields_reads_and_its_checksum_has_no_sign() {
+fn compressed_registration_decodes_both_topic_formats() {
     let json = &unfold(
         r#"{"filterServerList":["f"],"topicConfigSerializeWrapper":{"dataVersion":{"counter":3,
         "timestamp":2},"topicConfigTable":{"T":{"perm":6,"readQueueNums":4,"topicName":"T",
@@ -153,7 +153,7 @@ fn a_compressed_registration_of_five_or_six_fields_reads_and_its_checksum_has_no
 }
 
 #[test]
-fn frames_that_cannot_be_are_refused_at_their_prefix() {
+fn invalid_frames_are_rejected_from_their_prefix() {
     let refused = [
         "00000003 00000000",
         "00000000",
@@ -183,14 +183,14 @@ fn frames_that_cannot_be_are_refused_at_their_prefix() {
 }
 
 #[test]
-fn a_header_that_fits_no_frame_becomes_an_error_that_does() {
+fn oversized_header_becomes_an_error_response() {
     let request = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
     let mut reply = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
     reply.ext_fields.insert("k", "\u{1}".repeat(3 << 20));
     let mut bytes = BytesMut::new();
     reply.encode(&mut bytes);
     let frame = next_frame(&mut bytes).expect("sound").expect("complete");
-    let said = frame.decode().expect("sound");
-    assert_eq!(said.response_code(), ResponseCode::SYSTEM_ERROR);
-    assert!(said.remark.is_some() && said.ext_fields.is_empty());
+    let decoded = frame.decode().expect("sound");
+    assert_eq!(decoded.response_code(), ResponseCode::SYSTEM_ERROR);
+    assert!(decoded.remark.is_some() && decoded.ext_fields.is_empty());
 }

@@ -1,4 +1,4 @@
-//! The wire against recordings of real clients, golden bytes, and whatever proptest makes.
+//! Tests the wire protocol against recordings of real clients, golden bytes and generated input.
 
 mod any_bytes;
 mod bodies;

@@ -1,27 +1,27 @@
-//! Reads the recorded conversations.
+//! Loads the recorded conversations in `tests/data`.
 
 use std::io::Read;
 
 use flate2::read::GzDecoder;
 
-/// What was unpacked of one file.
+/// Decompresses a gzipped fixture.
 pub(crate) fn unpack(packed: &[u8]) -> Vec<u8> {
     let mut plain = Vec::new();
     GzDecoder::new(packed).read_to_end(&mut plain).expect("a fixture unpacks");
     plain
 }
 
-/// The same, as text.
+/// Decompresses a gzipped fixture into a string.
 pub(crate) fn unpack_text(packed: &[u8]) -> String {
     String::from_utf8(unpack(packed)).expect("a fixture is UTF-8")
 }
 
-/// A text that was folded to fit the page: line ends and indentation are no part of it.
+/// Removes the line breaks and indentation from a multi-line string literal.
 pub(crate) fn unfold(text: &str) -> String {
     text.lines().map(str::trim_start).collect()
 }
 
-/// All conversations.
+/// Returns the frames of all recorded conversations.
 pub(crate) fn conversations() -> Vec<Exchange> {
     let files: [&[u8]; 4] = [
         include_bytes!("../data/conversation-4.9.8-clients-and-mqadmin.txt.gz"),
@@ -35,21 +35,21 @@ pub(crate) fn conversations() -> Vec<Exchange> {
 /// One frame of a conversation.
 #[derive(Debug)]
 pub(crate) struct Exchange {
-    /// `REQ NAME(code)`, or `RSP CODE to NAME`.
+    /// The label: `REQ NAME(code)` or `RSP CODE to NAME`.
     pub(crate) label: String,
-    /// The header's JSON.
+    /// The header, as JSON.
     pub(crate) header: String,
-    /// The body as text, when it was recorded as such and in full.
+    /// The body, if it was recorded in full as text.
     pub(crate) text: Option<String>,
 }
 
 impl Exchange {
-    /// Whether this is a request.
+    /// Returns true if this frame is a request.
     pub(crate) fn is_request(&self) -> bool {
         self.label.starts_with("REQ ")
     }
 
-    /// Whether this is the answer to a request of that name.
+    /// Returns true if this frame is a response to the named request.
     pub(crate) fn answers(&self, name: &str) -> bool {
         self.label.strip_prefix("RSP ").is_some_and(|rest| rest.ends_with(&format!(" to {name}")))
     }
@@ -76,7 +76,8 @@ fn parse(text: &str) -> Vec<Exchange> {
     all
 }
 
-/// `1795166223.890 33674->NS REQ GET_ROUTEINFO_BY_TOPIC(105)`
+/// Extracts the label from a line such as `1795166223.890 33674->NS REQ
+/// GET_ROUTEINFO_BY_TOPIC(105)`.
 fn label(line: &str) -> Option<String> {
     let (time, rest) = line.split_once(' ')?;
     let (direction, label) = rest.split_once(' ')?;

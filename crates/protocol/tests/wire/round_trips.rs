@@ -1,4 +1,4 @@
-//! What is said is heard, whatever is said; and whatever is heard does no harm.
+//! Property tests: encoded values round-trip, and arbitrary input never causes a panic.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ fn frame_of(command: &RemotingCommand) -> Frame {
     frame
 }
 
-fn header_again<H: CommandHeader + PartialEq + std::fmt::Debug>(header: &H) {
+fn assert_header_round_trips<H: CommandHeader + PartialEq + std::fmt::Debug>(header: &H) {
     let mut fields = ExtFields::new();
     header.encode(&mut fields);
     assert_eq!(H::decode(&fields).as_ref(), Ok(header));
@@ -33,7 +33,7 @@ proptest! {
     }
 
     #[test]
-    fn a_stream_of_frames_survives_any_cutting(
+    fn frames_decode_with_any_read_size(
         commands in vec(command(), 1..4),
         piece in 1..60usize,
     ) {
@@ -50,7 +50,7 @@ proptest! {
     }
 
     #[test]
-    fn a_head_and_a_body_apart_are_the_frame(command in command()) {
+    fn encode_head_plus_body_equals_encode(command in command()) {
         let (mut whole, mut apart) = (BytesMut::new(), BytesMut::new());
         command.encode(&mut whole);
         command.encode_head(command.body.len(), &mut apart);
@@ -72,26 +72,26 @@ proptest! {
         name in text(), other in text(), some in proptest::option::of(text()),
         small in any::<i32>(), great in any::<i64>(), flag in any::<bool>(),
     ) {
-        header_again(&PullMessageRequestHeader {
+        assert_header_round_trips(&PullMessageRequestHeader {
             consumer_group: name.clone(), topic: other.clone(), queue_id: small,
             queue_offset: great, max_msg_nums: small, sys_flag: small, commit_offset: great,
             suspend_timeout_millis: great, subscription: some.clone(), sub_version: great,
             expression_type: some.clone(), max_msg_bytes: Some(small), broker_name: None,
         });
-        header_again(&PullMessageResponseHeader {
+        assert_header_round_trips(&PullMessageResponseHeader {
             suggest_which_broker_id: great, next_begin_offset: great, min_offset: 0, max_offset: -1,
         });
-        header_again(&RegisterBrokerRequestHeader {
+        assert_header_round_trips(&RegisterBrokerRequestHeader {
             broker_name: name.clone(), broker_addr: other.clone(), cluster_name: name.clone(),
             ha_server_addr: other.clone(), broker_id: great, compressed: flag, body_crc32: small,
             heartbeat_timeout_millis: Some(great), enable_acting_master: None,
         });
-        header_again(&EndTransactionRequestHeader {
+        assert_header_round_trips(&EndTransactionRequestHeader {
             producer_group: name.clone(), tran_state_table_offset: great, commit_log_offset: great,
             commit_or_rollback: small, from_transaction_check: flag, msg_id: name,
             transaction_id: some.clone(), topic: some, broker_name: None,
         });
-        header_again(&SendMessageResponseHeader {
+        assert_header_round_trips(&SendMessageResponseHeader {
             msg_id: other, queue_id: small, queue_offset: great, transaction_id: None,
             region: None, trace_on: Some(flag),
         });
@@ -205,7 +205,7 @@ proptest! {
     }
 
     #[test]
-    fn any_damage_to_a_sound_header_or_body_is_survived(
+    fn corrupt_headers_never_panic(
         command in command(), at in any::<prop::sample::Index>(), byte in any::<u8>(),
         cut in any::<prop::sample::Index>(),
     ) {
@@ -219,7 +219,7 @@ proptest! {
     }
 
     #[test]
-    fn text_that_looks_like_json_is_survived(
+    fn json_like_input_never_panics(
         text in "([{}\\[\\]:,\"'\\\\0-9a\u{1} n-]|\\\\u[0-9a-d]{4}|中){0,60}",
     ) {
         bodies(text.as_bytes());
@@ -230,7 +230,7 @@ proptest! {
     }
 }
 
-/// The seeds of `ci/fuzz`, each an input for its decoder.
+/// Loads the seed inputs of `ci/fuzz`.
 #[expect(clippy::disallowed_methods, reason = "files of the project, read by a test")]
 fn seeds() -> Vec<Vec<u8>> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/fuzz/seeds");
@@ -244,7 +244,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20_000))]
 
     #[test]
-    fn sound_bytes_with_a_few_changes_are_survived(
+    fn mutated_fuzz_seeds_never_panic(
         seed in proptest::sample::select(seeds()),
         changes in vec((any::<prop::sample::Index>(), 0..4u8, any::<u8>()), 0..6),
     ) {
@@ -275,7 +275,7 @@ fn deep_nesting_is_refused_and_not_recursed_into() {
 }
 
 #[test]
-fn more_fields_than_anyone_sends_are_refused_in_both_forms() {
+fn too_many_fields_are_rejected_in_both_serializations() {
     for kind in [protocol::SerializeType::Json, protocol::SerializeType::RocketMq] {
         for (count, accepted) in [(ExtFields::COUNT_MAX, true), (ExtFields::COUNT_MAX + 1, false)] {
             let mut command = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);

@@ -1,4 +1,4 @@
-//! What proptest makes of the wire.
+//! Proptest strategies for protocol values.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use protocol::header::SendMessageRequestHeader;
 use protocol::{ExtFields, Language, RemotingCommand, RequestCode, SerializeType};
 
-/// Text with what is troublesome in it: quotes, escapes, separators, letters beyond ASCII.
+/// Generates strings that include quotes, escapes, property separators and non-ASCII characters.
 pub(crate) fn text() -> impl Strategy<Value = String> {
     prop_oneof![
         "[a-zA-Z0-9_%|-]{0,12}",
@@ -16,12 +16,12 @@ pub(crate) fn text() -> impl Strategy<Value = String> {
     ]
 }
 
-/// One of the two forms.
+/// Generates either header serialization.
 pub(crate) fn serialize_type() -> impl Strategy<Value = SerializeType> {
     prop_oneof![Just(SerializeType::Json), Just(SerializeType::RocketMq)]
 }
 
-/// A send header whose numbers are often odd.
+/// Generates send headers, often with extreme numeric values.
 pub(crate) fn send_header() -> impl Strategy<Value = SendMessageRequestHeader> {
     let names = (text(), text(), text(), text());
     let numbers = (any::<i32>(), -1..16i32, any::<i32>(), any::<i64>(), any::<i32>());
@@ -50,26 +50,27 @@ pub(crate) fn send_header() -> impl Strategy<Value = SendMessageRequestHeader> {
     })
 }
 
-/// A send, in either form, now and then with a stranger among its fields.
+/// Generates send requests in either serialization, occasionally with an unknown field.
 pub(crate) fn send() -> impl Strategy<Value = RemotingCommand> {
     let codes = prop_oneof![
         Just(RequestCode::SEND_MESSAGE),
         Just(RequestCode::SEND_MESSAGE_V2),
         Just(RequestCode::SEND_BATCH_MESSAGE),
     ];
-    let stranger = option::weighted(0.1, (text(), text()));
+    let unknown_field = option::weighted(0.1, (text(), text()));
     let frame = (any::<i32>(), 0..4i32, serialize_type());
-    (codes, send_header(), frame, stranger).prop_map(|(code, header, frame, stranger)| {
+    (codes, send_header(), frame, unknown_field).prop_map(|(code, header, frame, unknown_field)| {
         let mut command = RemotingCommand::request(code, &header);
         (command.opaque, command.flag, command.serialize_type) = frame;
-        if let Some((name, value)) = stranger {
+        if let Some((name, value)) = unknown_field {
             command.ext_fields.insert(name, value);
         }
         command
     })
 }
 
-/// Any command that both forms can say: 16-bit code and version, no empty remark.
+/// Generates commands that both serializations can represent: a 16-bit code and version, and no
+/// empty remark.
 pub(crate) fn command() -> impl Strategy<Value = RemotingCommand> {
     let numbers = (any::<i16>(), 0..14u8, any::<i16>(), any::<i32>(), any::<i32>());
     let fields = vec((text(), text()), 0..8);

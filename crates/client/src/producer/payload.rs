@@ -1,6 +1,4 @@
-//! What one send carries, checked, and the request that carries it.
-//!
-//! Pure.
+//! Validates the messages of one send and encodes them as a request. Performs no I/O.
 
 use message::{Compression, Message, MessageQueue, batch, property, topic};
 use protocol::header::SendMessageRequestHeader;
@@ -10,53 +8,54 @@ use crate::compress::compress;
 use crate::config::ProducerConfig;
 use crate::error::SendError;
 
-/// One message, or a batch of one topic, on its way.
-pub(crate) struct Parcel {
-    /// At least one; more than one, or one sent as such, is a batch.
+/// The contents of one send: a single message, or a batch for one topic.
+pub(crate) struct Payload {
+    /// The messages. Validation rejects an empty list.
     pub(crate) messages: Vec<Message>,
-    /// Whether it goes as SEND_BATCH_MESSAGE.
+    /// Whether the messages are sent as `SEND_BATCH_MESSAGE`.
     batch: bool,
-    /// How often its consumer group has failed on it.
+    /// The number of failed deliveries, for a message sent to a retry topic.
     failures: u32,
-    /// After how many failures it is a dead letter, if not as its group is configured.
+    /// The failure count at which the message becomes a dead letter, or `None` to use the group's
+    /// limit.
     failures_max: Option<u32>,
 }
 
-/// What of a request does not come from its messages.
-pub(crate) struct Stamp<'a> {
-    /// The producer's group.
+/// The request fields that come from the producer rather than from the messages.
+pub(crate) struct RequestMetadata<'a> {
+    /// The producer group name.
     pub(crate) group: &'a str,
-    /// Queues per broker if the topic is created by this send.
+    /// The number of queues per broker if this send auto-creates the topic.
     pub(crate) default_topic_queue_nums: u32,
-    /// The wall clock, in ms.
+    /// The send time, in milliseconds since the Unix epoch.
     pub(crate) born_timestamp: u64,
-    /// How bodies are compressed, and from how many bytes on.
+    /// The compression algorithm and the minimum body size to compress, in bytes.
     pub(crate) compression: Option<(Compression, usize)>,
 }
 
-impl Parcel {
-    /// A single message.
+impl Payload {
+    /// Creates a payload for a single message.
     pub(crate) fn single(message: Message) -> Self {
         Self { messages: vec![message], batch: false, failures: 0, failures_max: None }
     }
 
-    /// A message for the retry topic of a group that has failed on it so often; a dead letter when
-    /// that is `failures_max`.
+    /// Creates a payload for a retry topic. The broker makes the message a dead letter if
+    /// `failures` has reached `failures_max`.
     pub(crate) fn retry(message: Message, failures: u32, failures_max: Option<u32>) -> Self {
         Self { failures, failures_max, ..Self::single(message) }
     }
 
-    /// A batch, also of one.
+    /// Creates a payload that is sent as a batch, even if it has only one message.
     pub(crate) fn batch(messages: Vec<Message>) -> Self {
         Self { messages, batch: true, failures: 0, failures_max: None }
     }
 
-    /// The topic it goes to.
+    /// Returns the destination topic.
     pub(crate) fn topic(&self) -> &str {
         &self.messages[0].topic
     }
 
-    /// Refuses what no broker takes, before anything is tried.
+    /// Validates the messages before any attempt is made.
     pub(crate) fn check(&self, config: &ProducerConfig) -> Result<(), SendError> {
         let body_size_max = config.body_size_max;
         let refuse = |reason: String| Err(SendError::Message { reason });
@@ -91,7 +90,8 @@ impl Parcel {
         Ok(())
     }
 
-    /// Gives every message that has none a unique id and the wish to wait for the promise.
+    /// Sets a unique ID and `WAIT=true` on each message that lacks them. `WAIT` makes the broker
+    /// meet its durability guarantee before it acknowledges the message.
     pub(crate) fn stamp(&mut self, mut unique_id: impl FnMut() -> String) {
         for message in &mut self.messages {
             if message.properties.get(property::UNIQ_KEY).is_none() {
@@ -107,15 +107,19 @@ impl Parcel {
         !self.batch && self.messages[0].properties.get(property::TRAN_MSG) == Some("true")
     }
 
-    /// The unique ids of its messages, joined with commas as brokers join the others.
+    /// Returns the messages' unique IDs, comma-separated like the IDs in a batch response.
     pub(crate) fn unique_ids(&self) -> String {
         let ids = self.messages.iter().filter_map(Message::unique_key);
         ids.collect::<Vec<_>>().join(",")
     }
 
-    /// The request that brings it to `queue`.
-    pub(crate) fn request(&self, queue: &MessageQueue, stamp: &Stamp<'_>) -> RemotingCommand {
-        // A half message: nobody sees it before its transaction has succeeded.
+    /// Builds the send request for `queue`.
+    pub(crate) fn request(
+        &self,
+        queue: &MessageQueue,
+        stamp: &RequestMetadata<'_>,
+    ) -> RemotingCommand {
+        // 0x4 marks a half message, which is hidden from consumers until its transaction commits.
         let mut sys_flag = if self.is_half() { 0x4 } else { 0 };
         let (code, body, properties) = if self.batch {
             let wait = format!("{}\u{1}true", property::WAIT);

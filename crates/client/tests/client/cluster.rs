@@ -1,4 +1,4 @@
-//! A world with scripted brokers, scripted name servers and one machine for clients.
+//! A simulated cluster with scripted brokers, scripted name servers and one client host.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +11,18 @@ use sim::World;
 use crate::fake_broker::FakeBroker;
 use crate::fake_namesrv::FakeNamesrv;
 
-/// The topic of every test.
+/// The topic used by all tests.
 pub(crate) const TOPIC: &str = "Orders";
 
-pub(crate) struct Stage {
+pub(crate) struct TestCluster {
     pub(crate) world: World,
     pub(crate) brokers: Vec<Arc<FakeBroker>>,
     pub(crate) namesrvs: Vec<Arc<FakeNamesrv>>,
 }
 
-impl Stage {
-    /// Brokers `a`, `b`, … with `queues` queues each, and name servers that know them.
+impl TestCluster {
+    /// Creates brokers named `a`, `b`, … with `queues` queues each, and name servers that route to
+    /// them.
     pub(crate) fn new(brokers: usize, namesrvs: usize, queues: u32) -> Self {
         let world = World::new(7);
         let names: Vec<String> =
@@ -45,8 +46,8 @@ impl Stage {
         Self { world, brokers, namesrvs }
     }
 
-    /// Runs a test once everything listens.
-    pub(crate) fn play<T>(&self, test: impl AsyncFnOnce() -> T) -> T {
+    /// Starts all servers and then runs `test`.
+    pub(crate) fn run<T>(&self, test: impl AsyncFnOnce() -> T) -> T {
         self.world.block_on(async {
             for broker in &self.brokers {
                 self.listen(&broker.name, &broker.address, broker.clone()).await;
@@ -63,7 +64,7 @@ impl Stage {
         let runtime = self.world.runtime(&self.world.node(node));
         let config = ServerConfig::default();
         let server = Server::start((&runtime).into(), address, service, config).await;
-        // Dropping a server stops nothing.
+        // The server keeps running after its handle is dropped.
         drop(server.expect("a new machine's port is free"));
     }
 

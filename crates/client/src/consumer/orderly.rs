@@ -1,12 +1,13 @@
-//! Consumes queues in their order: one call of the listener at a time for each, by one member at a
-//! time of the whole group.
+//! Ordered consumption: each queue is consumed by one consumer of the group, with one listener call
+//! at a time.
 //!
-//! The master keeps a lock for each queue and group, in its memory, for 60 s after it was last asked
-//! for. We ask every 20 s and rely on it for 30 s, so that nobody else has the queue while we do.
+//! The master keeps an in-memory lock per queue and group, which expires 60 s after its last
+//! renewal. The consumer renews the lock every 20 s and treats it as valid for only 30 s, so that
+//! two consumers never process a queue at the same time.
 //!
-//! Scenario: 1. a member has a queue and its listener is at message 7; 2. the queue is given to
-//! another member; 3. the first lets the call end, commits 8, and only then gives the lock back; 4. the
-//! second waits for the lock, and only then asks where to begin.
+//! For example, a queue is reassigned while its owner is processing message 7. The old owner lets
+//! the call finish, commits offset 8, and only then unlocks the queue. The new owner acquires the
+//! lock before it queries the committed offset.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,26 +20,27 @@ use protocol::{RemotingCommand, RequestCode};
 use runtime::Task;
 use runtime::sync::{Either, race};
 
-use super::commit::commit_last;
-use super::hand_back;
+use super::commit::commit_final;
 use super::listener::{ConsumeStatus, Delivery};
-use super::member::{Assigned, Member};
-use super::on_panic::OnPanic;
+use super::member::{AssignedQueue, Member};
 use super::ordered_queue::{Batch, OrderedQueue};
+use super::panic_guard::PanicGuard;
 use super::progress::Taken;
 use super::queue_loop;
+use super::send_back;
 use crate::error::ClientError;
-use crate::link::unreadable;
+use crate::transport::invalid_response;
 
-/// How often the locks are asked for again.
+/// The interval between lock renewals.
 const RENEW_INTERVAL: Duration = Duration::from_secs(20);
-/// How long a lock is relied on, from when it was asked for. Brokers keep it for 60 s.
+/// How long a lock is treated as valid, measured from when it was requested. Brokers expire it
+/// after 60 s.
 const VALID_FOR: Duration = Duration::from_secs(30);
-/// The pause before a lock is asked for again that somebody else has.
-const LOCK_PAUSE: Duration = Duration::from_secs(1);
+/// The backoff before retrying a lock that could not be acquired.
+const LOCK_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Consumes the queue until it is dropped.
-pub(crate) async fn run(member: Arc<Member>, assigned: Arc<Assigned>) {
+/// Consumes the queue in order until it is revoked.
+pub(crate) async fn run(member: Arc<Member>, assigned: Arc<AssignedQueue>) {
     let Some(ordered) = &assigned.ordered else { return };
     let calling = call(member.clone(), assigned.clone(), None);
     member.client.0.tasks.detach("consume in order", calling);
@@ -59,77 +61,79 @@ pub(crate) async fn run(member: Arc<Member>, assigned: Arc<Assigned>) {
     .await;
 }
 
-/// After the lock was lost: somebody else may have had the queue, and where it goes on is the
-/// group's business. What we finished counts if nobody came further.
-async fn forget(member: &Member, assigned: &Assigned, ordered: &OrderedQueue) {
+/// Discards the local position after the lock was lost, because another consumer may have advanced
+/// the group's offset. Finished messages are committed first, unless the stored offset is already
+/// higher.
+async fn forget(member: &Member, assigned: &AssignedQueue, ordered: &OrderedQueue) {
     let _ended = ordered.calling.lock().await;
     ordered.clear();
-    commit_last(member, assigned).await;
+    commit_final(member, assigned).await;
     assigned.forget();
 }
 
-/// Gives the queue back, after the listener's running call.
-pub(crate) async fn release(member: &Member, assigned: &Assigned, ordered: &OrderedQueue) {
+/// Waits for the running listener call, and then commits and unlocks the queue.
+pub(crate) async fn release(member: &Member, assigned: &AssignedQueue, ordered: &OrderedQueue) {
     let _ended = ordered.calling.lock().await;
-    commit_last(member, assigned).await;
+    commit_final(member, assigned).await;
     let _no_renewal = member.locking.lock().await;
     if !member.config.broadcast
         && let Err(error) = unlock(member, &assigned.queue).await
     {
         tracing::debug!(queue = %assigned.queue, %error, "the lock is not given back; it expires");
     }
-    member.disown(&assigned.queue);
-    // The queue may be ours again already.
+    member.remove_queue(&assigned.queue);
+    // The queue may already have been reassigned to this consumer.
     member.rebalance.notify_one();
 }
 
-/// Asks for the locks of all queues again and again, each broker on its own.
+/// Periodically renews the locks of all owned queues, with one concurrent request per broker.
 pub(crate) async fn renew(member: Arc<Member>) {
     let client = &member.client.0;
     loop {
         client.clock.sleep(RENEW_INTERVAL).await;
         let _no_release = member.locking.lock().await;
-        let mut of_broker: BTreeMap<String, Vec<Arc<Assigned>>> = BTreeMap::new();
+        let mut of_broker: BTreeMap<String, Vec<Arc<AssignedQueue>>> = BTreeMap::new();
         for assigned in member.owned() {
             of_broker.entry(assigned.queue.broker_name.clone()).or_default().push(assigned);
         }
-        let asking = of_broker.into_iter().map(|(broker, queues)| {
+        let renewals = of_broker.into_iter().map(|(broker, queues)| {
             let member = member.clone();
             client.tasks.spawn("renew locks", async move {
-                if let Err(error) = ask(&member, &queues).await {
+                if let Err(error) = request_locks(&member, &queues).await {
                     tracing::debug!(%broker, %error, "the locks are not renewed");
                 }
             })
         });
-        let asking: Vec<Task> = asking.collect();
-        for task in asking {
+        let renewals: Vec<Task> = renewals.collect();
+        for task in renewals {
             task.join().await;
         }
     }
 }
 
-/// Returns once the queue is ours. A broadcast needs no lock: its members share no queue.
-async fn lock(member: &Member, assigned: &Arc<Assigned>, ordered: &OrderedQueue) {
+/// Waits until the queue's lock is acquired. Broadcast consumers need no lock, because each reads
+/// every queue independently.
+async fn lock(member: &Member, assigned: &Arc<AssignedQueue>, ordered: &OrderedQueue) {
     let clock = &member.client.0.clock;
     if member.config.broadcast {
         return ordered.lock_until(Some(clock.monotonic() + Duration::MAX));
     }
     loop {
-        if let Err(error) = ask(member, std::slice::from_ref(assigned)).await {
+        if let Err(error) = request_locks(member, std::slice::from_ref(assigned)).await {
             tracing::debug!(queue = %assigned.queue, %error, "the lock is not known to be ours");
         }
         if ordered.is_locked(clock.monotonic()) {
             return;
         }
-        clock.sleep(LOCK_PAUSE).await;
+        clock.sleep(LOCK_BACKOFF).await;
     }
 }
 
-/// Asks the master of these queues, which have one broker name, to keep them for us.
-async fn ask(member: &Member, queues: &[Arc<Assigned>]) -> Result<(), ClientError> {
+/// Acquires or renews the locks of `queues`, which must all have the same broker name.
+async fn request_locks(member: &Member, queues: &[Arc<AssignedQueue>]) -> Result<(), ClientError> {
     let Some(first) = queues.first() else { return Ok(()) };
     let client = &member.client;
-    let asked = client.0.clock.monotonic();
+    let requested_at = client.0.clock.monotonic();
     let body = LockBatchRequestBody {
         client_id: client.id().to_owned(),
         consumer_group: member.config.group.clone(),
@@ -137,11 +141,11 @@ async fn ask(member: &Member, queues: &[Arc<Assigned>]) -> Result<(), ClientErro
     };
     let address = master(member, &first.queue).await?;
     let command = RemotingCommand::request_without_header(RequestCode::LOCK_BATCH_MQ);
-    let answer = client.0.link.ask(&address, command.with_body(body.encode())).await?;
-    let locked = LockBatchResponseBody::decode(&answer.body);
-    let locked = locked.map_err(|error| unreadable(&address, error))?.lock_ok_mq_set;
+    let response = client.0.transport.request(&address, command.with_body(body.encode())).await?;
+    let locked = LockBatchResponseBody::decode(&response.body);
+    let locked = locked.map_err(|error| invalid_response(&address, error))?.lock_ok_mq_set;
     for assigned in queues {
-        let until = locked.contains(&assigned.queue).then(|| asked + VALID_FOR);
+        let until = locked.contains(&assigned.queue).then(|| requested_at + VALID_FOR);
         if let Some(ordered) = &assigned.ordered {
             ordered.lock_until(until);
         }
@@ -157,10 +161,10 @@ async fn unlock(member: &Member, queue: &MessageQueue) -> Result<(), ClientError
     };
     let address = master(member, queue).await?;
     let command = RemotingCommand::request_without_header(RequestCode::UNLOCK_BATCH_MQ);
-    member.client.0.link.ask(&address, command.with_body(body.encode())).await.map(drop)
+    member.client.0.transport.request(&address, command.with_body(body.encode())).await.map(drop)
 }
 
-/// The address of the queue's master: slaves keep no locks.
+/// Returns the address of the queue's master. Slaves do not manage locks.
 async fn master(member: &Member, queue: &MessageQueue) -> Result<String, ClientError> {
     let route = member.client.route_to_read(&queue.topic).await?;
     let address = route.master(&queue.broker_name).map(str::to_owned);
@@ -170,12 +174,12 @@ async fn master(member: &Member, queue: &MessageQueue) -> Result<String, ClientE
     })
 }
 
-/// A delivery, and what it has in flight.
+/// A delivery and the in-flight handles of its messages.
 type Work = (Vec<Taken>, Arc<Delivery>);
 
-/// Hands the queue's messages over, one batch after the other, until the queue is dropped. `failed` is
-/// what the listener panicked on, before all others.
-async fn call(member: Arc<Member>, assigned: Arc<Assigned>, failed: Option<Work>) {
+/// Delivers the queue's batches sequentially until the queue is revoked. `failed` is a batch on
+/// which the listener panicked; it is handled first.
+async fn call(member: Arc<Member>, assigned: Arc<AssignedQueue>, failed: Option<Work>) {
     let Some(ordered) = &assigned.ordered else { return };
     if let Some(work) = failed {
         deliver(&member, &assigned, ordered, work, true).await;
@@ -188,18 +192,20 @@ async fn call(member: Arc<Member>, assigned: Arc<Assigned>, failed: Option<Work>
     }
 }
 
-/// After a panic of the listener, which ended its task: a failure like others.
-fn go_on(member: Arc<Member>, assigned: Arc<Assigned>, work: Work) {
+/// Handles a listener panic as a failed delivery. The panic ended the delivery task, so this
+/// function spawns a new task.
+fn recover_from_panic(member: Arc<Member>, assigned: Arc<AssignedQueue>, work: Work) {
     let (queue, offset) = (&assigned.queue, work.1.messages[0].queue_offset);
     tracing::error!(%queue, %offset, "the listener panicked; the message counts as failed");
     let tasks = member.client.0.tasks.clone();
     tasks.detach("consume in order after a panic", call(member, assigned, Some(work)));
 }
 
-/// Delivers the batch until it is done with, or a dead letter, or not ours any more.
+/// Delivers a batch repeatedly until it succeeds, its messages become dead letters, or the queue is
+/// revoked.
 async fn deliver(
     member: &Arc<Member>,
-    assigned: &Arc<Assigned>,
+    assigned: &Arc<AssignedQueue>,
     ordered: &OrderedQueue,
     (mut taken, mut delivery): Work,
     mut has_failed: bool,
@@ -212,21 +218,21 @@ async fn deliver(
             return;
         };
         let calling = ordered.calling.lock().await;
-        // Looked at only now: a release waits for this call, and not for a later one.
+        // Check for revocation after taking the mutex, so that no call starts after a release.
         if assigned.dropped.is_stopped() {
             return;
         }
-        assigned.keep_held(&mut taken, &mut Arc::make_mut(&mut delivery).messages);
+        assigned.retain_in_flight(&mut taken, &mut Arc::make_mut(&mut delivery).messages);
         if taken.is_empty() {
             return;
         }
-        let mut pause = LOCK_PAUSE;
+        let mut pause = LOCK_BACKOFF;
         if ordered.is_locked(clock.monotonic()) {
             if !std::mem::take(&mut has_failed) {
                 assigned.last_consume.store(clock.now_ms(), Ordering::Relaxed);
                 let (to, from) = (member.clone(), assigned.clone());
                 let same = (taken.clone(), delivery.clone());
-                let guard = OnPanic::new(move || go_on(to, from, same));
+                let guard = PanicGuard::new(move || recover_from_panic(to, from, same));
                 let status = member.call(&delivery).await;
                 guard.disarm();
                 if status == ConsumeStatus::Success {
@@ -237,13 +243,13 @@ async fn deliver(
                 return;
             }
             let failed = Arc::make_mut(&mut delivery);
-            give_dead_letters(member, assigned, &mut taken, failed).await;
+            record_failure(member, assigned, &mut taken, failed).await;
             if taken.is_empty() {
                 return;
             }
             pause = member.config.suspend_pause;
         } else {
-            ordered.doubt();
+            ordered.report_lost();
         }
         drop((calling, permit));
         if race(assigned.dropped.stopped(), clock.sleep(pause)).await == Either::Left(()) {
@@ -252,10 +258,11 @@ async fn deliver(
     }
 }
 
-/// Counts a failure. What was tried often enough goes to the group's dead letters; the rest is left.
-async fn give_dead_letters(
+/// Records a failed delivery. Messages that have reached the retry limit go to the dead-letter
+/// topic, and the others remain in `taken` and `delivery`.
+async fn record_failure(
     member: &Member,
-    assigned: &Assigned,
+    assigned: &AssignedQueue,
     taken: &mut Vec<Taken>,
     delivery: &mut Delivery,
 ) {
@@ -263,7 +270,7 @@ async fn give_dead_letters(
     let mut left = Vec::new();
     for (at, mut message) in taken.drain(..).zip(std::mem::take(&mut delivery.messages)) {
         if let Some(retries_max) = retries_max.filter(|max| message.reconsume_times >= *max) {
-            match hand_back::send_dead_letter(member, &message, retries_max).await {
+            match send_back::send_dead_letter(member, &message, retries_max).await {
                 Ok(()) => {
                     member.observer.handed_back(&assigned.queue, &message);
                     assigned.finish(&[at]);

@@ -1,7 +1,7 @@
-//! Collects what becomes of messages, and sends it to the trace topic now and then.
+//! Buffers message traces and sends them to the trace topic in batches.
 //!
-//! Traces are about messages and never in their way: what cannot be sent is dropped, and so is what
-//! comes faster than it can be sent.
+//! Tracing is best effort and never blocks messaging. Traces are dropped if sending fails or the
+//! buffer is full.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,46 +11,47 @@ use runtime::Clock;
 use tokio::sync::Notify;
 
 use crate::error::ClientError;
-use crate::link::Link;
-use crate::producer::parcel::{Parcel, Stamp};
-use crate::routes::Routes;
+use crate::producer::payload::{Payload, RequestMetadata};
+use crate::route_cache::RouteCache;
 use crate::trace::Trace;
+use crate::transport::Transport;
 
-/// The producer group of RocketMQ's traces.
+/// The producer group that RocketMQ uses for traces.
 const GROUP: &str = "_INNER_TRACE_PRODUCER";
-/// How long records are collected for one message.
-const COLLECT: Duration = Duration::from_millis(500);
-/// How often a message of traces is tried: a busy broker refuses some.
+/// How long traces are buffered before they are sent.
+const LINGER: Duration = Duration::from_millis(500);
+/// The maximum number of attempts per trace message. A busy broker can reject some attempts.
 const TRIES_MAX: u32 = 3;
-/// The most traces that wait.
-const WAITING_MAX: usize = 10_000;
-/// The longest text of one message, in bytes, above which no record is added.
+/// The maximum number of buffered traces.
+const BUFFERED_MAX: usize = 10_000;
+/// The body size, in bytes, at which a new trace message is started.
 const TEXT_MAX: usize = 100_000;
-/// The longest keys of one message, in bytes, above which none is added: properties end at 32767.
+/// The maximum total size, in bytes, of a trace message's keys. Properties are limited to 32,767
+/// bytes.
 const KEYS_MAX: usize = 16_000;
 
-/// The traces of one client.
-pub(crate) struct Traces {
+/// The trace buffer of one client.
+pub(crate) struct TraceBuffer {
     topic: String,
-    /// This client's address, as the traces name it.
+    /// The client address recorded in traces.
     pub(crate) host: String,
     waiting: Mutex<Vec<Trace>>,
     arrived: Notify,
-    /// Held while sending.
+    /// The round-robin counter for queue selection. The lock also serializes flushes.
     sending: tokio::sync::Mutex<usize>,
 }
 
-impl Traces {
-    /// Traces for this topic, of a client with this address.
+impl TraceBuffer {
+    /// Creates a buffer that writes to `topic` and records `host` as the client address.
     pub(crate) fn new(topic: String, host: String) -> Self {
         let (waiting, arrived, sending) = Default::default();
         Self { topic, host, waiting, arrived, sending }
     }
 
-    /// Adds one; drops it when too many wait.
+    /// Buffers a trace, or drops it if the buffer is full.
     pub(crate) fn add(&self, trace: Trace) {
         let mut waiting = self.waiting();
-        if waiting.len() < WAITING_MAX {
+        if waiting.len() < BUFFERED_MAX {
             waiting.push(trace);
             self.arrived.notify_one();
         } else {
@@ -58,27 +59,27 @@ impl Traces {
         }
     }
 
-    /// Sends what comes, for ever.
+    /// Flushes the buffer in a loop as traces arrive. Never returns.
     pub(crate) async fn run(
         &self,
         clock: &Clock,
-        link: &Link,
-        routes: &Routes,
+        transport: &Transport,
+        routes: &RouteCache,
         id: impl Fn() -> String,
     ) {
         loop {
             self.arrived.notified().await;
-            clock.sleep(COLLECT).await;
-            self.flush(clock, link, routes, &id).await;
+            clock.sleep(LINGER).await;
+            self.flush(clock, transport, routes, &id).await;
         }
     }
 
-    /// Sends what waits.
+    /// Sends all buffered traces.
     pub(crate) async fn flush(
         &self,
         clock: &Clock,
-        link: &Link,
-        routes: &Routes,
+        transport: &Transport,
+        routes: &RouteCache,
         id: impl Fn() -> String,
     ) {
         let mut turn = self.sending.lock().await;
@@ -86,13 +87,13 @@ impl Traces {
         for message in messages(&self.topic, traces) {
             *turn = turn.wrapping_add(1);
             let mut tries = 1;
-            while let Err(error) = send(&message, *turn, clock, link, routes, &id).await {
+            while let Err(error) = send(&message, *turn, clock, transport, routes, &id).await {
                 if tries == TRIES_MAX {
                     tracing::debug!(%error, "traces are lost");
                     return;
                 }
                 tries += 1;
-                clock.sleep(COLLECT).await;
+                clock.sleep(LINGER).await;
             }
         }
     }
@@ -102,7 +103,7 @@ impl Traces {
     }
 }
 
-/// The messages that carry these traces.
+/// Packs traces into messages for the trace topic.
 fn messages(topic: &str, traces: Vec<Trace>) -> Vec<Message> {
     let mut messages = Vec::new();
     let (mut text, mut keys) = (String::new(), String::new());
@@ -110,7 +111,7 @@ fn messages(topic: &str, traces: Vec<Trace>) -> Vec<Message> {
     while let Some(trace) = traces.next() {
         text += &trace.text;
         for key in trace.keys {
-            // A key that would not fit is not found by; its record is there.
+            // Skip keys that do not fit. The record is still sent, but is not indexed by that key.
             if keys.len() + key.len() < KEYS_MAX && !keys.split(' ').any(|known| known == key) {
                 if !keys.is_empty() {
                     keys.push(' ');
@@ -130,24 +131,24 @@ async fn send(
     message: &Message,
     turn: usize,
     clock: &Clock,
-    link: &Link,
-    routes: &Routes,
+    transport: &Transport,
+    routes: &RouteCache,
     id: impl Fn() -> String,
 ) -> Result<(), ClientError> {
-    let mut parcel = Parcel::single(message.clone());
-    parcel.stamp(id);
-    let route = routes.to_send(link, parcel.topic(), 4).await?;
-    let unknown = || ClientError::TopicUnknown { topic: parcel.topic().to_owned() };
+    let mut payload = Payload::single(message.clone());
+    payload.stamp(id);
+    let route = routes.to_send(transport, payload.topic(), 4).await?;
+    let unknown = || ClientError::TopicUnknown { topic: payload.topic().to_owned() };
     let queue = &route.publish[turn % route.publish.len().max(1)..];
     let queue = queue.first().ok_or_else(unknown)?;
     let address = route.master(&queue.broker_name).ok_or_else(unknown)?;
-    let stamp = Stamp {
+    let stamp = RequestMetadata {
         group: GROUP,
         default_topic_queue_nums: 4,
         born_timestamp: clock.now_ms(),
         compression: None,
     };
-    link.ask(address, parcel.request(queue, &stamp)).await.map(drop)
+    transport.request(address, payload.request(queue, &stamp)).await.map(drop)
 }
 
 #[cfg(test)]
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn records_share_a_message_until_it_is_long() {
+    fn records_share_a_message_up_to_the_size_limit() {
         let traces = vec![trace("a", &["1", "x"]), trace("b", &["1", "2"])];
         let [message] = &messages("T", traces)[..] else { panic!("one message") };
         assert_eq!((&message.body[..], message.keys()), (&b"ab"[..], Some("1 x 2")));
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_never_fill_the_properties() {
+    fn keys_stay_within_the_properties_limit() {
         let long = "k".repeat(KEYS_MAX * 2);
         let traces = (0..2_000).map(|number| trace("a", &[&number.to_string(), &long])).collect();
         let messages = messages("T", traces);

@@ -1,4 +1,5 @@
-//! What consumers ask brokers: offsets, members of the group, messages.
+//! The requests that consumers send to brokers: offset queries, commits, group membership and
+//! pulls.
 
 use std::time::Duration;
 
@@ -16,29 +17,29 @@ use super::boundary::Boundary;
 use crate::client::Client;
 use crate::decompress::decompress;
 use crate::error::ClientError;
-use crate::link::{accept, unreadable};
 use crate::route::MASTER_ID;
+use crate::transport::{check_success, invalid_response};
 
-/// What is pulled and how long it may take.
-pub(crate) struct Ask<'a> {
+/// The parameters of a pull request.
+pub(crate) struct PullRequest<'a> {
     pub(crate) group: &'a str,
     pub(crate) queue: &'a MessageQueue,
     pub(crate) from: QueueOffset,
     pub(crate) count_max: u32,
-    /// Zero: the broker answers at once.
+    /// The long-polling timeout. If zero, the broker responds immediately.
     pub(crate) hold: Duration,
-    /// How long the answer is waited for.
+    /// How long to wait for the response.
     pub(crate) timeout: Duration,
-    /// The filter, when the broker is not to use the one from the heartbeat.
+    /// The tag expression, or `None` to use the subscription registered by the heartbeat.
     pub(crate) expression: Option<&'a str>,
-    /// The version of the subscription that the broker must at least know.
+    /// The minimum subscription version that the broker must have.
     pub(crate) version: i64,
-    /// The broker id that the last answer suggested.
+    /// The ID of the broker to pull from, as suggested by the previous response.
     pub(crate) broker_id: i64,
 }
 
-/// A broker's answer to a pull, whatever its code.
-pub(crate) struct Pulled {
+/// A broker's response to a pull, with any response code.
+pub(crate) struct PullResponse {
     pub(crate) code: ResponseCode,
     pub(crate) remark: String,
     pub(crate) next_begin: QueueOffset,
@@ -48,14 +49,14 @@ pub(crate) struct Pulled {
     pub(crate) body: Bytes,
 }
 
-/// Bits of a pull's sysFlag.
+/// Bits of a pull request's `sysFlag`.
 mod flag {
     pub(super) const SUSPEND: i32 = 2;
     pub(super) const SUBSCRIPTION: i32 = 4;
 }
 
 impl Client {
-    /// The address for questions about a queue: its master, or whoever has that broker's name.
+    /// Returns the address of the queue's master, or of a slave if the route has no master.
     pub(crate) async fn address_of(&self, queue: &MessageQueue) -> Result<String, ClientError> {
         self.reader_of(queue, MASTER_ID).await
     }
@@ -69,7 +70,7 @@ impl Client {
         })
     }
 
-    /// The offset behind the queue's newest message.
+    /// Returns the queue's end offset, which is one past its newest message.
     pub(crate) async fn max_offset(
         &self,
         queue: &MessageQueue,
@@ -80,10 +81,10 @@ impl Client {
             broker_name: Some(queue.broker_name.clone()),
             ..GetMaxOffsetRequestHeader::default()
         };
-        self.ask_offset(queue, RequestCode::GET_MAX_OFFSET, &header).await
+        self.request_offset(queue, RequestCode::GET_MAX_OFFSET, &header).await
     }
 
-    /// The offset of the queue's oldest message.
+    /// Returns the offset of the queue's oldest message.
     pub(crate) async fn min_offset(
         &self,
         queue: &MessageQueue,
@@ -93,10 +94,10 @@ impl Client {
             queue_id: queue.queue_id as i32,
             broker_name: Some(queue.broker_name.clone()),
         };
-        self.ask_offset(queue, RequestCode::GET_MIN_OFFSET, &header).await
+        self.request_offset(queue, RequestCode::GET_MIN_OFFSET, &header).await
     }
 
-    /// The offset of the first message stored at or after `timestamp_ms`.
+    /// Returns the offset of the first message stored at or after `timestamp_ms`.
     pub(crate) async fn search_offset(
         &self,
         queue: &MessageQueue,
@@ -105,7 +106,7 @@ impl Client {
         self.search_offset_by(queue, timestamp_ms, None).await
     }
 
-    /// The offset of the message of that time; a broker of 4.9 knows the lower boundary only.
+    /// Looks up an offset by store time. RocketMQ 4.9 brokers support only the lower boundary.
     pub(crate) async fn search_offset_by(
         &self,
         queue: &MessageQueue,
@@ -119,22 +120,22 @@ impl Client {
             timestamp: timestamp_ms as i64,
             broker_name: Some(queue.broker_name.clone()),
         };
-        self.ask_offset(queue, RequestCode::SEARCH_OFFSET_BY_TIMESTAMP, &header).await
+        self.request_offset(queue, RequestCode::SEARCH_OFFSET_BY_TIMESTAMP, &header).await
     }
 
-    /// The group's committed offset; `None` when the broker has none. Any other answer is an
-    /// error: taking it for "none" would skip or repeat messages.
+    /// Returns the group's committed offset, or `None` if the broker has no offset for it. Any
+    /// other failure is an error, because treating it as "no offset" would skip or repeat messages.
     pub(crate) async fn committed(
         &self,
         group: &str,
         queue: &MessageQueue,
     ) -> Result<Option<QueueOffset>, ClientError> {
-        self.begins_at(group, queue, false).await
+        self.start_offset(group, queue, false).await
     }
 
-    /// As [`Client::committed`]. For a group without an offset the broker may name the beginning of
-    /// a young queue, unless only a commit counts (`exact`).
-    pub(crate) async fn begins_at(
+    /// Returns the group's committed offset, like [`Client::committed`]. Unless `exact` is set, the
+    /// broker may return 0 for a recently created queue in which the group has no offset.
+    pub(crate) async fn start_offset(
         &self,
         group: &str,
         queue: &MessageQueue,
@@ -147,14 +148,14 @@ impl Client {
             broker_name: Some(queue.broker_name.clone()),
             set_zero_if_not_found: exact.then_some(false),
         };
-        match self.ask_offset(queue, RequestCode::QUERY_CONSUMER_OFFSET, &header).await {
+        match self.request_offset(queue, RequestCode::QUERY_CONSUMER_OFFSET, &header).await {
             Ok(offset) => Ok(Some(offset)),
             Err(ClientError::Refused { code: ResponseCode::QUERY_NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Commits the group's offset and waits for the answer.
+    /// Commits the group's offset and waits for the response.
     pub(crate) async fn commit(
         &self,
         group: &str,
@@ -162,13 +163,13 @@ impl Client {
         offset: QueueOffset,
     ) -> Result<(), ClientError> {
         let address = self.address_of(queue).await?;
-        let commit = || self.0.link.ask(&address, commit_command(group, queue, offset));
+        let commit = || self.0.transport.request(&address, commit_command(group, queue, offset));
         self.0.commits.run([&address, group, &queue.topic].map(str::to_owned), commit).await?;
         Ok(())
     }
 
-    /// The ids of the group's members, as one of the topic's brokers knows them; the next broker
-    /// is asked when one does not answer.
+    /// Returns the client IDs of the group's consumers. Queries the topic's brokers in turn until a
+    /// request succeeds.
     pub(crate) async fn members(
         &self,
         group: &str,
@@ -182,11 +183,12 @@ impl Client {
         let mut last = ClientError::TopicUnknown { topic: topic.to_owned() };
         for address in route.addresses() {
             let code = RequestCode::GET_CONSUMER_LIST_BY_GROUP;
-            let answer = self.0.link.ask(address, RemotingCommand::request(code, &header)).await;
-            match answer {
-                Ok(answer) => {
-                    let body = GetConsumerListByGroupResponseBody::decode(&answer.body);
-                    let body = body.map_err(|error| unreadable(address, error))?;
+            let response =
+                self.0.transport.request(address, RemotingCommand::request(code, &header)).await;
+            match response {
+                Ok(response) => {
+                    let body = GetConsumerListByGroupResponseBody::decode(&response.body);
+                    let body = body.map_err(|error| invalid_response(address, error))?;
                     return Ok(body.consumer_id_list);
                 }
                 Err(error) => last = error,
@@ -195,53 +197,59 @@ impl Client {
         Err(last)
     }
 
-    /// Pulls; whatever code the broker answers with is a result.
-    pub(crate) async fn pull(&self, ask: &Ask<'_>) -> Result<Pulled, ClientError> {
-        let address = self.reader_of(ask.queue, ask.broker_id).await?;
-        let command = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(ask));
-        let answer = self.0.link.ask_within(&address, command, ask.timeout).await?;
-        let code = answer.response_code();
+    /// Sends a pull request. Any response that has a valid pull header is returned as `Ok`,
+    /// regardless of its code.
+    pub(crate) async fn pull(
+        &self,
+        request: &PullRequest<'_>,
+    ) -> Result<PullResponse, ClientError> {
+        let address = self.reader_of(request.queue, request.broker_id).await?;
+        let command = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(request));
+        let response =
+            self.0.transport.request_unchecked(&address, command, request.timeout).await?;
+        let code = response.response_code();
         let offset = |value: i64| QueueOffset(value.max(0) as u64);
-        match answer.header::<PullMessageResponseHeader>() {
-            Ok(header) => Ok(Pulled {
+        match response.header::<PullMessageResponseHeader>() {
+            Ok(header) => Ok(PullResponse {
                 code,
-                remark: answer.remark.unwrap_or_default(),
+                remark: response.remark.unwrap_or_default(),
                 next_begin: offset(header.next_begin_offset),
                 min: offset(header.min_offset),
                 max: offset(header.max_offset),
                 suggested_broker_id: header.suggest_which_broker_id,
-                body: answer.body,
+                body: response.body,
             }),
-            // Refusals come without offsets.
+            // Error responses have no offset fields.
             Err(error) => {
-                accept(&address, answer)?;
-                Err(unreadable(&address, error))
+                check_success(&address, response)?;
+                Err(invalid_response(&address, error))
             }
         }
     }
 
-    async fn ask_offset(
+    async fn request_offset(
         &self,
         queue: &MessageQueue,
         code: RequestCode,
         header: &impl CommandHeader,
     ) -> Result<QueueOffset, ClientError> {
         let address = self.address_of(queue).await?;
-        let answer = self.0.link.ask(&address, RemotingCommand::request(code, header)).await?;
-        // The answers to all of these have this one field.
-        let header = answer.header::<GetMaxOffsetResponseHeader>();
-        let header = header.map_err(|error| unreadable(&address, error))?;
+        let response =
+            self.0.transport.request(&address, RemotingCommand::request(code, header)).await?;
+        // All offset responses have the same single field, so one header type decodes them all.
+        let header = response.header::<GetMaxOffsetResponseHeader>();
+        let header = header.map_err(|error| invalid_response(&address, error))?;
         let offset = u64::try_from(header.offset);
-        offset.map(QueueOffset).map_err(|_| unreadable(&address, "a negative offset"))
+        offset.map(QueueOffset).map_err(|_| invalid_response(&address, "a negative offset"))
     }
 }
 
-impl Pulled {
-    /// The messages in the answer.
+impl PullResponse {
+    /// Decodes and decompresses the messages in the response.
     pub(crate) fn messages(&self, queue: &MessageQueue) -> Result<Vec<MessageExt>, ClientError> {
         let messages = record::decode_all(self.body.clone());
         let mut messages = messages.map_err(|error| {
-            unreadable(&queue.broker_name, format!("a pull of {queue}: {error}"))
+            invalid_response(&queue.broker_name, format!("a pull of {queue}: {error}"))
         })?;
         decompress(&mut messages);
         Ok(messages)
@@ -259,22 +267,22 @@ fn commit_command(group: &str, queue: &MessageQueue, offset: QueueOffset) -> Rem
     RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &header)
 }
 
-fn pull_header(ask: &Ask<'_>) -> PullMessageRequestHeader {
-    let suspend = if ask.hold.is_zero() { 0 } else { flag::SUSPEND };
-    let subscription = if ask.expression.is_some() { flag::SUBSCRIPTION } else { 0 };
+fn pull_header(request: &PullRequest<'_>) -> PullMessageRequestHeader {
+    let suspend = if request.hold.is_zero() { 0 } else { flag::SUSPEND };
+    let subscription = if request.expression.is_some() { flag::SUBSCRIPTION } else { 0 };
     PullMessageRequestHeader {
-        consumer_group: ask.group.to_owned(),
-        topic: ask.queue.topic.clone(),
-        queue_id: ask.queue.queue_id as i32,
-        queue_offset: ask.from.0 as i64,
-        max_msg_nums: ask.count_max as i32,
+        consumer_group: request.group.to_owned(),
+        topic: request.queue.topic.clone(),
+        queue_id: request.queue.queue_id as i32,
+        queue_offset: request.from.0 as i64,
+        max_msg_nums: request.count_max as i32,
         sys_flag: suspend | subscription,
         commit_offset: 0,
-        suspend_timeout_millis: ask.hold.as_millis() as i64,
-        subscription: ask.expression.map(str::to_owned),
-        sub_version: ask.version,
+        suspend_timeout_millis: request.hold.as_millis() as i64,
+        subscription: request.expression.map(str::to_owned),
+        sub_version: request.version,
         expression_type: Some("TAG".to_owned()),
-        broker_name: Some(ask.queue.broker_name.clone()),
+        broker_name: Some(request.queue.broker_name.clone()),
         ..PullMessageRequestHeader::default()
     }
 }

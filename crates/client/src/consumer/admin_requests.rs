@@ -1,4 +1,4 @@
-//! What an operator asks a member, through its broker.
+//! Handles the admin requests that brokers forward to a consumer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use runtime::Boxed;
 
 use super::commit::commit;
 use super::listener::{ConsumeStatus, Delivery};
-use super::member::{Assigned, Member};
-use crate::registry::Asked;
+use super::member::{AssignedQueue, Member};
+use crate::registry::AdminHandler;
 
-/// How the answer tells who is called with messages as they come.
+/// The consume type that RocketMQ reports for push consumers.
 const CONSUME_PASSIVELY: &str = "CONSUME_PASSIVELY";
 
-impl Asked for Member {
-    fn asked(self: Arc<Self>, request: RemotingCommand) -> Boxed<'static, Result<Bytes, String>> {
+impl AdminHandler for Member {
+    fn handle(self: Arc<Self>, request: RemotingCommand) -> Boxed<'static, Result<Bytes, String>> {
         Box::pin(async move {
             match request.request_code() {
                 RequestCode::RESET_CONSUMER_CLIENT_OFFSET => reset(&self, &request),
@@ -40,7 +40,7 @@ impl Asked for Member {
     }
 }
 
-/// Goes on elsewhere in the queues that are ours, and tells the broker so at once.
+/// Resets the offsets of this consumer's queues and commits the new offsets immediately.
 fn reset(member: &Arc<Member>, request: &RemotingCommand) -> Result<Bytes, String> {
     let header: ResetOffsetRequestHeader = request.header().map_err(|error| error.to_string())?;
     let body = ResetOffsetBody::decode(&request.body).map_err(|error| error.to_string())?;
@@ -60,18 +60,19 @@ fn reset(member: &Arc<Member>, request: &RemotingCommand) -> Result<Bytes, Strin
     Ok(Bytes::new())
 }
 
-/// Where we are in the queues of a topic.
+/// Returns this consumer's offset in each of its queues of the requested topic.
 fn status(member: &Member, request: &RemotingCommand) -> Result<Bytes, String> {
     let header: GetConsumerStatusRequestHeader =
         request.header().map_err(|error| error.to_string())?;
     let owned = member.owned().into_iter().filter(|at| at.queue.topic == header.topic);
-    let offset =
-        |at: Arc<Assigned>| at.with(|progress| (at.queue.clone(), progress.ceiling().0 as i64));
+    let offset = |at: Arc<AssignedQueue>| {
+        at.with(|progress| (at.queue.clone(), progress.ceiling().0 as i64))
+    };
     let message_queue_table = owned.filter_map(offset).collect();
     Ok(GetConsumerStatusBody { message_queue_table, ..Default::default() }.encode())
 }
 
-/// What we want, what we have, and how far we are.
+/// Returns this consumer's configuration, subscriptions and per-queue progress.
 fn running_info(member: &Member) -> Bytes {
     let property = |name: &str, value: String| (name.to_owned(), value);
     let concurrency = member.config.concurrency_max.to_string();
@@ -93,7 +94,7 @@ fn running_info(member: &Member) -> Bytes {
     info.encode()
 }
 
-fn queue_info(assigned: &Assigned) -> Option<(MessageQueue, ProcessQueueInfo)> {
+fn queue_info(assigned: &AssignedQueue) -> Option<(MessageQueue, ProcessQueueInfo)> {
     let info = assigned.with(|progress| ProcessQueueInfo {
         cached_msg_count: progress.count() as i32,
         cached_msg_min_offset: progress.ceiling().0 as i64,
@@ -108,7 +109,7 @@ fn queue_info(assigned: &Assigned) -> Option<(MessageQueue, ProcessQueueInfo)> {
     Some((assigned.queue.clone(), info))
 }
 
-/// Hands the listener one message, outside of its queue: no progress depends on it.
+/// Passes a single message directly to the listener, without affecting any offset.
 async fn consume(member: &Member, request: &RemotingCommand) -> Result<Bytes, String> {
     let header: ConsumeMessageDirectlyRequestHeader =
         request.header().map_err(|error| error.to_string())?;

@@ -1,23 +1,23 @@
-//! What is to happen when a listener panics.
+//! A drop guard that recovers from listener panics.
 //!
-//! Its task ends with it. Without this, its messages would be in flight for ever, and the group's offset
-//! would wait for them.
+//! A panic ends the delivery task. Without the guard, the task's messages would stay in flight
+//! forever and block the group's committed offset.
 
-/// Does something if it is dropped by a panic.
-pub(crate) struct OnPanic<F: FnOnce()>(Option<F>);
+/// A guard that runs a closure if it is dropped during a panic.
+pub(crate) struct PanicGuard<F: FnOnce()>(Option<F>);
 
-impl<F: FnOnce()> OnPanic<F> {
+impl<F: FnOnce()> PanicGuard<F> {
     pub(crate) fn new(then: F) -> Self {
         Self(Some(then))
     }
 
-    /// There was none.
+    /// Consumes the guard without running the closure.
     pub(crate) fn disarm(mut self) {
         self.0 = None;
     }
 }
 
-impl<F: FnOnce()> Drop for OnPanic<F> {
+impl<F: FnOnce()> Drop for PanicGuard<F> {
     fn drop(&mut self) {
         if let Some(then) = self.0.take().filter(|_| std::thread::panicking()) {
             then();
@@ -33,14 +33,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_acts_on_a_panic_and_on_nothing_else() {
+    fn runs_only_on_panic() {
         let done = Cell::new(0);
         let count = || done.set(done.get() + 1);
-        drop(OnPanic::new(count));
-        OnPanic::new(count).disarm();
+        drop(PanicGuard::new(count));
+        PanicGuard::new(count).disarm();
         assert_eq!(done.get(), 0);
         let panicked = catch_unwind(AssertUnwindSafe(|| {
-            let _guard = OnPanic::new(count);
+            let _guard = PanicGuard::new(count);
             std::panic::resume_unwind(Box::new("as a listener"));
         }));
         assert!(panicked.is_err());

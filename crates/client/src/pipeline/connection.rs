@@ -1,4 +1,4 @@
-//! The connection of a pipeline: bytes out, frames in, without waiting.
+//! The non-blocking, buffered connection used by pipelines.
 
 use std::io;
 use std::pin::pin;
@@ -13,27 +13,33 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use super::error::PipelineError;
 
-/// A stream with what waits to leave and what has come.
-pub(super) struct Wire {
+/// A stream with a write buffer and a read buffer.
+pub(super) struct BufferedConnection {
     stream: Stream,
-    /// Waits to leave.
+    /// Encoded requests that have not been written yet.
     pub(super) out: BytesMut,
-    /// Has come and is not a whole frame yet.
-    came: BytesMut,
-    /// Room to read into, in bytes: grown by this much when it is used up.
-    room: usize,
-    /// Who signs what leaves, for brokers that want to know.
-    pub(super) signs: Option<Credentials>,
+    /// Received bytes that have not been split into frames yet.
+    received: BytesMut,
+    /// The number of bytes reserved in the read buffer before each read.
+    read_size: usize,
+    /// The credentials used to sign requests, if any.
+    pub(super) credentials: Option<Credentials>,
 }
 
-impl Wire {
-    pub(super) fn new(stream: Stream, room: usize) -> Self {
-        Self { stream, out: BytesMut::new(), came: BytesMut::new(), room, signs: None }
+impl BufferedConnection {
+    pub(super) fn new(stream: Stream, read_size: usize) -> Self {
+        Self {
+            stream,
+            out: BytesMut::new(),
+            received: BytesMut::new(),
+            read_size,
+            credentials: None,
+        }
     }
 
-    /// Signs the request that was put into `out` at `start`, if somebody signs.
+    /// Signs the request that starts at offset `start` in the write buffer, if credentials are set.
     pub(super) fn sign(&mut self, start: usize) {
-        let Some(credentials) = &self.signs else { return };
+        let Some(credentials) = &self.credentials else { return };
         let mut request = self.out.split_off(start);
         if let Ok(Some(frame)) = next_frame(&mut request)
             && let Ok(mut command) = frame.decode()
@@ -43,7 +49,7 @@ impl Wire {
         }
     }
 
-    /// Writes what it can; true when something left.
+    /// Writes as much as possible without blocking. Returns true if any bytes were written.
     pub(super) fn write(&mut self, context: &mut Context<'_>) -> Result<bool, PipelineError> {
         let mut left = false;
         while !self.out.is_empty() {
@@ -62,11 +68,11 @@ impl Wire {
         Ok(left)
     }
 
-    /// Reads once; true when something came.
+    /// Performs one non-blocking read. Returns true if any bytes were received.
     pub(super) fn read(&mut self, context: &mut Context<'_>) -> Result<bool, PipelineError> {
-        self.came.reserve(self.room);
-        // Dropping this future unfinished loses nothing.
-        let reading = self.stream.read_buf(&mut self.came);
+        self.received.reserve(self.read_size);
+        // `read_buf` is cancel-safe, so dropping the pending future loses no data.
+        let reading = self.stream.read_buf(&mut self.received);
         match pin!(reading).poll(context) {
             Poll::Pending => Ok(false),
             Poll::Ready(Ok(0)) => Err(closed(io::ErrorKind::UnexpectedEof)),
@@ -74,9 +80,9 @@ impl Wire {
         }
     }
 
-    /// The next whole frame of what has come.
+    /// Removes and returns the next complete frame from the read buffer.
     pub(super) fn frame(&mut self) -> Result<Option<Frame>, PipelineError> {
-        Ok(next_frame(&mut self.came)?)
+        Ok(next_frame(&mut self.received)?)
     }
 }
 

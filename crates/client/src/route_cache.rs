@@ -1,4 +1,5 @@
-//! The routes of the topics in use: asked for when first needed, then every 30 s.
+//! The route cache. Routes are fetched on first use and refreshed periodically (every 30 s by
+//! default).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,48 +10,48 @@ use protocol::header::GetRouteInfoRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
 use crate::error::ClientError;
-use crate::link::{Link, unreadable};
 use crate::route::{MASTER_ID, Route};
+use crate::transport::{Transport, invalid_response};
 
-/// The routes that this client knows.
+/// The cached routes, keyed by topic.
 #[derive(Default)]
-pub(crate) struct Routes(Mutex<BTreeMap<String, Arc<Route>>>);
+pub(crate) struct RouteCache(Mutex<BTreeMap<String, Arc<Route>>>);
 
-impl Routes {
-    /// What is known about a topic, without asking.
-    pub(crate) fn known(&self, topic: &str) -> Option<Arc<Route>> {
+impl RouteCache {
+    /// Returns the cached route without contacting a name server.
+    pub(crate) fn cached(&self, topic: &str) -> Option<Arc<Route>> {
         self.routes().get(topic).cloned()
     }
 
-    /// The route to read a topic by.
+    /// Returns the route for consuming, fetching it unless the cached route has readable queues.
     pub(crate) async fn to_read(
         &self,
-        link: &Link,
+        transport: &Transport,
         topic: &str,
     ) -> Result<Arc<Route>, ClientError> {
-        match self.known(topic) {
+        match self.cached(topic) {
             Some(route) if !route.subscribe.is_empty() => Ok(route),
-            _ => self.refresh(link, topic).await,
+            _ => self.refresh(transport, topic).await,
         }
     }
 
-    /// The route to send to a topic by. One that does not exist gets the route that the first send
-    /// will give it, when some broker offers that.
+    /// Returns the route for sending. If the topic does not exist and a broker allows
+    /// auto-creation, returns the route that the first send will create.
     pub(crate) async fn to_send(
         &self,
-        link: &Link,
+        transport: &Transport,
         topic: &str,
         queues_max: u32,
     ) -> Result<Arc<Route>, ClientError> {
-        if let Some(route) = self.known(topic).filter(|route| !route.publish.is_empty()) {
+        if let Some(route) = self.cached(topic).filter(|route| !route.publish.is_empty()) {
             return Ok(route);
         }
-        match self.refresh(link, topic).await {
+        match self.refresh(transport, topic).await {
             Err(ClientError::TopicUnknown { .. }) => {}
             settled => return settled,
         }
         let unknown = || ClientError::TopicUnknown { topic: topic.to_owned() };
-        let template = match ask(link, topic::AUTO_CREATE).await {
+        let template = match fetch(transport, topic::AUTO_CREATE).await {
             Err(ClientError::TopicUnknown { .. }) => return Err(unknown()),
             settled => settled?,
         };
@@ -58,35 +59,38 @@ impl Routes {
         if route.publish.is_empty() {
             return Err(unknown());
         }
-        Ok(self.keep(topic, route).0)
+        Ok(self.store(topic, route).0)
     }
 
-    /// Asks for a topic's route and keeps it.
+    /// Fetches a topic's route and caches it.
     pub(crate) async fn refresh(
         &self,
-        link: &Link,
+        transport: &Transport,
         topic: &str,
     ) -> Result<Arc<Route>, ClientError> {
-        let data = ask(link, topic).await?;
-        Ok(self.keep(topic, Route::new(topic, &data)).0)
+        let data = fetch(transport, topic).await?;
+        Ok(self.store(topic, Route::new(topic, &data)).0)
     }
 
-    /// Asks for the routes of every topic known and of `more`; true when one changed. What cannot
-    /// be had stays as it was: brokers serve also while no name server does.
-    pub(crate) async fn poll(&self, link: &Link, more: Vec<String>) -> bool {
+    /// Refreshes the routes of all cached topics and of the topics in `more`. Returns true if any
+    /// route changed.
+    ///
+    /// A route that cannot be fetched keeps its cached value, because brokers remain usable while
+    /// the name servers are down.
+    pub(crate) async fn poll(&self, transport: &Transport, more: Vec<String>) -> bool {
         let mut topics: BTreeSet<String> = self.routes().keys().cloned().collect();
         topics.extend(more);
         let mut changed = false;
         for topic in topics {
-            match ask(link, &topic).await {
-                Ok(data) => changed |= self.keep(&topic, Route::new(&topic, &data)).1,
+            match fetch(transport, &topic).await {
+                Ok(data) => changed |= self.store(&topic, Route::new(&topic, &data)).1,
                 Err(error) => tracing::debug!(%topic, %error, "the route is not known anew"),
             }
         }
         changed
     }
 
-    /// The addresses of all brokers known, sorted; without slaves if only `masters`.
+    /// Returns the addresses of all known brokers, or only of the masters if `masters` is set.
     pub(crate) fn brokers(&self, masters: bool) -> BTreeSet<String> {
         let routes = self.routes();
         let tables = routes.values().flat_map(|route| route.brokers.values());
@@ -94,10 +98,10 @@ impl Routes {
         all.filter(|(id, _)| !masters || **id == MASTER_ID).map(|(_, at)| at.clone()).collect()
     }
 
-    /// Keeps a route; with it, whether it is another than before.
-    fn keep(&self, topic: &str, route: Route) -> (Arc<Route>, bool) {
+    /// Caches a route. Returns the cached route and whether it changed.
+    fn store(&self, topic: &str, route: Route) -> (Arc<Route>, bool) {
         let mut routes = self.routes();
-        if let Some(same) = routes.get(topic).filter(|known| ***known == route) {
+        if let Some(same) = routes.get(topic).filter(|cached| ***cached == route) {
             return (same.clone(), false);
         }
         let route = Arc::new(route);
@@ -110,18 +114,19 @@ impl Routes {
     }
 }
 
-/// Asks a name server for the route of a topic.
-async fn ask(link: &Link, topic: &str) -> Result<TopicRouteData, ClientError> {
+/// Fetches a topic's route from a name server.
+async fn fetch(transport: &Transport, topic: &str) -> Result<TopicRouteData, ClientError> {
     let header = GetRouteInfoRequestHeader {
         topic: topic.to_owned(),
         accept_standard_json_only: Some(true),
     };
     let command = RemotingCommand::request(RequestCode::GET_ROUTEINFO_BY_TOPIC, &header);
-    let answer = match link.ask_namesrv(&command).await {
+    let response = match transport.request_namesrv(&command).await {
         Err(ClientError::Refused { code: ResponseCode::TOPIC_NOT_EXIST, .. }) => {
             return Err(ClientError::TopicUnknown { topic: topic.to_owned() });
         }
         settled => settled?,
     };
-    TopicRouteData::decode(&answer.body).map_err(|error| unreadable("the name server", error))
+    TopicRouteData::decode(&response.body)
+        .map_err(|error| invalid_response("the name server", error))
 }

@@ -1,11 +1,12 @@
-//! The one field of a record that may change on its way to a consumer.
+//! Rewrites a record's redelivery count, which is the only field that may change before the record
+//! is delivered.
 
 use crate::SysFlag;
 use crate::record::View;
 use crate::record::layout::SYS_FLAG_AT;
 
-/// The record as it goes to a group that has failed on it so often: the checksum does not cover
-/// that number. `None` when the bytes are no record.
+/// Returns a copy of `record` with its `reconsume_times` field set to `times`, or `None` if the
+/// record is invalid. The checksum stays valid, because it covers only the body.
 pub fn with_reconsume_times(record: &[u8], times: u32) -> Option<Vec<u8>> {
     View::parse(record).ok()?;
     let flag = record.get(SYS_FLAG_AT..)?.first_chunk()?;

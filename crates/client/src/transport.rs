@@ -1,0 +1,124 @@
+//! Sends requests to brokers and name servers, checks response codes, and fails over between name
+//! servers.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use protocol::{RemotingCommand, ResponseCode};
+
+use crate::error::ClientError;
+
+/// The client's transport to brokers and name servers.
+pub(crate) struct Transport {
+    /// The connection pool, with one connection per address.
+    pub(crate) remoting: remoting::Client,
+    /// The name server addresses.
+    namesrv: Vec<String>,
+    /// The index of the current name server. It changes only when that server fails.
+    in_use: AtomicUsize,
+    /// The default request timeout.
+    timeout: Duration,
+}
+
+impl Transport {
+    /// Creates a transport that starts with the name server at index `first`, modulo the number of
+    /// name servers.
+    pub(crate) fn new(
+        remoting: remoting::Client,
+        namesrv: Vec<String>,
+        first: u64,
+        timeout: Duration,
+    ) -> Self {
+        let in_use = AtomicUsize::new(first as usize % namesrv.len().max(1));
+        Self { remoting, namesrv, in_use, timeout }
+    }
+
+    /// Sends a request to a broker. Returns an error unless the response code is `SUCCESS`.
+    pub(crate) async fn request(
+        &self,
+        address: &str,
+        command: RemotingCommand,
+    ) -> Result<RemotingCommand, ClientError> {
+        let response = self.remoting.request(address, command, self.timeout).await?;
+        check_success(address, response)
+    }
+
+    /// Sends a request to a broker with the given timeout, and returns the response without
+    /// checking its code.
+    pub(crate) async fn request_unchecked(
+        &self,
+        address: &str,
+        command: RemotingCommand,
+        timeout: Duration,
+    ) -> Result<RemotingCommand, ClientError> {
+        Ok(self.remoting.request(address, command, timeout).await?)
+    }
+
+    /// Sends a request to every name server in turn, stopping at the first failure.
+    pub(crate) async fn request_all_namesrvs(
+        &self,
+        command: &RemotingCommand,
+    ) -> Result<(), ClientError> {
+        if self.namesrv.is_empty() {
+            return Err(ClientError::NoNamesrv);
+        }
+        for address in &self.namesrv {
+            self.request(address, command.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends a request to the current name server. Fails over to the next if it does not respond or
+    /// reports a server error, and returns the last error if all of them fail.
+    pub(crate) async fn request_namesrv(
+        &self,
+        command: &RemotingCommand,
+    ) -> Result<RemotingCommand, ClientError> {
+        let mut last = ClientError::NoNamesrv;
+        for _ in 0..self.namesrv.len() {
+            let number = self.in_use.load(Ordering::Relaxed);
+            let address = &self.namesrv[number];
+            let response = self.remoting.request(address, command.clone(), self.timeout).await;
+            match response
+                .map_err(ClientError::from)
+                .and_then(|response| check_success(address, response))
+            {
+                Err(error) if should_fail_over(&error) => last = error,
+                settled => return settled,
+            }
+            tracing::debug!(%address, error = %last, "the name server fails, trying the next");
+            let next = (number + 1) % self.namesrv.len();
+            self.in_use.store(next, Ordering::Relaxed);
+        }
+        Err(last)
+    }
+}
+
+/// Returns true if the error is specific to one name server, so that another may succeed.
+fn should_fail_over(error: &ClientError) -> bool {
+    match error {
+        ClientError::Remoting(_) => true,
+        ClientError::Refused { code, .. } => {
+            [ResponseCode::SYSTEM_ERROR, ResponseCode::SYSTEM_BUSY].contains(code)
+        }
+        _ => false,
+    }
+}
+
+/// Returns the response if its code is `SUCCESS`, and [`ClientError::Refused`] otherwise.
+pub(crate) fn check_success(
+    address: &str,
+    response: RemotingCommand,
+) -> Result<RemotingCommand, ClientError> {
+    let code = response.response_code();
+    if code == ResponseCode::SUCCESS {
+        return Ok(response);
+    }
+    let remark = response.remark.unwrap_or_default().trim().to_owned();
+    Err(ClientError::Refused { address: address.to_owned(), code, remark })
+}
+
+/// Builds the error for a malformed response.
+pub(crate) fn invalid_response(address: &str, reason: impl ToString) -> ClientError {
+    ClientError::Answer { address: address.to_owned(), reason: reason.to_string() }
+}
