@@ -1,4 +1,4 @@
-//! What can be done to the nodes of a world, from anywhere in it.
+//! The control handle for creating, crashing and inspecting the nodes of a world.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,75 +8,75 @@ use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::NodeId;
 use runtime::{Boxed, Clock, Disk, Net, Runtime, Tasks};
 
-use crate::census::Census;
 use crate::clock::NodeClock;
 use crate::disk::{Crashes, Danger, DiskImages, NodeDisk, SimDisk, Wreck};
-use crate::ground::Ground;
+use crate::env::SimEnv;
 use crate::incident::Incident;
 use crate::net::{Hub, NetShape, SimNet};
 use crate::node::Node;
 use crate::removal::Removal;
 use crate::task::{FailureSlot, SimTasks, Spawner};
+use crate::task_registry::TaskRegistry;
 use crate::trace::{Aspect, Event, Trace};
 use crate::trap::Traps;
 
-/// The controls of a world: its nodes' lives, its time, its trace. Clones control the same world
-/// and may be moved into tasks.
+/// Controls the nodes, time and trace of a world. Clones control the same world and can be moved
+/// into tasks.
 #[derive(Clone)]
 pub struct Control(Arc<Shared>);
 
 struct Shared {
-    ground: Ground,
+    env: SimEnv,
     madsim: Handle,
     hub: Hub,
     spawner: Spawner,
-    /// The true wall clock at the world's beginning, in ms since the Unix epoch.
+    /// The true wall clock time at the start of the simulation, in ms since the Unix epoch.
     epoch_ms: u64,
     machines: Mutex<BTreeMap<u32, Machine>>,
-    /// The nodes by the executor's names for them, under a lock of their own: who asks may be a task
-    /// that is dropped while the machines are held.
+    /// Maps the executor's node ids to nodes. It has its own lock, because a task that is dropped
+    /// while `machines` is locked may look up its node.
     nodes: Mutex<Vec<(NodeId, Node)>>,
     traps: Traps,
 }
 
-/// What belongs to a node besides its name.
+/// The devices and process state of a node.
 struct Machine {
     node: Node,
     disk: NodeDisk,
     clock: NodeClock,
-    /// The process that runs now, or ran last.
+    /// The current process, or the last process if the node is down.
     process: NodeHandle,
     incarnation: u64,
     life: Life,
 }
 
-/// What state a node is in.
+/// The lifecycle state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
-    /// Its process runs.
+    /// The process is running.
     Running,
-    /// Its process stands still and its kernel goes on.
+    /// The process is suspended, but the kernel keeps running.
     Paused,
-    /// Its process is dead, its machine is not.
+    /// The process is dead, but the machine is running.
     Dead,
-    /// Its machine has no power.
+    /// The machine has no power.
     Dark,
 }
 
 impl Control {
-    pub(crate) fn new(ground: Ground, madsim: Handle, failure: FailureSlot) -> Self {
-        // 2026-01-01, and up to a year more.
-        let epoch_ms = 1_767_225_600_000 + ground.stream("epoch").below(365 * 24 * 3_600_000);
-        let hub = Hub::new(ground.clone());
+    pub(crate) fn new(env: SimEnv, madsim: Handle, failure: FailureSlot) -> Self {
+        // A random time within the year 2026.
+        let epoch_ms = 1_767_225_600_000 + env.stream("epoch").below(365 * 24 * 3_600_000);
+        let hub = Hub::new(env.clone());
         let (machines, nodes) = (Mutex::default(), Mutex::default());
         let spawner = Spawner {
-            ground: ground.clone(),
+            env: env.clone(),
             madsim: madsim.clone(),
             failure,
-            census: Census::default(),
+            registry: TaskRegistry::default(),
         };
         Self(Arc::new(Shared {
-            ground,
+            env,
             madsim,
             hub,
             spawner,
@@ -87,7 +87,7 @@ impl Control {
         }))
     }
 
-    /// The node of that name, made and started if there is none yet.
+    /// Returns the node named `name`, creating and starting it if it does not exist.
     pub fn node(&self, name: &str) -> Node {
         if let Some(node) = self.find(name) {
             return node;
@@ -98,11 +98,11 @@ impl Control {
         self.0.hub.add(&node);
         let ids = (process.id(), node.clone());
         self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner).push(ids);
-        let ground = self.0.ground.clone();
+        let env = self.0.env.clone();
         let machine = Machine {
             node: node.clone(),
-            disk: NodeDisk::new(ground.clone(), node.clone()),
-            clock: NodeClock::new(ground, self.0.epoch_ms),
+            disk: NodeDisk::new(env.clone(), node.clone()),
+            clock: NodeClock::new(env, self.0.epoch_ms),
             process,
             incarnation: 1,
             life: Life::Running,
@@ -112,31 +112,32 @@ impl Control {
         node
     }
 
-    /// The node of that name, if it was made.
+    /// Returns the node named `name`, if it exists.
     pub fn find(&self, name: &str) -> Option<Node> {
         let machines = self.machines();
         machines.values().map(|machine| &machine.node).find(|node| node.name() == name).cloned()
     }
 
-    /// The node whose task runs right now; `None` for the world's own. Only within the world's loop.
+    /// Returns the node of the current task, or `None` for the world's own tasks. Must be called
+    /// from within the simulation.
     pub fn here(&self) -> Option<Node> {
         let id = madsim::plugin::node();
         let nodes = self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         nodes.iter().find(|(known, _)| *known == id).map(|(_, node)| node.clone())
     }
 
-    /// All nodes, in the order of their making.
+    /// Returns all nodes in creation order.
     pub fn nodes(&self) -> Vec<Node> {
         self.machines().values().map(|machine| machine.node.clone()).collect()
     }
 
-    /// The doors of the process that runs on the node now. They do not outlive it: after a kill
-    /// each gives errors.
+    /// Returns the runtime handles of the node's current process. After the process is killed,
+    /// operations on them return errors.
     pub fn runtime(&self, node: &Node) -> Runtime {
         self.with(node, |machine| {
-            let ground = &self.0.ground;
-            let product = ground.stream(&format!("product/{node}/{}", machine.incarnation));
-            // The origin of a monotonic clock means nothing to another process.
+            let env = &self.0.env;
+            let product = env.stream(&format!("product/{node}/{}", machine.incarnation));
+            // Each process has an unrelated origin for its monotonic clock.
             let shows = Duration::from_secs(product.stream("origin").below(100_000));
             Runtime {
                 clock: Clock::new(machine.clock.incarnation(shows)),
@@ -153,19 +154,20 @@ impl Control {
         })
     }
 
-    /// Tells whether the process that runs on the machine now still does. It takes no lock of this
-    /// world's nodes: tasks are dropped, and may start others, while they are held.
+    /// Returns a function that reports whether the machine's current process is still alive. The
+    /// function does not lock `machines`, because tasks that are dropped under that lock may spawn
+    /// other tasks.
     fn liveness(&self, machine: &Machine) -> Box<dyn Fn() -> bool + Send + Sync> {
         let (disk, epoch) = (machine.disk.clone(), machine.disk.epoch());
         Box::new(move || disk.epoch() == epoch)
     }
 
-    /// The living tasks of all nodes: node, name and how many of that name. For reports.
+    /// Returns the node, name and count of all live tasks, for reports.
     pub fn tasks(&self) -> Vec<(Node, &'static str, u64)> {
-        self.0.spawner.census.alive()
+        self.0.spawner.registry.alive()
     }
 
-    /// Runs the future on the node and gives its output; `None` when the node dies first.
+    /// Runs `future` on the node and returns its output, or `None` if the node dies first.
     pub async fn on<T: Send + 'static>(
         &self,
         node: &Node,
@@ -174,7 +176,7 @@ impl Control {
         self.start(node, future).await.ok()
     }
 
-    /// Starts the future on the node without waiting for it.
+    /// Spawns `future` on the node without waiting for it.
     pub fn spawn_on(&self, node: &Node, future: impl Future<Output = ()> + Send + 'static) {
         drop(self.start(node, future));
     }
@@ -189,25 +191,25 @@ impl Control {
         self.0.spawner.spawn(&process, node, "spawn_on", task)
     }
 
-    /// What state the node is in.
+    /// Returns the node's lifecycle state.
     pub fn life(&self, node: &Node) -> Life {
         self.with(node, |machine| machine.life)
     }
 
-    /// How often the node's process has been started, from 1.
+    /// Returns how many times the node's process has been started, beginning at 1.
     pub fn incarnation(&self, node: &Node) -> u64 {
         self.with(node, |machine| machine.incarnation)
     }
 
-    /// Kills the process: its tasks are dropped, its handles fenced, its locks given back, its
-    /// connections closed by the kernel. What it wrote stands in the page cache and survives.
-    /// Nothing happens to a node that is dead already.
+    /// Kills the node's process. Its tasks are dropped, its handles are fenced, its locks are
+    /// released, and the kernel closes its connections. Written data survives in the page cache.
+    /// Does nothing if the node is already dead.
     pub fn kill(&self, node: &Node) {
         self.end(node, Life::Dead);
     }
 
-    /// Takes the power: as [`Control::kill`], but what was not synced is lost, kept or torn, and
-    /// the peers see silence. A dead machine can still lose its power.
+    /// Cuts the node's power. This is like [`Control::kill`], but unsynced data is lost, kept or
+    /// torn, and peers are not notified. A node whose process is dead can still lose power.
     pub fn power_fail(&self, node: &Node) {
         self.end(node, Life::Dark);
     }
@@ -224,12 +226,13 @@ impl Control {
         if life == Life::Dark {
             disk.power_fail();
         }
-        // Last, with no lock held: what the process drops now finds its handles fenced.
+        // Kill the tasks last and with no lock held, so that their destructors find the handles
+        // fenced.
         self.0.madsim.kill(self.madsim_id(node));
     }
 
-    /// Starts a new process on the node, after a [`Control::kill`] if it is alive. It runs nothing
-    /// until something is spawned on it.
+    /// Starts a new process on the node, after a [`Control::kill`] if the old process is alive. The
+    /// process is idle until a task is spawned on it.
     pub fn restart(&self, node: &Node) {
         if matches!(self.life(node), Life::Running | Life::Paused) {
             self.kill(node);
@@ -242,11 +245,11 @@ impl Control {
             machine.incarnation += 1;
             machine.life = Life::Running;
         });
-        self.0.hub.light(node);
+        self.0.hub.power_on(node);
         self.record(node, "restart");
     }
 
-    /// Stops the process where it stands, as SIGSTOP does; its kernel goes on.
+    /// Suspends the node's process, like SIGSTOP. Its kernel keeps running.
     pub fn pause(&self, node: &Node) {
         if self.life(node) == Life::Running {
             self.with(node, |machine| machine.life = Life::Paused);
@@ -255,7 +258,7 @@ impl Control {
         }
     }
 
-    /// Lets a paused process go on.
+    /// Resumes a paused process.
     pub fn resume(&self, node: &Node) {
         if self.life(node) == Life::Paused {
             self.with(node, |machine| machine.life = Life::Running);
@@ -264,52 +267,53 @@ impl Control {
         }
     }
 
-    /// Every file of the node, as its page cache shows it and as its device surely holds it.
-    /// Draws nothing and changes nothing.
+    /// Returns all files of the node, both as cached and as durably stored. Does not affect the
+    /// run.
     pub fn disk_image(&self, node: &Node) -> DiskImages {
         self.disk(node).images()
     }
 
-    /// Notes the state of the node's disk after each of its operations from now on.
+    /// Starts recording a snapshot of the node's disk after each operation.
     pub fn record_crashes(&self, node: &Node) {
         self.disk(node).record_crashes();
     }
 
-    /// How many operations were recorded so far; 0 when the disk is not recorded.
+    /// Returns the number of recorded operations, or 0 if the disk is not being recorded.
     pub fn recorded_operations(&self, node: &Node) -> usize {
         self.disk(node).recorded_operations()
     }
 
-    /// Ends [`Control::record_crashes`] and gives every crash that there might have been.
+    /// Ends [`Control::record_crashes`] and returns the snapshots, from which all possible crash
+    /// states can be derived.
     pub fn recorded_crashes(&self, node: &Node) -> Crashes {
         Crashes::new(self.disk(node).recorded_crashes())
     }
 
-    /// Starts a new process on the node, as [`Control::restart`], on a disk that holds what a crash
-    /// of this or another node left, and nothing else.
+    /// Like [`Control::restart`], but first replaces the disk's contents with the crash image
+    /// `wreck`, which may come from any node.
     pub fn restart_on(&self, node: &Node, wreck: &Wreck) {
         if matches!(self.life(node), Life::Running | Life::Paused) {
             self.kill(node);
         }
-        self.disk(node).lay(wreck);
+        self.disk(node).install(wreck);
         self.restart(node);
     }
 
-    /// Puts a file on the node's disk, durably, as if somebody else had left it there. Draws
-    /// nothing.
+    /// Writes a file durably to the node's disk, bypassing the process. Uses no randomness.
     ///
     /// # Errors
-    /// `InvalidInput`: the path does not lie below the root.
+    /// Returns `InvalidInput` if `path` is not below the root.
     pub fn lay_file(&self, node: &Node, path: &str, bytes: &[u8]) -> std::io::Result<()> {
         self.disk(node).lay_file(path, bytes)
     }
 
-    /// Returns when so many more operations that are awaited have begun on the node's disk.
+    /// Waits until the node's disk has started `count` more asynchronous operations.
     pub async fn disk_operations(&self, node: &Node, count: u64) {
         self.disk(node).after_operations(count).await;
     }
 
-    /// Returns when the node's disk was in that state so many times more, and still is.
+    /// Waits until the node's disk enters the state `danger` for the `count`th time. The disk is
+    /// still in that state on return.
     pub async fn disk_dangers(&self, node: &Node, danger: Danger, count: u64) {
         self.disk(node).after_dangers(danger, count).await;
     }
@@ -329,28 +333,29 @@ impl Control {
         self.0.traps.reached(name, || self.here());
     }
 
-    /// The true wall clock, in milliseconds since the Unix epoch: what a clock without fault shows.
+    /// Returns the true wall clock time, without skew or drift, in milliseconds since the Unix
+    /// epoch.
     pub fn now_true_ms(&self) -> u64 {
-        self.0.epoch_ms + self.0.ground.now().as_millis() as u64
+        self.0.epoch_ms + self.0.env.now().as_millis() as u64
     }
 
-    /// True time since the world began.
+    /// Returns the true time since the start of the simulation.
     pub fn elapsed(&self) -> Duration {
-        self.0.ground.now()
+        self.0.env.now()
     }
 
-    /// Waits so long in true time; for those who drive a world, not for the product.
+    /// Sleeps for `duration` of true time. Intended for test drivers, not for product code.
     pub async fn sleep(&self, duration: Duration) {
-        self.0.ground.after(duration).await;
+        self.0.env.after(duration).await;
     }
 
-    /// The trace.
+    /// Returns the world's trace.
     pub fn trace(&self) -> &Trace {
-        &self.0.ground.trace
+        &self.0.env.trace
     }
 
-    /// Tells whoever listens to the trace, and nobody else, what somebody who watches the world has
-    /// to say of a node, or of the world when there is no node of that name. The hash stays.
+    /// Sends a note about the node named `about` to the trace sink, if there is a sink. If no such
+    /// node exists, the note is about the world. Notes do not change the trace hash.
     pub fn note(
         &self,
         about: &str,
@@ -363,7 +368,7 @@ impl Control {
         }
     }
 
-    /// The same of a node that is at hand.
+    /// Like [`Control::note`], but takes the node instead of its name.
     pub fn note_of(
         &self,
         node: Option<&Node>,
@@ -375,32 +380,32 @@ impl Control {
         self.trace().note(self.elapsed(), node, event);
     }
 
-    /// Takes the injected errors that really happened since the last time, oldest first.
+    /// Removes and returns the disk faults that took effect since the previous call, oldest first.
     pub fn take_incidents(&self) -> Vec<Incident> {
-        self.0.ground.incidents.take()
+        self.0.env.incidents.take()
     }
 
-    /// Takes the files that programs removed since the last time, oldest first.
+    /// Removes and returns the records of the files deleted since the previous call, oldest first.
     pub fn take_removals(&self) -> Vec<Removal> {
-        self.0.ground.removals.take()
+        self.0.env.removals.take()
     }
 
-    /// The stream of randomness of that name, for workloads and fault plans.
+    /// Returns the random stream named `name`, for workloads and fault plans.
     pub fn stream(&self, name: &str) -> runtime::Rng {
-        self.0.ground.stream(name)
+        self.0.env.stream(name)
     }
 
-    /// Changes how the network behaves on every link from now on.
-    pub fn shape_net(&self, turn: impl FnOnce(&mut NetShape)) {
-        self.0.hub.reshape(turn);
+    /// Changes the network parameters of all links.
+    pub fn shape_net(&self, configure: impl FnOnce(&mut NetShape)) {
+        self.0.hub.reshape(configure);
     }
 
     pub(crate) fn hub(&self) -> &Hub {
         &self.0.hub
     }
 
-    pub(crate) fn ground(&self) -> &Ground {
-        &self.0.ground
+    pub(crate) fn env(&self) -> &SimEnv {
+        &self.0.env
     }
 
     pub(crate) fn disk(&self, node: &Node) -> NodeDisk {
@@ -416,7 +421,7 @@ impl Control {
     }
 
     fn record(&self, node: &Node, what: &'static str) {
-        self.0.ground.record(node, what, [0, 0], format_args!(""));
+        self.0.env.record(node, what, [0, 0], format_args!(""));
     }
 
     fn with<T>(&self, node: &Node, act: impl FnOnce(&mut Machine) -> T) -> T {

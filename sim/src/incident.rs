@@ -1,5 +1,5 @@
-//! Injected errors that really happened. A fault that is only due excuses nothing; one that struck
-//! goes into somebody's ledger, with its time and its place.
+//! Incidents: injected disk faults that actually took effect. A fault that is only armed excuses no
+//! data loss, so the fault log records incidents, with their time and location.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,37 +7,37 @@ use std::time::Duration;
 
 use crate::node::Node;
 
-/// What was answered with an error, or should have been.
+/// The kind of a disk incident. Some kinds return an error to the process, and others are silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IncidentKind {
-    /// A sync, of a file or of a directory.
+    /// An fsync of a file or a directory failed.
     Sync,
-    /// A read.
+    /// A read failed.
     Read,
-    /// A write.
+    /// A write failed.
     Write,
-    /// The kernel's own writeback of a file; the next sync of it will say so.
+    /// Background writeback of a file failed. The file's next fsync reports the error.
     Writeback,
-    /// No error: a synced page went to a wrong place, and this one kept its old bytes.
+    /// A synced page was silently written elsewhere, so this range kept its old contents.
     Misdirected,
-    /// No error: a synced page went to this place, which is not its own.
+    /// This range was silently overwritten by a misdirected page.
     Overwritten,
-    /// A removal.
+    /// A file removal failed.
     Remove,
-    /// No error: a power failure took pages that were not synced.
+    /// A power failure lost unsynced pages.
     PagesLost,
-    /// No error: a power failure left a part of the sectors of a page.
+    /// A power failure persisted only some sectors of a page.
     PagesTorn,
-    /// No error: a power failure took a page of one file and left one of another.
+    /// A power failure lost a page of one file but persisted a page of another file.
     FilesReordered,
-    /// No error: a power failure undid names that were not synced.
+    /// A power failure undid unsynced directory changes.
     NamesLost,
-    /// A creation or a growth, for want of space.
+    /// Creating or growing a file failed because the disk was full.
     NoSpace,
 }
 
 impl IncidentKind {
-    /// What happened, to be followed by the path.
+    /// Returns a description of the incident, to be followed by the path.
     pub fn words(self) -> &'static str {
         match self {
             IncidentKind::Sync => "a sync failed of",
@@ -58,22 +58,22 @@ impl IncidentKind {
     }
 }
 
-/// One error that a program of a node was given.
+/// One disk fault that took effect on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incident {
-    /// When, in true time since the world began.
+    /// The true time since the start of the simulation.
     pub at: Duration,
-    /// On which node.
+    /// The affected node.
     pub node: Node,
-    /// What failed.
+    /// The kind of incident.
     pub kind: IncidentKind,
-    /// On which file or directory.
+    /// The affected file or directory.
     pub path: String,
-    /// Which bytes of it, where only some are meant.
+    /// The affected byte range, if only part of the file is affected.
     pub range: Option<Range<u64>>,
 }
 
-/// The incidents of a world that nobody has taken yet. Clones are the same list.
+/// The incidents that have not been collected yet. Clones share the list.
 #[derive(Clone, Default)]
 pub(crate) struct Incidents(Arc<Mutex<Vec<Incident>>>);
 

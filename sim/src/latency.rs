@@ -1,26 +1,26 @@
-//! How long things take: mostly near the least, now and then far from it.
+//! A long-tailed latency distribution.
 
 use std::time::Duration;
 
 use runtime::Rng;
 
-/// A latency with a long tail: half of the draws lie within twice `least`, one in four to the
-/// power of `n` is `2^n` times as long, and none passes `most`.
+/// A long-tailed latency distribution. Most samples are below twice `least`, one in `4^n` is at
+/// least `2^n` times as long, and none exceeds `most`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latency {
-    /// No draw is shorter.
+    /// The minimum latency.
     pub least: Duration,
-    /// No draw is longer.
+    /// The maximum latency.
     pub most: Duration,
 }
 
 impl Latency {
-    /// A latency between the two.
+    /// Creates a distribution between `least` and `most`.
     pub const fn between(least: Duration, most: Duration) -> Self {
         Self { least, most }
     }
 
-    /// One draw. Integers only, so that every machine draws the same.
+    /// Samples a latency. Uses only integer arithmetic, so that every machine gets the same result.
     pub(crate) fn draw(&self, rng: &Rng) -> Duration {
         let bits = rng.next_u64();
         let doublings = (bits.trailing_zeros() / 2).min(20);

@@ -1,12 +1,14 @@
-//! The five doors opened onto a seed: simulated disk, net and clock with faults.
+//! A deterministic implementation of the `runtime` traits, with a simulated disk, network and clock
+//! and with fault injection.
 //!
-//! A [`World`] is one run: nodes with an address and a disk, one virtual time that jumps from event
-//! to event, and every random choice drawn from named streams of one seed. madsim carries the
-//! executor, the time and the nodes' lives; its network, its file system and its clock are not
-//! used, because they lose nothing, tear nothing and never fall silent.
+//! A [`World`] is one run. It has nodes with an address and a disk, and a virtual clock that jumps
+//! from event to event. That clock is called *true time*, as opposed to the nodes' clocks, which
+//! can be wrong. Every random choice comes from a named stream of one seed. madsim provides the
+//! executor, virtual time and node lifecycle. Its network, file system and clock are not used,
+//! because they do not model data loss, torn writes or silent peers.
 //!
-//! *Invariant:* this package knows `runtime` and nothing of the product. What a fault excuses is
-//! for the promise calculus to say; here faults only happen, and every one of them is in the trace.
+//! *Invariant:* this package depends on `runtime` but not on the product. It only injects faults
+//! and records each in the trace. The `invariants` package decides which data loss a fault excuses.
 
 #[cfg(not(madsim))]
 compile_error!(
@@ -14,12 +16,11 @@ compile_error!(
      it, so unset RUSTFLAGS or add the flag there"
 );
 
-mod census;
 mod clock;
 mod control;
 mod disk;
+mod env;
 pub mod fault;
-mod ground;
 mod incident;
 mod latency;
 mod net;
@@ -28,6 +29,7 @@ mod probe;
 mod removal;
 mod rng;
 mod task;
+mod task_registry;
 mod timer;
 mod trace;
 mod trap;

@@ -1,16 +1,16 @@
-//! A simulated machine's name tag.
+//! The identity of a simulated machine.
 
 use std::cmp::Ordering;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// A machine of the world: cheap to clone, the same through every restart.
+/// Identifies a simulated machine. It is cheap to clone and stays valid across restarts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node(Arc<Tag>);
 
 impl Ord for Node {
     fn cmp(&self, other: &Self) -> Ordering {
-        // Within a world a node has one tag only.
+        // Fast path: within a world, all clones of a node share one allocation.
         if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
     }
 }
@@ -35,17 +35,17 @@ impl Node {
         Self(Arc::new(Tag { index, name: name.to_owned(), ip }))
     }
 
-    /// Its number in the world, from 1 in order of making.
+    /// Returns the node's index, counting from 1 in creation order.
     pub fn index(&self) -> u32 {
         self.0.index
     }
 
-    /// Its host name, which resolves to [`Node::ip`] everywhere in the world.
+    /// Returns the node's host name, which resolves to [`Node::ip`] on every node.
     pub fn name(&self) -> &str {
         &self.0.name
     }
 
-    /// Its address on the network.
+    /// Returns the node's IP address.
     pub fn ip(&self) -> IpAddr {
         self.0.ip
     }

@@ -1,4 +1,5 @@
-//! Who watches the probes of the product: counts goals, and decides where it shall misbehave.
+//! Observes the product's probes: counts `sometimes!` probes and decides when `buggify!` sites
+//! fire.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,14 +13,14 @@ use crate::control::Control;
 /// How often a probe was reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProbeCount {
-    /// Reached at all.
+    /// The number of times that the probe was evaluated.
     pub reached: u64,
-    /// Reached and held (`sometimes!`), or told to misbehave (`buggify!`).
+    /// The number of times that a `sometimes!` condition was true or a `buggify!` site fired.
     pub held: u64,
 }
 
-/// The probes of one world. Each `buggify!` site has a stream of its own and is switched on or off
-/// for the whole of a seed: a site that may misbehave at all does so now and then.
+/// The probes of one world. Each `buggify!` site has its own random stream and is enabled or
+/// disabled for the whole run. An enabled site fires at random.
 pub struct Probes {
     root: Rng,
     control: Control,
@@ -35,30 +36,30 @@ struct State {
 
 struct Site {
     rng: Rng,
-    awake: bool,
+    enabled: bool,
     count: ProbeCount,
 }
 
-/// The chance that a site is awake in a seed, and that an awake one misbehaves when reached.
-const AWAKE: f64 = 0.25;
-const MISBEHAVES: f64 = 0.25;
+/// The probability that a site is enabled for a seed, and that an enabled site fires when reached.
+const ENABLE_CHANCE: f64 = 0.25;
+const FIRE_CHANCE: f64 = 0.25;
 
 impl Probes {
     pub(crate) fn new(root: Rng, control: Control) -> Rc<Self> {
         Rc::new(Self { root, control, state: RefCell::default() })
     }
 
-    /// Lets `buggify!` sites misbehave from now on, or not. Off at first.
+    /// Enables or disables `buggify!` sites. They are initially disabled.
     pub fn set_buggify(&self, on: bool) {
         self.state.borrow_mut().buggify = on;
     }
 
-    /// The `sometimes!` goals met so far, by name.
+    /// Returns the counts of the `sometimes!` probes reached so far, by name.
     pub fn goals(&self) -> BTreeMap<&'static str, ProbeCount> {
         self.state.borrow().goals.clone()
     }
 
-    /// The `buggify!` sites reached so far, by name.
+    /// Returns the counts of the `buggify!` sites reached so far, by name.
     pub fn sites(&self) -> BTreeMap<&'static str, ProbeCount> {
         self.state.borrow().sites.iter().map(|(name, site)| (*name, site.count)).collect()
     }
@@ -80,11 +81,11 @@ impl Observer for Probes {
         let on = state.buggify;
         let site = state.sites.entry(name).or_insert_with(|| {
             let rng = self.root.stream(&format!("buggify/{name}"));
-            Site { awake: rng.chance(AWAKE), rng, count: ProbeCount::default() }
+            Site { enabled: rng.chance(ENABLE_CHANCE), rng, count: ProbeCount::default() }
         });
-        let misbehaves = on && site.awake && site.rng.chance(MISBEHAVES);
+        let fires = on && site.enabled && site.rng.chance(FIRE_CHANCE);
         site.count.reached += 1;
-        site.count.held += u64::from(misbehaves);
-        misbehaves
+        site.count.held += u64::from(fires);
+        fires
     }
 }

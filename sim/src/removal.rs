@@ -1,4 +1,4 @@
-//! Files that programs removed, with what was around: for those who judge a deletion.
+//! Records file removals with their context, so that the invariants can check retention.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -7,26 +7,26 @@ use bytes::Bytes;
 
 use crate::node::Node;
 
-/// One file that a program of a node removed.
+/// A file that a node's process removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
-    /// When, in true time since the world began.
+    /// The true time since the start of the simulation.
     pub at: Duration,
-    /// On which node.
+    /// The node on which the file was removed.
     pub node: Node,
-    /// The name it had.
+    /// The file's path.
     pub path: String,
-    /// What it held, as programs saw it.
+    /// The file's contents in the page cache.
     pub bytes: Bytes,
-    /// The files left in its directory, by name, and whether each holds anything but zeros.
+    /// The names of the remaining files in the directory, and whether each contains a nonzero byte.
     pub left: Vec<(String, bool)>,
-    /// What all files took before, in bytes.
+    /// The disk space used before the removal, in bytes.
     pub used: u64,
-    /// All of the disk, in bytes.
+    /// The disk's capacity in bytes.
     pub capacity: u64,
 }
 
-/// The removals of a world that nobody has taken yet. Clones are the same list.
+/// The removals that have not been collected yet. Clones share the list.
 #[derive(Clone, Default)]
 pub(crate) struct Removals(Arc<Mutex<Vec<Removal>>>);
 

@@ -1,12 +1,12 @@
-//! The streams of a seed, by name.
+//! The named random streams of a seed.
 //!
-//! `net/<from>><to>`, `disk/<node>`, `clock/<node>`, `product/<node>/<incarnation>`,
-//! `buggify/<site>`, `fault/…`: each name is a stream of its own, so that a new draw in one never
-//! shifts another. Scheduling draws are madsim's, from the same seed.
+//! Each name, such as `net/<from>><to>`, `disk/<node>/latency`, `product/<node>/<incarnation>` or
+//! `buggify/<site>`, is an independent stream, so using one stream never affects another. madsim
+//! makes the scheduling choices from the same seed.
 
 use runtime::Rng;
 
-/// The root stream of a seed; everything is drawn from its named children.
+/// Returns the root random stream of a seed. All random values come from its named children.
 pub fn root(seed: u64) -> Rng {
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());

@@ -1,4 +1,4 @@
-//! Tasks of a node: they die with it, and a panic in one fails the world.
+//! The tasks of a node. They die with the node's process, and a panic in any task fails the run.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,11 +8,11 @@ use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::JoinHandle;
 use runtime::{Boxed, TaskBackend};
 
-use crate::census::{Census, Presence};
-use crate::ground::Ground;
+use crate::env::SimEnv;
 use crate::node::Node;
+use crate::task_registry::{TaskGuard, TaskRegistry};
 
-/// What ended the world before its time.
+/// A task panic that ended the run.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) node: String,
@@ -20,34 +20,34 @@ pub(crate) struct Failure {
     pub(crate) message: String,
 }
 
-/// Where the first failure is put down.
+/// Stores the first panic.
 pub(crate) type FailureSlot = Arc<Mutex<Option<Failure>>>;
 
-/// The task door of one incarnation of a node.
+/// The task backend of one process on a node.
 pub(crate) struct SimTasks {
     pub(crate) node: Node,
-    /// The process; another one after each start.
+    /// The executor's handle for the process, which changes with each restart.
     pub(crate) process: NodeHandle,
-    /// Whether that process still lives.
+    /// Returns true while that process is alive.
     pub(crate) lives: Box<dyn Fn() -> bool + Send + Sync>,
     pub(crate) spawner: Spawner,
 }
 
-/// What it takes to run a task on any node. Clones are the same.
+/// Spawns tasks on any node. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Spawner {
-    pub(crate) ground: Ground,
+    pub(crate) env: SimEnv,
     pub(crate) madsim: Handle,
     pub(crate) failure: FailureSlot,
-    pub(crate) census: Census,
+    pub(crate) registry: TaskRegistry,
 }
 
-/// After so many births the executor is made to forget the dead: it keeps 168 bytes of each task
-/// that ended until its tasks are counted or its node is killed.
-const BIRTHS_PER_BURIAL: u64 = 8192;
+/// The number of spawns between cleanups of finished tasks. madsim keeps 168 bytes per finished
+/// task until its tasks are counted or the node is killed.
+const SPAWNS_PER_CLEANUP: u64 = 8192;
 
 impl Spawner {
-    /// Runs a task on a process.
+    /// Spawns a task on `process`.
     pub(crate) fn spawn<T: Send + 'static>(
         &self,
         process: &NodeHandle,
@@ -55,33 +55,33 @@ impl Spawner {
         name: &'static str,
         task: Boxed<'static, T>,
     ) -> JoinHandle<T> {
-        self.ground.record(node, "spawn", [0, 0], format_args!("{name}"));
-        let presence = self.census.enter(node, name);
-        if self.census.born().is_multiple_of(BIRTHS_PER_BURIAL) {
+        self.env.record(node, "spawn", [0, 0], format_args!("{name}"));
+        let guard = self.registry.enter(node, name);
+        if self.registry.spawned().is_multiple_of(SPAWNS_PER_CLEANUP) {
             self.madsim.metrics().num_tasks();
         }
-        let watched = Watched { node: node.clone(), name, _presence: presence };
+        let watched = Watched { node: node.clone(), name, _guard: guard };
         process.spawn(watch(watched, task, self.failure.clone()))
     }
 }
 
-/// Whose task it is.
+/// The node and name of a task.
 struct Watched {
     node: Node,
     name: &'static str,
-    _presence: Presence,
+    _guard: TaskGuard,
 }
 
 impl TaskBackend for SimTasks {
     fn spawn(&self, name: &'static str, task: Boxed<'static, ()>) {
-        // A task that a dead process starts, as when its last futures are dropped, never runs.
+        // A task spawned by a dead process, for example from a destructor, never runs.
         if (self.lives)() {
             drop(self.spawner.spawn(&self.process, &self.node, name, task));
         }
     }
 }
 
-/// The task, with a note of where it panicked, if it does.
+/// Runs `task` and records its node and name if it panics.
 async fn watch<T>(watched: Watched, mut task: Boxed<'static, T>, failure: FailureSlot) -> T {
     std::future::poll_fn(move |context| {
         let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context)));
@@ -103,7 +103,7 @@ async fn watch<T>(watched: Watched, mut task: Boxed<'static, T>, failure: Failur
     .await
 }
 
-/// The words of a panic.
+/// Returns the message of a panic payload.
 pub(crate) fn panic_message(payload: &(dyn std::any::Any + Send)) -> String {
     payload
         .downcast_ref::<String>()

@@ -1,8 +1,8 @@
-//! True time, and alarms at a point of it that can be taken back.
+//! True time and cancellable timers.
 //!
-//! madsim's own sleeps round up to a millisecond and are never cancelled: one more timer stays in
-//! its heap for each poll. So alarms stand in a queue of our own, and madsim is asked for a wake-up
-//! only when none that it already owes comes early enough.
+//! madsim's sleeps round up to a millisecond and cannot be cancelled, so each poll leaves another
+//! timer in its heap. This module therefore keeps its own timer queue, and requests a wake-up from
+//! madsim only if no earlier wake-up is already scheduled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use madsim::time::TimeHandle;
 
-/// Past this nothing ever happens; a deadline beyond it is "never".
+/// A timer with a deadline at or beyond this time never fires.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// The world's time since its beginning, and its alarms. Clones are the same.
+/// The true time of a world and its pending timers. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Timers(Arc<Shared>);
 
@@ -26,10 +26,10 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// By deadline, then in order of arrival.
+    /// The pending timers, ordered by deadline and then by registration order.
     queue: BTreeMap<(Duration, u64), Waker>,
     arrivals: u64,
-    /// When madsim will wake the driver.
+    /// The times at which madsim will wake the driver task.
     armed: BTreeSet<Duration>,
     driver: Option<Waker>,
 }
@@ -39,22 +39,23 @@ impl Timers {
         Self(Arc::new(Shared { time, state: Mutex::default() }))
     }
 
-    /// True time since the world began.
+    /// Returns the true time since the start of the simulation.
     pub(crate) fn now(&self) -> Duration {
         self.0.time.elapsed()
     }
 
-    /// Rings at `deadline`.
-    pub(crate) fn at(&self, deadline: Duration) -> Alarm {
-        Alarm { timers: self.clone(), deadline, ticket: None }
+    /// Returns a timer that fires at `deadline`.
+    pub(crate) fn at(&self, deadline: Duration) -> Timer {
+        Timer { timers: self.clone(), deadline, ticket: None }
     }
 
-    /// Rings once `duration` has passed.
-    pub(crate) fn after(&self, duration: Duration) -> Alarm {
+    /// Returns a timer that fires after `duration`.
+    pub(crate) fn after(&self, duration: Duration) -> Timer {
         self.at(self.now().saturating_add(duration))
     }
 
-    /// Wakes what is due, for ever. The world runs this as a task of its own node.
+    /// Fires timers as they become due, and never returns. The world runs this as a background
+    /// task.
     pub(crate) async fn drive(self) {
         std::future::poll_fn(|context| {
             self.tick(context.waker());
@@ -63,7 +64,7 @@ impl Timers {
         .await;
     }
 
-    /// Forgets all alarms, so that the tasks that wait for them can be freed.
+    /// Drops all timers, so that the tasks waiting for them can be freed.
     pub(crate) fn clear(&self) {
         let cleared = std::mem::take(&mut *self.state());
         drop(cleared);
@@ -89,7 +90,7 @@ impl Timers {
         due.into_iter().for_each(Waker::wake);
     }
 
-    /// Sees to it that the driver is woken at `deadline` or before.
+    /// Ensures that the driver task is woken no later than `deadline`.
     fn arm(&self, state: &mut State, deadline: Duration) {
         let Some(driver) = state.driver.clone() else { return };
         if state.armed.first().is_some_and(|&first| first <= deadline) {
@@ -97,7 +98,7 @@ impl Timers {
         }
         let now = self.now();
         let mut sleep = self.0.time.sleep(Duration::ZERO);
-        // `reset` takes the deadline as it is, where `sleep` would round it up.
+        // `reset` uses the exact deadline, whereas `sleep` would round it up.
         let wait = deadline.saturating_sub(now);
         Pin::new(&mut sleep).reset(self.0.time.now_instant() + wait);
         match Pin::new(&mut sleep).poll(&mut Context::from_waker(&driver)) {
@@ -113,21 +114,21 @@ impl Timers {
     }
 }
 
-/// A wait for a point of true time. Dropping it leaves nothing behind.
-pub(crate) struct Alarm {
+/// A future that completes at a point in true time. Dropping it cancels the timer.
+pub(crate) struct Timer {
     timers: Timers,
     deadline: Duration,
     ticket: Option<u64>,
 }
 
-impl Alarm {
-    /// When it rings.
+impl Timer {
+    /// Returns the time at which the timer fires.
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline
     }
 }
 
-impl Future for Alarm {
+impl Future for Timer {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -144,7 +145,7 @@ impl Future for Alarm {
             state.arrivals
         });
         match state.queue.get_mut(&(*deadline, ticket)) {
-            // Polled again by the same task: it is in line, and the driver is armed for it.
+            // The timer is already queued and the driver is armed for it, so only update the waker.
             Some(waker) => waker.clone_from(context.waker()),
             None => {
                 state.queue.insert((*deadline, ticket), context.waker().clone());
@@ -155,7 +156,7 @@ impl Future for Alarm {
     }
 }
 
-impl Drop for Alarm {
+impl Drop for Timer {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
             let waker = self.timers.state().queue.remove(&(self.deadline, ticket));

@@ -1,12 +1,11 @@
-//! What happened, as a rolling hash and, on demand, as a stream of events.
+//! The trace of a run: a rolling hash of all events and, on request, a stream of the events.
 //!
-//! Every event of the world feeds the hash: its time, its node, its kind and two numbers. Two runs
-//! with the same hash had the same history. A sink sees each event whole; it draws no randomness
-//! and changes nothing, so the hash is the same with it and without. What nobody listens to is
-//! never put into words.
+//! The hash covers each event's time, node, kind and two numbers, so two runs with the same hash
+//! had the same history. A sink receives complete events. It must not use randomness or change the
+//! world, so the hash is the same with and without it. Without a sink, events are never formatted.
 //!
-//! Whoever watches a run may add *notes*: what a client did, which property was broken. They go to
-//! the sink between the events and never into the hash.
+//! Observers can add *notes*, such as client operations and violations. Notes go to the sink
+//! between the events and are not hashed.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,48 +13,48 @@ use std::time::Duration;
 
 use crate::node::Node;
 
-/// Takes the events of a trace.
+/// A callback that receives trace events.
 type Sink = Box<dyn FnMut(&TraceEvent<'_>) + Send>;
 
-/// One thing that happened.
+/// One event or note in the trace.
 pub struct TraceEvent<'a> {
-    /// Its place among the world's events, from 1; a note has the place of the event before it.
+    /// The event's index, counting from 1. A note has the index of the preceding event.
     pub index: u64,
-    /// When, in true time since the world began.
+    /// The true time since the start of the simulation.
     pub at: Duration,
-    /// Where; `None` is the world itself.
+    /// The node on which the event occurred, or `None` for the world itself.
     pub node: Option<&'a Node>,
-    /// Its kind, such as `kill`, `write` or `send`.
+    /// The event's kind, such as `kill`, `write` or `send`.
     pub what: &'static str,
-    /// What the hash takes besides; their meaning is the kind's.
+    /// Two hashed values whose meaning depends on the kind.
     pub numbers: [u64; 2],
-    /// For the eye: a path, a peer, a unit.
+    /// Details for display, such as a path, a peer or a unit.
     pub detail: fmt::Arguments<'a>,
-    /// What else is known of it.
+    /// Additional data for the sink.
     pub aspect: Aspect<'a>,
 }
 
-/// What is known of an event besides its kind and its numbers.
+/// Additional data that a trace event passes to the sink.
 #[derive(Clone, Copy)]
 pub enum Aspect<'a> {
-    /// Nothing more.
+    /// No additional data.
     Plain,
-    /// Bytes went into a connection or came out of it.
+    /// Bytes were written to or read from a connection.
     Passage(Passage<'a>),
-    /// No event of the world: somebody who watches it said so.
+    /// The entry is an observer's note, not an event of the world.
     Note,
 }
 
-/// Bytes at one end of a connection.
+/// Bytes written or read at one end of a connection.
 #[derive(Clone, Copy)]
 pub struct Passage<'a> {
-    /// The connection's number in the world.
+    /// The connection's unique number.
     pub connection: u64,
-    /// Which end: 0 connected, 1 accepted.
+    /// The end of the connection: 0 for the client, 1 for the server.
     pub end: usize,
     /// The node at the other end.
     pub peer: &'a Node,
-    /// The bytes, in the order in which the other end will read them, or has sent them.
+    /// The bytes, in stream order.
     pub bytes: &'a [u8],
 }
 
@@ -68,21 +67,21 @@ impl fmt::Display for TraceEvent<'_> {
     }
 }
 
-/// The trace of a world. Clones are the same trace.
+/// The trace of a world. Clones share the trace.
 #[derive(Clone, Default)]
 pub struct Trace(Arc<Mutex<State>>);
 
 struct State {
     lanes: [u64; 2],
     events: u64,
-    /// The hash after every so many events.
+    /// The hash checkpoints, one per [`EVENTS_PER_MARK`] events.
     marks: Vec<u64>,
-    /// The most events that there may be.
+    /// The event count at which the run fails.
     events_max: u64,
     sink: Option<Sink>,
 }
 
-/// After so many events the hash is kept, so that two histories can be compared mark by mark.
+/// The number of events between hash checkpoints (marks), which locate where two histories diverge.
 pub const EVENTS_PER_MARK: u64 = 1_024;
 
 impl Default for State {
@@ -98,41 +97,41 @@ impl Default for State {
 }
 
 impl Trace {
-    /// The hash of everything that has happened so far.
+    /// Returns the hash of all events so far.
     pub fn hash(&self) -> u128 {
         let [high, low] = self.state().lanes;
         (u128::from(high) << 64) | u128::from(low)
     }
 
-    /// How many events have happened so far.
+    /// Returns the number of events so far.
     pub fn events(&self) -> u64 {
         self.state().events
     }
 
-    /// The hash after each [`EVENTS_PER_MARK`] events, folded: two histories that agree in one of
-    /// them agree up to there.
+    /// Returns the hash checkpoints, folded to 64 bits, one per [`EVENTS_PER_MARK`] events. Two
+    /// histories with an equal checkpoint are identical up to it.
     pub fn marks(&self) -> Vec<u64> {
         self.state().marks.clone()
     }
 
-    /// Lets the world have so many more events and no more: a run is bounded in steps, not only in
-    /// time, because a loop that never sleeps takes none.
+    /// Fails the run after `events` more events. A time limit alone is not enough, because a loop
+    /// that never sleeps uses no simulated time.
     pub fn allow(&self, events: u64) {
         let mut state = self.state();
         state.events_max = state.events.saturating_add(events);
     }
 
-    /// Hands every event from now on to `sink`, which must not touch the world.
+    /// Sends every later event to `sink`, which must not access the world.
     pub fn watch(&self, sink: impl FnMut(&TraceEvent<'_>) + Send + 'static) {
         self.state().sink = Some(Box::new(sink));
     }
 
-    /// Ends [`Trace::watch`].
+    /// Removes the sink set by [`Trace::watch`].
     pub fn unwatch(&self) {
         self.state().sink = None;
     }
 
-    /// Whether anybody listens: only then a note is worth its words.
+    /// Returns true if the trace has a sink. Without a sink, callers need not format notes.
     pub fn is_watched(&self) -> bool {
         self.state().sink.is_some()
     }
@@ -154,15 +153,15 @@ impl Trace {
             state.marks.push(high ^ low.rotate_left(32));
         }
         let (what, is_over) = (event.what, state.events == state.events_max);
-        state.tell(at, node, event);
+        state.emit(at, node, event);
         drop(state);
-        // Once: what unwinds from here still records events.
+        // Panic only at the exact limit, because unwinding records further events.
         assert!(!is_over, "no end after all the events that it may have; the last is `{what}`");
     }
 
-    /// Tells the sink, and only the sink, what somebody who watches the world has to say.
+    /// Sends a note to the sink without hashing it.
     pub(crate) fn note(&self, at: Duration, node: Option<&Node>, event: Event<'_>) {
-        self.state().tell(at, node, event);
+        self.state().emit(at, node, event);
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -171,14 +170,14 @@ impl Trace {
 }
 
 impl State {
-    /// Folds a word into both lanes by multiplication, each with a constant of its own.
+    /// Mixes a word into both halves of the hash, each with its own multiplier.
     fn mix(&mut self, word: u64) {
         let [high, low] = &mut self.lanes;
         *high = (*high ^ word).wrapping_mul(0x9fb2_1c65_1e98_df25).rotate_left(29);
         *low = (low.rotate_left(17) ^ word).wrapping_mul(0xd6e8_feb8_6659_fd93) ^ (*high >> 31);
     }
 
-    fn tell(&mut self, at: Duration, node: Option<&Node>, event: Event<'_>) {
+    fn emit(&mut self, at: Duration, node: Option<&Node>, event: Event<'_>) {
         let index = self.events;
         if let Some(sink) = &mut self.sink {
             let Event { what, numbers, detail, aspect } = event;
@@ -187,14 +186,14 @@ impl State {
     }
 }
 
-/// What the doors say of an event; its time and its node are the ground's to add.
+/// An event as a device reports it. The caller supplies the time and the node separately.
 pub(crate) struct Event<'a> {
-    /// Its kind.
+    /// The event's kind.
     pub(crate) what: &'static str,
-    /// What the hash takes besides; their meaning is the kind's.
+    /// Two hashed values whose meaning depends on the kind.
     pub(crate) numbers: [u64; 2],
-    /// For the sink only.
+    /// Details for display, which are not hashed.
     pub(crate) detail: fmt::Arguments<'a>,
-    /// For the sink only.
+    /// Additional data for the sink, which is not hashed.
     pub(crate) aspect: Aspect<'a>,
 }

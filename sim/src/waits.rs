@@ -1,11 +1,11 @@
-//! Who waits for what: a line for each node, for the report of a run that does not come on.
+//! Describes what each node is waiting for, for the report of a stalled run.
 
 use std::fmt::Write as _;
 
 use crate::control::Control;
 
-/// A line for each node: its life, its living tasks, what is under way on its disk and what stands
-/// unread in its connections. Draws nothing and changes nothing.
+/// Returns one line per node with its lifecycle state, live tasks, in-flight disk operations and
+/// unread network data. Does not affect the run.
 pub fn waits(control: &Control) -> Vec<String> {
     let tasks = control.tasks();
     let mut lines = Vec::new();
@@ -19,10 +19,10 @@ pub fn waits(control: &Control) -> Vec<String> {
             };
         }
         let disk = control.disk(&node);
-        let (under_way, stalled) = (disk.under_way(), disk.is_stalled());
-        if under_way > 0 {
+        let (in_flight, stalled) = (disk.in_flight(), disk.is_stalled());
+        if in_flight > 0 {
             let state = if stalled { ", and it is stalled" } else { "" };
-            let _ = write!(line, "; {under_way} operations of its disk are under way{state}");
+            let _ = write!(line, "; {in_flight} operations of its disk are under way{state}");
         }
         for unread in control.hub().unread(&node) {
             let _ = write!(line, "; {unread}");

@@ -1,4 +1,4 @@
-//! One run: a seed, its nodes, and the loop that drives them.
+//! One simulated run: a seed, its nodes, and the executor that drives them.
 
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -9,7 +9,7 @@ use madsim::Config;
 use madsim::time::TimeHandle;
 
 use crate::control::Control;
-use crate::ground::Ground;
+use crate::env::SimEnv;
 use crate::incident::Incidents;
 use crate::probe::Probes;
 use crate::removal::Removals;
@@ -18,9 +18,9 @@ use crate::task::{FailureSlot, panic_message};
 use crate::timer::Timers;
 use crate::trace::Trace;
 
-/// A simulated world. It lives and dies on one thread; several may follow one another there.
+/// A simulated world. It must stay on one thread, and a thread can run several worlds in sequence.
 ///
-/// Everything that can be done to its nodes stands in [`Control`], which it derefs to.
+/// It dereferences to [`Control`], which has the operations on nodes.
 pub struct World {
     seed: u64,
     madsim: madsim::runtime::Runtime,
@@ -30,44 +30,44 @@ pub struct World {
 }
 
 impl World {
-    /// The world of that seed, with no nodes yet. It becomes the observer of this thread's probes.
+    /// Creates a world without nodes and installs it as the probe observer of this thread.
     pub fn new(seed: u64) -> Self {
         let madsim = madsim::runtime::Runtime::with_seed_and_config(seed, Config::default());
         let time = madsim.block_on(async { TimeHandle::current() });
         let timers = Timers::new(time);
-        let keeper = madsim.create_node().name("world").build();
-        drop(keeper.spawn(timers.clone().drive()));
+        let background = madsim.create_node().name("world").build();
+        drop(background.spawn(timers.clone().drive()));
         let root = rng::root(seed);
         let (trace, incidents) = (Trace::default(), Incidents::default());
         let removals = Removals::default();
-        let ground = Ground { timers, trace, root: root.clone(), incidents, removals, keeper };
+        let env = SimEnv { timers, trace, root: root.clone(), incidents, removals, background };
         let failure = FailureSlot::default();
-        let control = Control::new(ground, madsim.handle().clone(), failure.clone());
+        let control = Control::new(env, madsim.handle().clone(), failure.clone());
         let probes = Probes::new(root, control.clone());
         runtime::probe::install(Some(probes.clone()));
         Self { seed, madsim, control, probes, failure }
     }
 
-    /// The seed it grew from.
+    /// Returns the world's seed.
     pub fn seed(&self) -> u64 {
         self.seed
     }
 
-    /// The controls, to be moved into tasks.
+    /// Returns a control handle that can be moved into tasks.
     pub fn control(&self) -> Control {
         self.control.clone()
     }
 
-    /// The probes of the product.
+    /// Returns the counts and settings of the product's probes.
     pub fn probes(&self) -> &Probes {
         &self.probes
     }
 
-    /// Drives the world until the future ends.
+    /// Runs the simulation until `future` completes.
     ///
     /// # Panics
-    /// When a task of any node panics, when the future does, or when nothing can ever happen any
-    /// more. The message names the seed, the true time, and the node and the task where it was.
+    /// Panics if `future` or any task panics, or if all tasks are blocked forever. The message
+    /// includes the seed, the true time, and the node and task that panicked.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         match catch_unwind(AssertUnwindSafe(|| self.madsim.block_on(future))) {
             Ok(output) => output,
@@ -87,7 +87,7 @@ impl World {
     }
 }
 
-/// Puts the words where a panic's words go, and gives them back.
+/// Prints `words` through the panic hook and returns them.
 fn announce(words: String) -> String {
     let shown = catch_unwind(|| panic!("{words}"));
     shown.err().map_or(words, |payload| panic_message(&*payload))
@@ -107,16 +107,16 @@ impl Drop for World {
         if std::thread::panicking() {
             return;
         }
-        // Kills everything and lets the executor drop the tasks, whose wakers would otherwise keep
-        // them alive for ever: a process may see thousands of worlds.
+        // Kill all nodes and let the executor drop their tasks. Their wakers would otherwise leak
+        // them, and one process can run thousands of worlds.
         let control = self.control.clone();
         let _ = catch_unwind(AssertUnwindSafe(|| {
             for node in control.nodes() {
                 control.power_fail(&node);
             }
-            self.madsim.handle().kill(control.ground().keeper.id());
+            self.madsim.handle().kill(control.env().background.id());
             self.madsim.block_on(async {});
-            control.ground().timers.clear();
+            control.env().timers.clear();
         }));
     }
 }

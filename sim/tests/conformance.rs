@@ -1,4 +1,5 @@
-//! The suite that both twins pass, on many seeds and on shapes of the network that hurt.
+//! Runs the `runtime` conformance suite on the simulator, with many seeds and under adverse
+//! conditions.
 
 use std::time::Duration;
 

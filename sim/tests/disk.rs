@@ -1,4 +1,4 @@
-//! What a disk keeps, loses and tears.
+//! Tests which data the simulated disk keeps, loses and tears.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,8 @@ use sim::{DiskImages, Node, PAGE, SECTOR, World, fault};
 
 const PAGES: u64 = 16;
 
-/// Pages 0 to 7 hold `A` and are synced; pages 8 to 15 hold `B` and are not; then the power goes.
+/// Writes and fsyncs `A` to pages 0 to 7, writes `B` to pages 8 to 15 without an fsync, and cuts
+/// the power.
 fn crash(seed: u64) -> (DiskImages, u128) {
     let world = World::new(seed);
     let node = world.node("broker");
@@ -63,7 +64,7 @@ fn the_same_seed_leaves_the_same_image_and_the_same_hash() {
 }
 
 #[test]
-fn a_kill_keeps_the_page_cache_and_fences_the_dead() {
+fn a_kill_keeps_the_page_cache_and_fences_old_handles() {
     let world = World::new(3);
     let node = world.node("broker");
     let before = world.runtime(&node);
@@ -88,7 +89,8 @@ fn a_kill_keeps_the_page_cache_and_fences_the_dead() {
     });
 }
 
-/// What is left of names that were created, renamed and removed without a sync of their directory.
+/// Creates, renames and removes files without a directory fsync, cuts the power, and returns the
+/// remaining names.
 fn names_after_a_crash(seed: u64) -> Vec<String> {
     let world = World::new(seed);
     let node = world.node("broker");
@@ -113,7 +115,7 @@ fn names_after_a_crash(seed: u64) -> Vec<String> {
 }
 
 #[test]
-fn names_that_were_not_synced_may_vanish_or_come_back() {
+fn unsynced_directory_changes_may_be_undone() {
     let mut seen = BTreeSet::new();
     for seed in 0..200 {
         let names = names_after_a_crash(seed);
@@ -127,7 +129,7 @@ fn names_that_were_not_synced_may_vanish_or_come_back() {
 }
 
 #[test]
-fn a_directory_survives_its_creation() {
+fn a_new_directory_survives_a_power_failure() {
     for seed in 0..50 {
         let world = World::new(seed);
         let node = world.node("broker");
@@ -184,7 +186,7 @@ fn a_rename_without_a_sync_of_the_content_can_leave_an_empty_file() {
 }
 
 #[test]
-fn a_failed_sync_leaves_clean_pages_that_a_power_failure_takes() {
+fn a_power_failure_loses_pages_left_clean_by_a_failed_fsync() {
     let mut lost = 0;
     for seed in 0..100 {
         let world = World::new(seed);
@@ -208,7 +210,7 @@ fn a_failed_sync_leaves_clean_pages_that_a_power_failure_takes() {
 }
 
 #[test]
-fn clean_pages_drop_out_of_the_cache_with_what_a_failed_sync_left_unwritten() {
+fn eviction_loses_pages_left_clean_by_a_failed_fsync() {
     let mut gone = 0;
     for seed in 0..50 {
         let world = World::new(seed);
@@ -279,7 +281,7 @@ fn the_kernel_writes_back_on_its_own_and_in_any_order() {
 }
 
 #[test]
-fn the_kernel_commits_names_on_its_own() {
+fn writeback_commits_directory_changes() {
     let world = World::new(1);
     let node = world.node("broker");
     let disk = world.runtime(&node).disk;
@@ -293,7 +295,7 @@ fn the_kernel_commits_names_on_its_own() {
 }
 
 #[test]
-fn a_full_disk_refuses_and_leaves_nothing_behind() {
+fn a_full_disk_rejects_new_files_without_leaking_space() {
     let world = World::new(1);
     let node = world.node("broker");
     let disk = world.runtime(&node).disk;
@@ -315,7 +317,7 @@ fn a_full_disk_refuses_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn reads_and_writes_fail_when_told_to() {
+fn injected_read_and_write_errors_are_returned() {
     let world = World::new(1);
     let node = world.node("broker");
     let disk = world.runtime(&node).disk;
@@ -332,7 +334,7 @@ fn reads_and_writes_fail_when_told_to() {
 }
 
 #[test]
-fn a_stalled_disk_holds_syncs_back_until_it_is_released() {
+fn a_stalled_disk_blocks_fsync_until_it_is_released() {
     let world = World::new(1);
     let node = world.node("broker");
     let (disk, clock) = (world.runtime(&node).disk, world.runtime(&node).clock);
@@ -348,7 +350,7 @@ fn a_stalled_disk_holds_syncs_back_until_it_is_released() {
 }
 
 #[test]
-fn a_bit_rots_and_a_disk_is_swapped() {
+fn bit_rot_flips_a_bit_and_a_wipe_empties_the_disk() {
     let world = World::new(1);
     let node: Node = world.node("broker");
     let disk = world.runtime(&node).disk;
@@ -378,7 +380,7 @@ fn a_sparse_gibibyte_and_its_snapshots_are_cheap() {
 }
 
 #[test]
-fn a_writeback_that_failed_unseen_is_told_by_the_next_sync_once() {
+fn the_next_fsync_reports_a_writeback_error_once() {
     let world = World::new(1);
     let node = world.node("broker");
     let disk = world.runtime(&node).disk;
@@ -397,7 +399,7 @@ fn a_writeback_that_failed_unseen_is_told_by_the_next_sync_once() {
 }
 
 #[test]
-fn a_misdirected_write_misses_its_place_and_nobody_says_so() {
+fn a_misdirected_write_is_silent() {
     let mut missed = 0;
     for seed in 0..20 {
         let world = World::new(seed);
@@ -423,7 +425,7 @@ fn a_misdirected_write_misses_its_place_and_nobody_says_so() {
 }
 
 #[test]
-fn a_misdirected_write_is_told_with_both_places_and_reads_see_it_when_evicted() {
+fn a_misdirected_write_records_both_ranges_and_is_visible_after_eviction() {
     let world = World::new(3);
     let node = world.node("broker");
     let disk = world.runtime(&node).disk;
@@ -436,33 +438,33 @@ fn a_misdirected_write_is_told_with_both_places_and_reads_see_it_when_evicted() 
         segment.write_at(PAGE, &[&[2; PAGE as usize]]).unwrap();
         segment.sync(0..8 * PAGE).await.unwrap();
         let wrong: Vec<_> = world.take_incidents().into_iter().filter_map(|i| i.range).collect();
-        let [missed, struck] = &wrong[..] else { panic!("two places: {wrong:?}") };
+        let [missed, affected] = &wrong[..] else { panic!("two places: {wrong:?}") };
         assert_eq!(*missed, PAGE..2 * PAGE);
-        assert_ne!(missed, struck);
+        assert_ne!(missed, affected);
         assert_eq!(segment.slice(missed.start, 1).unwrap()[0], 1, "the old bytes");
-        assert_eq!(segment.slice(struck.start, 1).unwrap()[0], 2, "another page's bytes");
+        assert_eq!(segment.slice(affected.start, 1).unwrap()[0], 2, "another page's bytes");
     });
 }
 
 #[test]
-fn a_misdirected_write_waits_for_a_file_that_it_may_strike() {
+fn a_misdirected_write_affects_only_matching_files() {
     let world = World::new(3);
     let node = world.node("broker");
     let disk = world.runtime(&node).disk;
     world.block_on(async {
         fault::misdirected_write::within(&world, &node, "log");
         fault::misdirected_write::next(&world, &node, 1);
-        for (path, struck) in [("queue", 0), ("log", 2), ("log-2", 0)] {
+        for (path, affected) in [("queue", 0), ("log", 2), ("log-2", 0)] {
             let segment = disk.create_segment(path, 8 * PAGE).await.unwrap();
             segment.write_at(PAGE, &[&[2; PAGE as usize]]).unwrap();
             segment.sync(0..8 * PAGE).await.unwrap();
-            assert_eq!(world.take_incidents().len(), struck, "{path}");
+            assert_eq!(world.take_incidents().len(), affected, "{path}");
         }
     });
 }
 
 #[test]
-fn rot_has_places_where_reads_see_it() {
+fn bit_rot_candidates_are_visible_to_reads() {
     let world = World::new(4);
     let node = world.node("broker");
     let disk = world.runtime(&node).disk;
@@ -478,7 +480,7 @@ fn rot_has_places_where_reads_see_it() {
 }
 
 #[test]
-fn a_bad_sector_cannot_be_read_until_it_is_written_anew() {
+fn a_bad_sector_is_unreadable_until_it_is_rewritten() {
     let world = World::new(1);
     let node = world.node("broker");
     let disk = world.runtime(&node).disk;
@@ -494,7 +496,7 @@ fn a_bad_sector_cannot_be_read_until_it_is_written_anew() {
 }
 
 #[test]
-fn what_happens_on_one_disk_does_not_shift_another() {
+fn disks_use_independent_random_streams() {
     let crash = |busy: bool| {
         let world = World::new(11);
         let (node, other) = (world.node("broker"), world.node("other"));

@@ -1,9 +1,9 @@
-//! Injected errors are noted when they strike, and only then.
+//! Tests that an injected error is recorded only when it takes effect.
 
 use sim::{IncidentKind, World, fault};
 
 #[test]
-fn an_error_that_struck_is_an_incident_and_one_that_is_due_is_none() {
+fn an_armed_error_becomes_an_incident_only_when_it_occurs() {
     let world = World::new(5);
     let node = world.node("n");
     let runtime = world.runtime(&node);

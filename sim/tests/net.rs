@@ -1,4 +1,4 @@
-//! What a network delivers, holds up and breaks.
+//! Tests delivery, back-pressure and connection failures in the simulated network.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -10,14 +10,14 @@ use sim::{Aspect, Node, World, fault};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const SECOND: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A client's and a server's end of one connection.
+/// Returns the client end and the server end of a new connection.
 async fn pair(world: &World, client: &Node, server: &Node) -> (Stream, Stream) {
     let listener = world.runtime(server).net.listen("0.0.0.0:0").await.unwrap();
     let address = format!("{}:{}", server.name(), listener.local_addr().port());
     let net = world.runtime(client).net;
-    let connected = net.connect(&address, PATIENCE).await.unwrap();
+    let connected = net.connect(&address, TIMEOUT).await.unwrap();
     (connected, listener.accept().await.unwrap())
 }
 
@@ -27,18 +27,18 @@ fn two(seed: u64) -> (World, Node, Node) {
     (world, client, server)
 }
 
-/// A read of one byte within the time: its outcome, or `None` while nothing happens.
+/// Reads one byte. Returns `None` if the read does not complete within `timeout`.
 async fn read_within(
     world: &World,
     stream: &mut Stream,
-    patience: Duration,
+    timeout: Duration,
 ) -> Option<std::io::Result<usize>> {
     let clock = world.runtime(&world.node("observer")).clock;
-    clock.timeout(patience, stream.read(&mut [0; 1])).await.ok()
+    clock.timeout(timeout, stream.read(&mut [0; 1])).await.ok()
 }
 
 #[test]
-fn bytes_arrive_in_order_however_they_are_cut() {
+fn bytes_arrive_in_order_however_they_are_split() {
     let mut cuts = BTreeSet::new();
     for seed in 0..40 {
         let (world, client, server) = two(seed);
@@ -144,7 +144,7 @@ fn a_reader_that_does_not_read_stops_the_writer() {
 }
 
 #[test]
-fn a_half_closed_stream_still_carries_the_answer() {
+fn a_half_closed_stream_still_delivers_the_response() {
     let (world, client, server) = two(2);
     world.block_on(async {
         let (mut connected, mut accepted) = pair(&world, &client, &server).await;
@@ -164,7 +164,7 @@ fn a_half_closed_stream_still_carries_the_answer() {
 }
 
 #[test]
-fn who_writes_to_a_closed_end_is_reset() {
+fn writing_to_a_closed_peer_causes_a_reset() {
     let (world, client, server) = two(2);
     world.block_on(async {
         let (mut connected, accepted) = pair(&world, &client, &server).await;
@@ -178,7 +178,7 @@ fn who_writes_to_a_closed_end_is_reset() {
 }
 
 #[test]
-fn who_closes_with_bytes_unread_resets_the_other() {
+fn closing_with_unread_data_resets_the_peer() {
     let (world, client, server) = two(2);
     world.block_on(async {
         let (mut connected, accepted) = pair(&world, &client, &server).await;
@@ -191,7 +191,7 @@ fn who_closes_with_bytes_unread_resets_the_other() {
 }
 
 #[test]
-fn a_reset_hits_both_ends_although_nobody_died() {
+fn an_injected_reset_affects_both_ends() {
     let (world, client, server) = two(3);
     world.block_on(async {
         let (mut connected, mut accepted) = pair(&world, &client, &server).await;
@@ -208,7 +208,7 @@ fn a_reset_hits_both_ends_although_nobody_died() {
 }
 
 #[test]
-fn a_one_way_cut_holds_one_direction_up_and_not_the_other() {
+fn a_one_way_partition_blocks_only_one_direction() {
     for seed in 0..20 {
         let (world, client, server) = two(seed);
         world.block_on(async {
@@ -227,7 +227,7 @@ fn a_one_way_cut_holds_one_direction_up_and_not_the_other() {
 }
 
 #[test]
-fn acknowledgements_that_are_cut_stop_the_writer_at_its_window() {
+fn blocked_acknowledgements_stop_the_writer_at_its_window() {
     let (world, client, server) = two(4);
     world.block_on(async {
         let (mut connected, mut accepted) = pair(&world, &client, &server).await;
@@ -267,16 +267,16 @@ fn a_connection_gives_up_when_nothing_is_acknowledged_for_a_quarter_of_an_hour()
 }
 
 #[test]
-fn connecting_over_a_cut_way_times_out_and_a_heal_lets_it_through() {
+fn connecting_times_out_during_a_partition_and_succeeds_after_the_heal() {
     let (world, client, server) = two(6);
     world.block_on(async {
         let listener = world.runtime(&server).net.listen("server:9876").await.unwrap();
         let net = world.runtime(&client).net;
         fault::partition::one_way(&world, &server, &client);
         let start = world.elapsed();
-        let error = net.connect("server:9876", PATIENCE).await.err().expect("no answer");
+        let error = net.connect("server:9876", TIMEOUT).await.err().expect("no answer");
         assert_eq!(error.kind(), ErrorKind::TimedOut);
-        assert!(world.elapsed() - start >= PATIENCE);
+        assert!(world.elapsed() - start >= TIMEOUT);
         let control = world.control();
         world.spawn_on(&world.node("nemesis"), async move {
             control.sleep(5 * SECOND).await;
@@ -288,30 +288,30 @@ fn connecting_over_a_cut_way_times_out_and_a_heal_lets_it_through() {
 }
 
 #[test]
-fn nobody_listens_and_nobody_is_there() {
+fn connect_and_listen_return_the_expected_errors() {
     let (world, client, server) = two(7);
     world.block_on(async {
         let net = world.runtime(&client).net;
         let kind = |result: std::io::Result<Stream>| result.err().map(|error| error.kind());
-        let refused = net.connect("server:1", PATIENCE).await;
+        let refused = net.connect("server:1", TIMEOUT).await;
         assert_eq!(kind(refused), Some(ErrorKind::ConnectionRefused));
-        let unknown = net.connect("nowhere:1", PATIENCE).await;
+        let unknown = net.connect("nowhere:1", TIMEOUT).await;
         assert_eq!(kind(unknown), Some(ErrorKind::NotFound));
-        let silence = net.connect("10.9.9.9:1", PATIENCE).await;
+        let silence = net.connect("10.9.9.9:1", TIMEOUT).await;
         assert_eq!(kind(silence), Some(ErrorKind::TimedOut));
         let _listener = world.runtime(&server).net.listen("server:1").await.unwrap();
         fault::refuse::connections(&world, &client, &server, 1.0);
-        let refused = net.connect("server:1", PATIENCE).await;
+        let refused = net.connect("server:1", TIMEOUT).await;
         assert_eq!(kind(refused), Some(ErrorKind::ConnectionRefused));
         let taken = world.runtime(&server).net.listen("0.0.0.0:1").await.err().expect("taken");
         assert_eq!(taken.kind(), ErrorKind::AddrInUse);
         let foreign = world.runtime(&client).net.listen("10.0.0.2:5").await.err().expect("foreign");
         assert_eq!(foreign.kind(), ErrorKind::AddrNotAvailable);
         world.kill(&server);
-        let refused = net.connect("server:1", PATIENCE).await;
+        let refused = net.connect("server:1", TIMEOUT).await;
         assert_eq!(kind(refused), Some(ErrorKind::ConnectionRefused), "a kernel without process");
         world.power_fail(&server);
-        let silence = net.connect("server:1", PATIENCE).await;
+        let silence = net.connect("server:1", TIMEOUT).await;
         assert_eq!(kind(silence), Some(ErrorKind::TimedOut), "no kernel");
     });
 }
@@ -341,7 +341,7 @@ fn a_killed_process_ends_its_connections_at_once() {
 }
 
 #[test]
-fn a_dark_peer_is_silent_until_it_is_back_and_resets() {
+fn a_powered_off_peer_is_silent_and_resets_after_restart() {
     let (world, client, server) = two(8);
     world.block_on(async {
         let (mut idle, one) = pair(&world, &client, &server).await;
@@ -384,7 +384,7 @@ fn an_idle_connection_to_a_lost_peer_ends_by_keepalive() {
 }
 
 #[test]
-fn a_paused_process_takes_connections_and_bytes_but_says_nothing() {
+fn a_paused_process_accepts_connections_but_does_not_respond() {
     let (world, client, server) = two(9);
     world.block_on(async {
         let listener = world.runtime(&server).net.listen("0.0.0.0:5").await.unwrap();
@@ -398,7 +398,7 @@ fn a_paused_process_takes_connections_and_bytes_but_says_nothing() {
         world.sleep(SECOND).await;
         world.pause(&server);
         let net = world.runtime(&client).net;
-        let mut stream = net.connect("server:5", PATIENCE).await.expect("the kernel answers");
+        let mut stream = net.connect("server:5", TIMEOUT).await.expect("the kernel answers");
         stream.write_all(b"x").await.unwrap();
         assert!(read_within(&world, &mut stream, 600 * SECOND).await.is_none());
         world.resume(&server);
@@ -408,7 +408,7 @@ fn a_paused_process_takes_connections_and_bytes_but_says_nothing() {
 }
 
 #[test]
-fn a_clogged_way_is_slow_and_a_lossy_one_stalls() {
+fn clogged_and_lossy_links_delay_delivery() {
     let trip = |seed, spoil: &dyn Fn(&World, &Node, &Node)| {
         let (world, client, server) = two(seed);
         world.block_on(async {
@@ -446,13 +446,13 @@ fn slices_are_written_as_one() {
 }
 
 #[test]
-fn an_accept_fails_for_want_of_descriptors_and_the_connection_waits() {
+fn a_failed_accept_leaves_the_connection_in_the_backlog() {
     let (world, client, server) = two(1);
     world.block_on(async {
         let listener = world.runtime(&server).net.listen("0.0.0.0:5").await.unwrap();
         fault::accept_error::chance(&world, &server, 1.0);
         let net = world.runtime(&client).net;
-        let _connected = net.connect("server:5", PATIENCE).await.expect("the kernel answers");
+        let _connected = net.connect("server:5", TIMEOUT).await.expect("the kernel answers");
         listener.accept().await.err().expect("an injected error");
         fault::accept_error::chance(&world, &server, 0.0);
         listener.accept().await.expect("it still waits");
@@ -476,7 +476,7 @@ fn bandwidth_bounds_what_arrives_in_a_second() {
 }
 
 #[test]
-fn traffic_on_one_way_does_not_shift_the_latencies_of_another() {
+fn links_use_independent_random_streams() {
     let arrival = |noisy: bool| {
         let (world, client, server) = two(12);
         let (third, fourth) = (world.node("third"), world.node("fourth"));
@@ -493,6 +493,7 @@ fn traffic_on_one_way_does_not_shift_the_latencies_of_another() {
             world.elapsed() - start
         })
     };
-    // The order of polls costs some nanoseconds; a latency is a hundred microseconds and more.
+    // The poll order shifts the result by nanoseconds, whereas a latency is at least 100
+    // microseconds.
     assert!(arrival(false).abs_diff(arrival(true)) < Duration::from_micros(10));
 }

@@ -1,4 +1,4 @@
-//! What goes wrong between nodes, class by class.
+//! Tests each class of network fault.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use runtime::{Listener, Stream};
 use sim::{Control, Latency, Node, World, fault};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Two nodes and a connection from the first to the second.
+/// Creates two nodes and a connection from the first to the second.
 async fn connected(world: &Control) -> (Node, Node, Stream, Stream) {
     let (one, two) = (world.node("one"), world.node("two"));
-    let (doors, there) = (world.runtime(&one), world.runtime(&two));
+    let (runtime, there) = (world.runtime(&one), world.runtime(&two));
     let listener: Listener = there.net.listen("0.0.0.0:80").await.unwrap();
-    let sent = doors.net.connect("two:80", Duration::from_secs(30)).await.unwrap();
+    let sent = runtime.net.connect("two:80", Duration::from_secs(30)).await.unwrap();
     let received = listener.accept().await.unwrap();
     std::mem::forget(listener);
     (one, two, sent, received)
 }
 
-/// Sends so many bytes from one end to the other and says how long it took until all were there.
+/// Sends `count` bytes and returns how long they took to arrive.
 async fn carry(world: &Control, from: &mut Stream, to: &mut Stream, count: usize) -> Duration {
     let start = world.elapsed();
     let bytes = vec![7; count];
@@ -31,7 +31,7 @@ async fn carry(world: &Control, from: &mut Stream, to: &mut Stream, count: usize
 }
 
 #[test]
-fn each_slowness_is_seen_and_ends_when_it_is_undone() {
+fn each_slowdown_takes_effect_and_can_be_undone() {
     type Turn = fn(&Control, &Node, &Node, bool);
     let turns: [(&str, Turn); 4] = [
         ("latency", |world, one, two, on| {
@@ -80,7 +80,7 @@ fn split_bytes_arrive_whole_and_in_order() {
 }
 
 #[test]
-fn a_half_open_connection_is_silent_for_ever_and_a_new_one_is_not() {
+fn a_half_open_connection_stays_silent_and_a_new_connection_works() {
     let world = World::new(13);
     world.block_on(async {
         let (one, two, mut from, mut to) = connected(&world).await;
@@ -93,13 +93,13 @@ fn a_half_open_connection_is_silent_for_ever_and_a_new_one_is_not() {
         if let Either::Left(read) = race(read, world.sleep(Duration::from_secs(600))).await {
             panic!("nothing may arrive: {read:?}");
         }
-        // A cut that heals does not bring it back either.
+        // Healing a partition does not revive the connection either.
         fault::partition::both_ways(&world, &one, &two);
         fault::partition::heal(&world, &one, &two);
         world.sleep(Duration::from_secs(400)).await;
         let error = from.write_all(b"x").await.expect_err("who sent has given up");
         assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
-        let doors = world.runtime(&one);
-        doors.net.connect("two:80", Duration::from_secs(30)).await.expect("a new one is fine");
+        let runtime = world.runtime(&one);
+        runtime.net.connect("two:80", Duration::from_secs(30)).await.expect("a new one is fine");
     });
 }

@@ -1,4 +1,4 @@
-//! Small files replaced whole, through power failures: which versions are left.
+//! Tests which versions of an atomically replaced file survive a power failure.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use sim::World;
 const MAIN: &str = "config/table.json";
 const KEPT: &str = "config/table.json.bak";
 
-/// The version that a file holds, if it is there.
+/// Returns the version number in the file at `path`, or `None` if the file does not exist.
 async fn version(disk: &Disk, path: &str) -> Option<u64> {
     let text = disk.read(path).await.ok()?;
     let text = std::str::from_utf8(&text).expect("a file that is there is whole");
@@ -18,7 +18,7 @@ async fn version(disk: &Disk, path: &str) -> Option<u64> {
 }
 
 #[test]
-fn at_every_power_failure_one_version_is_whole_and_the_kept_one_is_that_before() {
+fn a_power_failure_leaves_a_complete_version_and_the_previous_backup() {
     let mut cut_between = 0;
     for seed in 0..400 {
         let world = World::new(seed);

@@ -1,4 +1,4 @@
-//! Clocks, tasks, lives and probes of a world.
+//! Tests the clocks, tasks, process lifecycle and probes of a world.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -130,7 +130,7 @@ fn a_panic_names_the_seed_the_node_and_the_task() {
 }
 
 #[test]
-fn a_world_in_which_nothing_can_happen_says_so() {
+fn a_deadlocked_world_panics() {
     let world = World::new(78);
     let panic = catch_unwind(AssertUnwindSafe(|| {
         world.block_on(std::future::pending::<()>());
@@ -140,7 +140,7 @@ fn a_world_in_which_nothing_can_happen_says_so() {
 }
 
 #[test]
-fn a_pause_stops_a_process_and_a_resume_lets_it_go_on() {
+fn a_paused_process_stops_until_it_is_resumed() {
     let world = World::new(6);
     let node = world.node("node");
     let clock = world.runtime(&node).clock;
@@ -177,33 +177,33 @@ fn dropped_timeouts_leave_no_alarm_behind() {
 }
 
 #[test]
-fn goals_are_counted_and_sites_misbehave_by_their_own_stream() {
+fn probes_are_counted_and_buggify_sites_are_independent() {
     let run = |seed: u64, first_site: bool| {
         let world = World::new(seed);
         world.probes().set_buggify(true);
-        let mut answers = Vec::new();
+        let mut fired = Vec::new();
         for _ in 0..100 {
             if first_site {
                 let _ = runtime::buggify!("another site");
             }
-            answers.push(runtime::buggify!("a site"));
+            fired.push(runtime::buggify!("a site"));
         }
-        runtime::sometimes!("a goal", answers.contains(&true));
+        runtime::sometimes!("a goal", fired.contains(&true));
         assert_eq!(world.probes().goals()["a goal"].reached, 1);
         assert_eq!(world.probes().sites()["a site"].reached, 100);
-        answers
+        fired
     };
     let awake = (0..100).filter(|&seed| {
-        let answers = run(seed, false);
-        assert_eq!(answers, run(seed, true), "another site shifted this one");
-        answers.contains(&true)
+        let fired = run(seed, false);
+        assert_eq!(fired, run(seed, true), "another site shifted this one");
+        fired.contains(&true)
     });
     let awake = awake.count();
     assert!((5..60).contains(&awake), "the site is awake in {awake} of 100 seeds");
 }
 
 #[test]
-fn product_streams_differ_between_nodes_and_lives_but_not_between_runs() {
+fn product_streams_differ_between_nodes_and_restarts_but_not_between_runs() {
     let draw = || {
         let world = World::new(8);
         let (one, other) = (world.node("one"), world.node("other"));
@@ -218,7 +218,7 @@ fn product_streams_differ_between_nodes_and_lives_but_not_between_runs() {
 }
 
 #[test]
-fn the_living_tasks_are_known_by_node_and_name() {
+fn live_tasks_are_listed_by_node_and_name() {
     let world = World::new(9);
     let node = world.node("broker");
     let runtime = world.runtime(&node);

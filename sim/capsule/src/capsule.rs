@@ -1,66 +1,67 @@
-//! A plan in a file, with what came of it.
+//! The reproducer file: a plan and its expected outcome.
 
 use serde::{Deserialize, Serialize};
 
 use crate::plan::Plan;
 
-/// The format that is written. Files of earlier ones are read: in the first, faults had one number
-/// for all their parameters. One of a later format is refused: what it lacks would be guessed.
+/// The file format version that this program writes. Older versions can be read; version 1 encoded
+/// all parameters of a fault in one number. Newer versions are rejected, because reading them would
+/// require guessing.
 pub const FORMAT: u32 = 2;
 
-/// A run in a file. It holds everything that was drawn beforehand, so it means the same after the
-/// generator or the scenario has changed; a seed does not.
+/// A reproducer: a run saved as a file. It contains every choice made before the run started, so
+/// unlike a seed it still describes the same run after the generator or the scenario changes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Capsule {
-    /// Which format the file has: see [`FORMAT`].
+    /// The file format version; see [`FORMAT`].
     pub format: u32,
-    /// The product's commit, if it is known.
+    /// The commit that produced the file, or empty if unknown.
     #[serde(default)]
     pub commit: String,
-    /// What came of it, by the product of that commit.
+    /// The outcome of the run at that commit.
     pub expected: Expected,
-    /// The run.
+    /// The plan of the run.
     pub plan: Plan,
 }
 
-/// What came of a run. Another product has other histories, so a hash that differs proves nothing
-/// across commits; within one it must not differ.
+/// The recorded outcome of a run. The hash must match when the run is replayed at the same commit.
+/// At another commit the history can differ, so a different hash proves nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expected {
     /// The rolling hash over every event.
     pub hash: String,
-    /// How many events there were.
+    /// The number of events in the run.
     pub events: u64,
-    /// What makes failures the same; empty when the run passed.
+    /// The failure's fingerprint, or empty if the run passed.
     pub fingerprint: String,
 }
 
-/// A text that is no capsule of this house.
+/// The error returned when a string cannot be parsed as a reproducer.
 #[derive(Debug, thiserror::Error)]
 pub enum NotACapsule {
-    /// It is not even of the form.
+    /// The string is not valid TOML or does not have the expected fields.
     #[error("{0}")]
     Malformed(#[from] toml::de::Error),
-    /// It was written by a later version.
+    /// The file was written by a newer version of the program.
     #[error("it has format {found}, and this program knows formats up to {FORMAT}: update it")]
     TooNew {
-        /// Its format.
+        /// The file's format version.
         found: u32,
     },
 }
 
 impl Capsule {
-    /// A capsule of the newest format.
+    /// Creates a reproducer in the current format.
     pub fn new(commit: &str, expected: Expected, plan: Plan) -> Self {
         Self { format: FORMAT, commit: commit.to_owned(), expected, plan }
     }
 
-    /// Reads a file's text.
+    /// Parses the contents of a reproducer file.
     ///
     /// # Errors
-    /// When it is no capsule, or one of a later format.
+    /// Returns an error if `text` is malformed or has a newer format version.
     pub fn parse(text: &str) -> Result<Self, NotACapsule> {
         let head: Head = toml::from_str(text)?;
         match head.format {
@@ -69,13 +70,13 @@ impl Capsule {
         }
     }
 
-    /// The file's text.
+    /// Serializes the reproducer as TOML.
     pub fn text(&self) -> String {
         toml::to_string(self).expect("a capsule is plain data")
     }
 }
 
-/// What tells the format; the rest may be of any form.
+/// Reads only the format version, so that the rest of the file may have any layout.
 #[derive(Deserialize)]
 struct Head {
     format: u32,
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn every_plan_survives_being_written_down() {
+    fn every_plan_round_trips_through_toml() {
         for scenario in scenario::all() {
             for seed in 0..8 {
                 let plan = drawn(&scenario, seed);
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_capsule_is_the_same_run_after_its_scenario_was_edited() {
+    fn editing_a_scenario_does_not_change_a_saved_reproducer() {
         let mut scenario = scenario::all().into_iter().find(|all| all.name == "everything");
         let scenario = scenario.as_mut().expect("it is there");
         let text = Capsule::new("", Expected::default(), drawn(scenario, 3)).text();
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_format_is_refused_and_says_so() {
+    fn a_newer_format_is_rejected_with_a_hint_to_update() {
         let later = format!("format = {}\nsomething = \"new\"\n", FORMAT + 1);
         let refused = Capsule::parse(&later).expect_err("nobody knows it");
         assert!(refused.to_string().contains("update"), "{refused}");

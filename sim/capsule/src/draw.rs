@@ -1,4 +1,5 @@
-//! What a seed makes of a scenario: everything that is drawn, drawn before anything runs.
+//! Generates the plan for a scenario and a seed. These random choices are made before the run
+//! starts.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +9,8 @@ use workloads::scenario::{self, Group, Scenario};
 use crate::faults::strikes;
 use crate::plan::{BrokerPlan, ClockOff, CutOff, Flush, Phases, Plan, Replication};
 
-/// The plan of a scenario and a seed. `rng` is the stream of that seed from which plans are drawn;
-/// each part has a stream of its own there.
+/// Generates the plan for `scenario` and `seed`. `rng` is the seed's random stream for plans; each
+/// part of the plan uses its own child stream.
 pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     let (namesrvs, brokers) = servers(scenario, &rng.stream("servers"));
     let traffic = workloads::traffic::plan(scenario, &rng.stream("workloads"));
@@ -48,13 +49,13 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     plan
 }
 
-/// Open queue files where a scenario does not say.
+/// The default limit on open `ConsumeQueue` files.
 const QUEUE_FILES_OPEN: u64 = 3;
-/// Entries of an IndexFile where a scenario does not say.
+/// The default number of entries in an `IndexFile`.
 const INDEX_ENTRIES: u32 = 20;
 
-/// The name servers and brokers that `rng` draws. Files are small, so that every boundary is met
-/// all the time.
+/// Generates the name servers and brokers. Store files are small, so that runs cross file
+/// boundaries frequently.
 fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
     let cluster = &scenario.cluster;
     let flush = flush(cluster.flush, rng);
@@ -63,7 +64,8 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
     let disk_bytes = cluster.disk_kib.map(|kib| kib.draw(rng) << 10);
     let index_entries = cluster.index_entries.unwrap_or(INDEX_ENTRIES);
     let delays = rng.stream("delays");
-    // Mostly so few that runs are written and merged all the time.
+    // The limit is usually low enough that delayed messages constantly spill to run files, which
+    // are then merged.
     let delays_in_memory_max = delays.chance(0.8).then(|| 1 + delays.below(20));
     let checks = rng.stream("transactions");
     let transaction_timeout_ms = cluster.transaction_timeout_ms.map(|ms| ms.draw(&checks));
@@ -81,14 +83,15 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
         disk_bytes,
         segment_size: settings.segment_size.unwrap_or(64 << 10),
         queue_segment_entries: settings.queue_segment_entries.unwrap_or(20),
-        // As RocketMQ's: four slots to five entries, about.
+        // About four slots per five entries, which is RocketMQ's ratio.
         index_slots: index_entries / 5 * 4,
         index_entries,
         queue_files_open_max: cluster.queue_files_open.unwrap_or(QUEUE_FILES_OPEN),
         queue_syncs_max: settings.queue_syncs_max.unwrap_or(4),
         delays_in_memory_max,
         topic_queues: 4,
-        // Before a client gives up: it shall hear that its message is stored and not flushed.
+        // Shorter than the client's timeout, so that the client learns that its message is stored
+        // but not flushed.
         sync_flush_timeout_ms: 1_000,
         transaction_timeout_ms,
         transaction_interval_ms,
@@ -126,7 +129,7 @@ fn flush(of: scenario::Flush, rng: &Rng) -> Flush {
     }
 }
 
-/// The mode of a group, how many copies it has, and how each flushes.
+/// Returns the replication mode, replica count and flush mode of a group.
 fn copies(group: &Group, rng: &Rng) -> (Replication, u64, Flush) {
     match group {
         Group::AsyncMaster { slaves, flush: of } => {
@@ -141,19 +144,18 @@ fn copies(group: &Group, rng: &Rng) -> (Replication, u64, Flush) {
     }
 }
 
-/// Who stays dead for ever after the heal. The core that lives is random, and nothing that is owed
-/// is lost with the rest: one name server and one member of each group live, and every broker,
-/// because none has a replica yet.
+/// Chooses the nodes that are not restarted after the heal. One name server, one consumer of each
+/// group and every broker survive, so that all guarantees can still be met.
 fn stay_dead(plan: &Plan, rng: &Rng) -> Vec<String> {
-    // One after the other may go, as long as one of its kind is left.
+    // Removes random nodes of one kind, leaving at least `least`.
     let mut dead = Vec::new();
-    let mut bury = |kind: &[String], least: usize| {
+    let mut kill_some = |kind: &[String], least: usize| {
         let mut left = kind.to_vec();
         while left.len() > least && rng.chance(0.3) {
             dead.push(left.swap_remove(rng.below(left.len() as u64) as usize));
         }
     };
-    bury(&plan.namesrvs, 1);
+    kill_some(&plan.namesrvs, 1);
     for traffic in &plan.traffic {
         let clients = traffic.clients();
         let kind = |name: &String| name.split("-member-").next().unwrap_or_default().to_owned();
@@ -163,18 +165,18 @@ fn stay_dead(plan: &Plan, rng: &Rng) -> Vec<String> {
             let prefix = format!("{group}-member-");
             let members: Vec<String> =
                 clients.iter().filter(|name| name.starts_with(&prefix)).cloned().collect();
-            bury(&members, if traffic.is_broadcast() { members.len() } else { 1 });
+            kill_some(&members, if traffic.is_broadcast() { members.len() } else { 1 });
         }
-        // What a producer or a reader leaves undone is owed to nobody.
+        // No guarantee depends on a producer or a reader finishing its work.
         let others: Vec<String> =
             clients.into_iter().filter(|name| !name.contains("-member-")).collect();
-        bury(&others, 0);
+        kill_some(&others, 0);
     }
     dead
 }
 
-/// Of the name servers that would stay dead some live and are cut off one way, which is harder on
-/// the others: no connection ends, and no answer comes.
+/// Turns some of the name servers that would stay dead into live nodes behind a one-way partition.
+/// That is harder on their peers, because connections stay open and responses never arrive.
 fn cut_off(plan: &mut Plan, rng: &Rng) {
     let is_cut = |node: &String| plan.namesrvs.contains(node) && rng.chance(0.5);
     let (cut, dead): (Vec<_>, Vec<_>) = plan.stay_dead.drain(..).partition(is_cut);
@@ -182,8 +184,8 @@ fn cut_off(plan: &mut Plan, rng: &Rng) {
     plan.cut_off = cut.into_iter().map(|node| CutOff { node, hears: rng.chance(0.5) }).collect();
 }
 
-/// Whose clocks are wrong from the beginning: those of all clients, in one seed of four. Brokers and
-/// they need not agree on what time it is.
+/// Gives every client an initial clock skew in one seed out of four, because clients and brokers
+/// need not agree on the time.
 fn clocks_off(clients: &[String], rng: &Rng) -> Vec<ClockOff> {
     if !rng.chance(0.25) {
         return Vec::new();
@@ -206,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_cut_off_is_a_name_server_and_not_the_only_one() {
+    fn one_name_server_always_stays_reachable() {
         let mut cuts = 0;
         for seed in 0..200 {
             let plan = plan(&everything(), 1, &Rng::from_seed([seed; 32]));
@@ -221,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_brokers_of_one_name_and_old_scenarios_have_none() {
+    fn brokers_share_a_name_only_within_a_replica_group() {
         let text = r#"
             title = "a master, its slaves, and a group that elects"
             run = []

@@ -1,4 +1,4 @@
-//! Draws the faults of a run from its scenario.
+//! Generates the injected faults of a run from its scenario.
 
 use std::time::Duration;
 
@@ -7,18 +7,19 @@ use workloads::scenario::{NemesisKind, Scenario, Target};
 
 use crate::strike::{Danger, Strike};
 
-/// The strikes that `rng` draws, in order of their time. Where several classes of fault could
-/// strike, a random half of them stays away: all of them always finds less.
+/// Generates the faults, sorted by time. If the scenario has more than three fault classes, a
+/// random half of them is disabled (swarm testing), because always enabling all of them finds fewer
+/// bugs.
 pub(crate) fn strikes(scenario: &Scenario, nodes: &[String], rng: &Rng) -> Vec<Strike> {
     let phase_ms = scenario.phases.fault * 1_000;
     let swarm = scenario.nemeses.len() > 3;
     let mut strikes = Vec::new();
     for nemesis in &scenario.nemeses {
         let times = nemesis.times.draw(rng);
-        let stays_away = swarm && rng.chance(0.5);
+        let is_disabled = swarm && rng.chance(0.5);
         let targets: Vec<&String> =
             nodes.iter().filter(|node| hits(nemesis.target, node)).collect();
-        if stays_away || targets.is_empty() {
+        if is_disabled || targets.is_empty() {
             continue;
         }
         if nemesis.in_turn {
@@ -47,13 +48,13 @@ pub(crate) fn strikes(scenario: &Scenario, nodes: &[String], rng: &Rng) -> Vec<S
     strikes
 }
 
-/// The longest time that a machine is down, and some more: a slow start is slow at least so long.
+/// The minimum duration of a slow startup. It exceeds the longest downtime of a machine.
 const SLOW_START_MIN: Duration = Duration::from_secs(15);
 
-/// Longer than a name server waits for a broker that says nothing.
+/// Longer than the time after which a name server expires a silent broker.
 const ABSENCE_MIN: Duration = Duration::from_secs(160);
 
-/// Longer than brokers take to replace a leader whose disk stands still.
+/// Longer than a replica group takes to replace a leader whose disk has stalled.
 const STALL_MIN: Duration = Duration::from_secs(40);
 
 /// Longer than a group with a quorum may be unavailable.
@@ -74,7 +75,7 @@ fn hits(target: Target, node: &str) -> bool {
 
 fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
     let at = Duration::from_millis(rng.below(phase_ms.max(1)));
-    // Short ones are common, and some are long enough for every lease and timeout.
+    // Most faults are short, but some outlast every lease and timeout.
     let scale = [500, 5_000, 40_000][rng.below(3) as usize];
     let lasts = Duration::from_millis(50 + rng.below(scale));
     let sign = if rng.chance(0.5) { 1 } else { -1 };
@@ -86,7 +87,7 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
         NemesisKind::ClockDrift => sign * (1 + rng.below(100_000)) as i64,
         NemesisKind::SyncError | NemesisKind::RemoveError => 1 + rng.below(3) as i64,
         NemesisKind::SlowDisk => 2 + rng.below(50) as i64,
-        // Operations of the disk after which the power fails, or the second strike comes.
+        // The number of disk operations before the power failure or the second crash.
         NemesisKind::PowerFailAmid
         | NemesisKind::KillInRecovery
         | NemesisKind::PowerFailInRecovery => {
@@ -112,7 +113,7 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
         _ => 0,
     };
     let lasts = match kind {
-        // A disk that is slow when its machine starts is so until it has started.
+        // The disk must stay slow until the node has finished its startup.
         NemesisKind::SlowStart => lasts + SLOW_START_MIN,
         NemesisKind::StalledDisk => lasts + STALL_MIN,
         NemesisKind::Absence => ABSENCE_MIN + lasts * 3,
@@ -155,7 +156,7 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
     strike
 }
 
-/// Returns half of `duration` in whole milliseconds, which is what a capsule can store.
+/// Returns half of `duration` in whole milliseconds, which is what a reproducer can store.
 fn halved(duration: Duration) -> Duration {
     Duration::from_millis(duration.as_millis() as u64 / 2)
 }
@@ -171,7 +172,7 @@ const PROBES: [&str; 7] = [
     "ha: a slave saved a table",
 ];
 
-/// Parts of the paths of files that may be slow while the others are not.
+/// Path fragments that select the files slowed down by a `SlowFiles` fault.
 const SLOW_FILES: [&str; 5] =
     ["/config/", "/consumequeue/", "/index/", "/checkpoint", "/commitlog/"];
 
@@ -191,13 +192,13 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_draws_the_same_strikes_again_and_another_draws_others() {
+    fn the_seed_determines_the_faults() {
         assert_eq!(drawn(1), drawn(1));
         assert_ne!(drawn(1), drawn(2));
     }
 
     #[test]
-    fn what_strikes_together_strikes_everybody_at_one_moment() {
+    fn simultaneous_faults_hit_all_targets_at_once() {
         let blackout = scenario::named("blackout").expect("it is there");
         let nodes = ["namesrv-0", "broker-0-0", "broker-0-1"].map(str::to_owned);
         let drawn = strikes(&blackout, &nodes, &Rng::from_seed([1; 32]));
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_strikes_in_turn_strikes_each_once_and_the_last_first() {
+    fn rolling_faults_hit_each_target_once_in_reverse_order() {
         let upgrade = scenario::named("upgrade").expect("it is there");
         let nodes = ["namesrv-0", "broker-0-0", "broker-0-1", "broker-0-2"].map(str::to_owned);
         let drawn = strikes(&upgrade, &nodes, &Rng::from_seed([1; 32]));
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_random_half_of_the_classes_stays_away() {
+    fn a_random_half_of_the_fault_classes_is_disabled() {
         let kinds = |seed| -> std::collections::BTreeSet<NemesisKind> {
             drawn(seed).iter().map(|strike| strike.kind).collect()
         };
@@ -229,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_are_what_they_say() {
+    fn faults_hit_only_their_configured_targets() {
         for seed in 0..50 {
             for strike in drawn(seed) {
                 let slow = strike.kind == NemesisKind::SlowDisk;

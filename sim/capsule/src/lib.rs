@@ -1,8 +1,10 @@
-//! A run as data. A scenario and a seed resolve into a [`Plan`]: the world, what every client does,
-//! which faults strike. A [`Capsule`] is a plan in a file, with what came of it; [`shrink`] makes a
-//! plan smaller while something still holds.
+//! Describes a simulated run as data. A scenario and a seed resolve into a [`Plan`]: the cluster,
+//! the operations of every client and the faults to inject. A [`Capsule`] is a reproducer: a plan
+//! saved to a file with its expected outcome. [`shrink`] minimizes a plan while it still fails in
+//! the same way.
 //!
-//! *Invariant:* this package runs nothing and knows no simulator, no process and no file.
+//! *Invariant:* this package runs nothing. It does not depend on the simulator and uses no
+//! processes or files.
 
 mod capsule;
 pub mod draw;

@@ -1,98 +1,99 @@
-//! What a run is: everything that is decided before it begins.
+//! The plan of a run: everything that is decided before the run starts.
 
 use serde::{Deserialize, Serialize};
 use workloads::traffic::Traffic;
 
 use crate::strike::Strike;
 
-/// A run, fully resolved. What is still drawn while it runs (latencies, which tasks go first, what
-/// a crash takes) comes from streams of `seed`.
+/// A fully resolved run. Choices made during the run (latencies, task order, data lost in a crash)
+/// come from random streams derived from `seed`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// The scenario it was drawn from, for the reader: nothing is looked up there any more.
+    /// The name of the scenario that generated the plan. It is informational and is never looked
+    /// up.
     pub scenario: String,
     /// The scenario's title.
     pub title: String,
-    /// Where the remaining streams start.
+    /// The seed of the random streams used during the run.
     pub seed: u64,
-    /// Whether `buggify!` sites of the product may misbehave.
+    /// Whether the product's `buggify!` sites may fire.
     pub buggify: bool,
-    /// Whether somebody sends to every queue after the heal. Where nobody does, a member that waits
-    /// for ever is not woken by it.
+    /// Whether a probe message is sent to every queue after the heal. Without these messages,
+    /// nothing wakes a consumer that is stuck waiting.
     #[serde(default)]
     pub probes: bool,
-    /// Whether clocks of brokers are set forward to when their next delayed message is due, instead
-    /// of waiting for it.
+    /// Whether broker clocks are set forward to the next delayed message's delivery time instead of
+    /// waiting for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips: bool,
-    /// When the run is cut off, in ms of simulated time, if it is: nobody settles then, and the
-    /// verdict is what was seen until then.
+    /// The simulated time in ms at which the run is stopped early, if any. The run then does not
+    /// settle, and only violations seen up to that time count.
     #[serde(default)]
     pub cut_ms: Option<u64>,
-    /// Whether all clients live on one node, [`TOGETHER`], instead of one each: what is easier to
-    /// look at. Only where nothing strikes a client.
+    /// Whether all clients share the node [`TOGETHER`] instead of having one node each, which makes
+    /// the timeline easier to read. Valid only if no fault targets a client.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub together: bool,
-    /// How long each phase lasts.
+    /// The duration of each phase.
     pub phases: Phases,
-    /// The name servers' nodes.
+    /// The node names of the name servers.
     pub namesrvs: Vec<String>,
-    /// Who stays dead for ever after the heal.
+    /// The nodes that stay dead after the heal.
     #[serde(default)]
     pub stay_dead: Vec<String>,
-    /// Who stays half cut off for ever after the heal.
+    /// The nodes that stay behind a one-way partition after the heal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_off: Vec<CutOff>,
-    /// Whose clocks are wrong from the beginning.
+    /// The clients whose clocks are skewed from the start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clocks_off: Vec<ClockOff>,
     /// The brokers.
     #[serde(rename = "broker")]
     pub brokers: Vec<BrokerPlan>,
-    /// Every fault, in order of its time.
+    /// The faults to inject, sorted by time.
     #[serde(rename = "strike", default)]
     pub strikes: Vec<Strike>,
-    /// What clients do.
+    /// The client workloads.
     pub traffic: Vec<Traffic>,
 }
 
-/// The node of clients that live together.
+/// The name of the node that all clients share when [`Plan::together`] is set.
 pub const TOGETHER: &str = "clients";
 
-/// A node that lives, and whose ways to or from everybody else stay cut.
+/// A live node that stays partitioned from all other nodes in one direction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CutOff {
-    /// The node.
+    /// The node's name.
     pub node: String,
-    /// Whether it still hears the others, and is not heard; otherwise the other way round.
+    /// If true, the node can receive but not send. If false, it can send but not receive.
     pub hears: bool,
 }
 
-/// A client whose wall clock is off from the beginning.
+/// A client whose wall clock is skewed from the start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClockOff {
-    /// Its node.
+    /// The client's node name.
     pub node: String,
-    /// By how much, in ms.
+    /// The skew in ms.
     pub by_ms: i64,
 }
 
-/// The phases after the preparation, in ms of true time.
+/// The durations of the phases that follow cluster startup, in ms of simulated time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Phases {
-    /// Traffic without faults.
+    /// The duration of traffic without faults.
     pub calm_ms: u64,
-    /// Traffic with faults.
+    /// The duration of traffic with faults.
     pub fault_ms: u64,
-    /// The most that draining may take.
+    /// The time limit for consumers to drain all queues after the heal.
     pub settle_ms: u64,
 }
 
-/// `flushDiskType`, drawn.
+/// A broker's `flushDiskType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Flush {
@@ -102,28 +103,28 @@ pub enum Flush {
     Async,
 }
 
-/// How the brokers of one name depend on each other.
+/// The replication mode of the brokers that share a broker name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Replication {
-    /// There is one.
+    /// A single broker without replication.
     #[default]
     Alone,
     /// ASYNC_MASTER and its slaves.
     AsyncMaster,
     /// SYNC_MASTER and its slaves.
     SyncMaster,
-    /// A group that elects its leader.
+    /// A replica group that elects its leader.
     Raft,
 }
 
 impl Replication {
-    /// Whether there are no copies.
+    /// Returns true if the broker is not replicated.
     pub fn is_alone(&self) -> bool {
         *self == Replication::Alone
     }
 
-    /// What scenario files call it.
+    /// Returns the mode's name in scenario files.
     pub fn name(self) -> &'static str {
         match self {
             Replication::Alone => "alone",
@@ -134,67 +135,69 @@ impl Replication {
     }
 }
 
-/// One broker, with everything in which it differs from the product's defaults. Several with the
-/// same name hold copies of the same log.
+/// One broker and the settings in which it differs from the defaults. Brokers with the same name
+/// are replicas of the same log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BrokerPlan {
-    /// Its node.
+    /// The broker's node name.
     pub node: String,
-    /// `brokerName`; without, that of its node.
+    /// `brokerName`. Defaults to the node name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// `brokerId`: 0 is the master.
     #[serde(default, skip_serializing_if = "is_master")]
     pub id: u64,
-    /// How it depends on the others of its name, which say the same.
+    /// The replication mode. All brokers with the same name have the same mode.
     #[serde(default, skip_serializing_if = "Replication::is_alone")]
     pub replication: Replication,
-    /// What an acknowledgement waits for.
+    /// The flush mode, which determines what an acknowledgement waits for.
     pub flush: Flush,
-    /// Whether appends go to private buffers first, under ASYNC_FLUSH.
+    /// Whether appends first go to the off-heap buffer pool. Applies only to ASYNC_FLUSH.
     pub pool: bool,
-    /// Whether it has few buffers and commits them rarely.
+    /// Whether the pool has few buffers and commits them rarely.
     #[serde(default)]
     pub pool_scarce: bool,
-    /// How long it keeps messages, in ms, at any hour; without, for RocketMQ's 72 h at its hour.
+    /// The retention time in ms, enforced at any hour. Defaults to RocketMQ's 72 h, enforced at its
+    /// deletion hour.
     #[serde(default)]
     pub kept_ms: Option<u64>,
-    /// The size of its disk in bytes, where it is a small one.
+    /// The disk capacity in bytes, if it is limited.
     #[serde(default)]
     pub disk_bytes: Option<u64>,
-    /// Bytes of a CommitLog file.
+    /// The size of a CommitLog file in bytes.
     pub segment_size: u64,
-    /// Entries of a ConsumeQueue file.
+    /// The number of entries in a ConsumeQueue file.
     pub queue_segment_entries: u64,
-    /// Slots of an IndexFile.
+    /// The number of hash slots in an IndexFile.
     pub index_slots: u32,
-    /// Entries of an IndexFile.
+    /// The number of entries in an IndexFile.
     pub index_entries: u32,
-    /// Queue files it keeps open.
+    /// The maximum number of open ConsumeQueue files.
     pub queue_files_open_max: u64,
-    /// Queues it syncs at the same time.
+    /// The maximum number of queues that are fsynced concurrently.
     pub queue_syncs_max: u64,
-    /// Delayed messages that it keeps in memory before it writes them into a run; without, a million.
+    /// The number of delayed messages kept in memory before they spill to a run file. Defaults to
+    /// one million.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delays_in_memory_max: Option<u64>,
-    /// Queues of a topic that a client makes.
+    /// The number of queues in a topic that a client creates automatically.
     pub topic_queues: u32,
-    /// How long an answer waits for the flush, in ms.
+    /// How long a response waits for the flush, in ms.
     pub sync_flush_timeout_ms: u64,
-    /// `transactionTimeOut`, in ms; without, RocketMQ's.
+    /// `transactionTimeOut` in ms, if it differs from the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction_timeout_ms: Option<u64>,
-    /// `transactionCheckInterval`, in ms; without, RocketMQ's.
+    /// `transactionCheckInterval` in ms, if it differs from the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction_interval_ms: Option<u64>,
-    /// Whether it serves only whom it knows.
+    /// Whether access control (ACL) is enabled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accounts: bool,
     /// `duplicateSendWindow`, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplicate_window_ms: Option<u64>,
-    /// `preferredLeaderId`, as the number of a member.
+    /// `preferredLeaderId`, as the number of a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred_leader: Option<u64>,
     /// `flushIntervalCommitLog` in ms, if it differs from the default.
@@ -219,14 +222,14 @@ fn is_master(id: &u64) -> bool {
 }
 
 impl BrokerPlan {
-    /// Its name: what clients and name servers call it and its copies.
+    /// Returns the broker name, which the broker shares with its replicas.
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.node)
     }
 }
 
 impl Plan {
-    /// Every node that faults may strike, in the order in which they are made.
+    /// Returns every node that a fault can target, in creation order.
     pub fn nodes(&self) -> Vec<String> {
         let servers = self.namesrvs.iter().chain(self.brokers.iter().map(|broker| &broker.node));
         let mut clients = self.clients();
@@ -236,17 +239,17 @@ impl Plan {
         servers.cloned().chain(clients).collect()
     }
 
-    /// Every client, in the order in which they begin.
+    /// Returns the names of all clients, in startup order.
     pub fn clients(&self) -> Vec<String> {
         self.traffic.iter().flat_map(Traffic::clients).collect()
     }
 
-    /// The node on which a client lives.
+    /// Returns the node on which `client` runs.
     pub fn node_of<'a>(&self, client: &'a str) -> &'a str {
         if self.together { TOGETHER } else { client }
     }
 
-    /// What clients are told to do: sends, and the members that come.
+    /// Returns the number of planned client operations, such as sends and consumer joins.
     pub fn operations(&self) -> usize {
         self.traffic.iter().map(Traffic::operations).sum()
     }

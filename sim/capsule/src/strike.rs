@@ -1,65 +1,68 @@
-//! A fault on paper.
+//! The description of one fault to inject.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use workloads::scenario::NemesisKind;
 
-/// One fault that is going to strike. Of the parameters a kind uses those that say so; the others
-/// are zero, and are not written.
+/// One fault to inject. Each kind of fault uses only some of the parameters; the others are zero
+/// and are not serialized.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
 pub struct Strike {
-    /// When, from the start of the fault phase.
+    /// The injection time, relative to the start of the fault phase.
     #[serde(rename = "at_ms", with = "ms")]
     pub at: Duration,
-    /// What.
+    /// The kind of fault.
     pub kind: NemesisKind,
-    /// Whom: the name of a node.
+    /// The name of the target node.
     pub node: String,
-    /// Whether it hits whoever leads that node's broker name at that moment instead.
+    /// Whether the fault instead targets the current leader of that node's replica group.
     #[serde(default, skip_serializing_if = "is_false")]
     pub at_leader: bool,
-    /// How long until it is undone, for what can be.
+    /// The time until the fault is undone, if it is reversible.
     #[serde(rename = "lasts_ms", with = "ms")]
     pub lasts: Duration,
-    /// By how much the wall clock jumps, in ms.
+    /// The size of a wall clock jump, in ms.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub by_ms: i64,
-    /// By how much the clock runs fast, in millionths.
+    /// The clock drift, in parts per million.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub drift_ppm: i64,
-    /// How many operations of the disk fail, or pages go astray.
+    /// The number of disk operations that fail, or of pages that are misdirected.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub count: u64,
-    /// How many operations of the disk pass before it strikes, or strikes again.
+    /// The number of disk operations before the crash, or before the second crash.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub operations: u64,
-    /// How many times slower the disk is; 0 is one that does not answer at all.
+    /// The factor by which the disk slows down. 0 stalls the disk completely.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub slower: u64,
-    /// How many of a hundred go wrong.
+    /// The percentage of operations that fail.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub percent: u64,
-    /// How much later everything arrives, or at least arrives, in ms.
+    /// The added or minimum delay, in ms.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub delay_ms: u64,
-    /// Bytes a second that a way carries, or that a reader takes at a time.
+    /// The bandwidth of a link in bytes per second, or the size of a slow reader's reads.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub bytes: u64,
-    /// Where on the disk: a number that picks one of the places there are when it strikes.
+    /// Selects one of the candidates, such as disk locations, that exist when the fault is
+    /// injected.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub place: u64,
-    /// Which state of the disk it waits for.
+    /// The disk state that triggers the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub danger: Option<Danger>,
-    /// A part of the paths of the files that it is about.
+    /// A path fragment that selects the affected files.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub files: String,
-    /// Whether it is the node that is not heard; otherwise it does not hear.
+    /// The direction of a one-way partition. If true, the node cannot send; if false, it cannot
+    /// receive.
     #[serde(default, skip_serializing_if = "is_false")]
     pub outwards: bool,
-    /// Whether the kernel forgets the page at once, so that the next read sees the device.
+    /// Whether the page is evicted from the page cache immediately, so that the next read comes
+    /// from the device.
     #[serde(default, skip_serializing_if = "is_false")]
     pub uncached: bool,
     /// Whether the other brokers of the group also restart.
@@ -68,27 +71,27 @@ pub struct Strike {
     /// The `sometimes!` probe that triggers the fault.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub probe: String,
-    /// All parameters in one number, as files of format 1 have them.
+    /// All parameters encoded in one number, as in file format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     amount: Option<i64>,
 }
 
-/// A state of a disk in which a crash finds more than in others.
+/// A disk state in which a crash is especially likely to expose a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Danger {
-    /// A file is synced, and its name is not durable yet.
+    /// A file is fsynced, but its directory entry is not durable yet.
     Unnamed,
-    /// A table has just taken the place of its last version.
+    /// A metadata table has just been renamed over its previous version.
     TableReplaced,
     /// A checkpoint is being written.
     Checkpoint,
-    /// A file of the log was made.
+    /// A CommitLog file has just been created.
     NewLogFile,
 }
 
 impl Strike {
-    /// A fault whose parameters are all zero.
+    /// Creates a fault whose parameters are all zero.
     pub fn new(at: Duration, kind: NemesisKind, node: String, lasts: Duration) -> Self {
         Self {
             at,
@@ -115,8 +118,8 @@ impl Strike {
         }
     }
 
-    /// The same with its parameters taken out of one number: so files of format 1 have them, and so
-    /// they are drawn, that a seed means the run that it always meant.
+    /// Sets the fault's parameters by decoding them from one number. Files of format 1 use this
+    /// encoding. The generator also uses it, so that existing seeds keep producing the same runs.
     #[must_use]
     pub fn with_amount(mut self, amount: i64) -> Self {
         let number = amount.unsigned_abs();
@@ -182,7 +185,7 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
-/// Durations of whole milliseconds, written as numbers.
+/// Serializes a duration as a whole number of milliseconds.
 mod ms {
     use std::time::Duration;
 
@@ -207,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_format_1_means_what_it_meant() {
+    fn format_1_amounts_are_decoded() {
         let jump = read("clock_jump", 7, "amount = -9");
         assert_eq!((jump.by_ms, jump.amount), (-9, None));
         assert_eq!(read("slow_disk", 7, "amount = 8").slower, 0);
@@ -219,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_have_names_in_files_and_no_parity() {
+    fn parameters_are_serialized_by_name() {
         let cut = read("one_way", 7, "outwards = true");
         let text = toml::to_string(&cut).expect("it is plain data");
         assert!(text.contains("outwards = true") && !text.contains("amount"), "{text}");

@@ -1,4 +1,4 @@
-//! `cargo sim capsule`: a run, written down.
+//! `cargo sim capsule`: saves a run as a reproducer file.
 
 use sim_capsule::{Capsule, Expected, Plan};
 
@@ -9,14 +9,14 @@ use crate::host::{this_program, write};
 use crate::outcome::SeedOutcome;
 use crate::process;
 
-/// The commit that was built, if the build was told.
+/// The commit that was built, if `HOTFIRE_COMMIT` was set at build time.
 const COMMIT: Option<&str> = option_env!("HOTFIRE_COMMIT");
 
-/// Runs the job, and writes what it was and what came of it.
+/// Runs the job and writes its plan and outcome to a reproducer file.
 ///
 /// # Errors
-/// When there is no such run or the file cannot be written.
-pub(crate) fn write_down(options: &CapsuleOptions) -> Result<bool, RunnerError> {
+/// Returns an error if the scenario or input file is invalid, or the output cannot be written.
+pub(crate) fn save(options: &CapsuleOptions) -> Result<bool, RunnerError> {
     let job = options.which.job();
     let plan = entry::plan_of(&job)?;
     let outcome = process::run(&this_program()?, &job, None, &[]);
@@ -27,7 +27,7 @@ pub(crate) fn write_down(options: &CapsuleOptions) -> Result<bool, RunnerError> 
     Ok(true)
 }
 
-/// The capsule of a plan and its outcome.
+/// Builds a reproducer from a plan and its outcome.
 pub(crate) fn of(plan: Plan, outcome: &SeedOutcome) -> Capsule {
     let (hash, events) = (outcome.hash.clone(), outcome.events);
     let expected = Expected { hash, events, fingerprint: outcome.fingerprint() };

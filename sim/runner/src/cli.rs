@@ -16,94 +16,96 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Run seeds; exit 1 on any violation
+    /// Run seeds and check the invariants; exit 1 on any violation
     Run(RunOptions),
-    /// Run one seed or capsule again, byte for byte, and show what happened
+    /// Replay a seed or a reproducer exactly and show what happened
     Replay(ReplayOptions),
-    /// Write a run down as data: it means the same after scenarios or generators have changed
+    /// Save a run as a reproducer file, which stays valid when scenarios or generators change
     Capsule(CapsuleOptions),
-    /// Run one seed or capsule again and show it as a page: processes, requests, faults, violations
+    /// Replay a seed or a reproducer and write an HTML timeline of requests, faults and violations
     Timeline(TimelineOptions),
-    /// Find the smallest capsule that still fails in the same way
+    /// Minimize a failing run to the smallest reproducer that fails in the same way
     Shrink(ShrinkOptions),
-    /// Hold every regression entry against its mutant: it fails with it and passes without
+    /// Check that every regression entry in seeds/ fails with its mutant and passes without it
     Seeds(SeedsOptions),
-    /// Run each seed twice, in separate processes with other environments, and compare
+    /// Run each seed twice, in separate processes with different environments, and compare the runs
     CheckDeterminism(DeterminismOptions),
-    /// Merge the reports of several shards into one; exit 1 on any failure in them
+    /// Merge the reports of several shards; exit 1 if they contain a failure
     Merge(MergeOptions),
-    /// Tell what never happened in a run, or too seldom; exit 1 below a floor
+    /// List faults, probes and invariants that were exercised too rarely; exit 1 if there are any
     Coverage(CoverageOptions),
-    /// Show which invariant sees each deliberately introduced bug, after how many seeds
+    /// Run the mutants (deliberate bugs) and show which invariant kills each, after how many seeds
     Mutants(MutantOptions),
-    /// Put a bug of each family in: it is found, told, replayed, shrunk and drawn
+    /// Test failure reporting end to end: find, replay, shrink and draw one bug per invariant
+    /// family
     Planted(PlantedOptions),
     /// List the scenarios
     Scenarios,
-    /// One seed in this process: what `run` starts for each seed
+    /// Run one seed in this process; `run` starts this command for each seed
     #[command(hide = true)]
     One(OneOptions),
 }
 
 #[derive(Args, Clone)]
 pub(crate) struct RunOptions {
-    /// Scenarios to run, by name; all by their weight if none is named
+    /// Run these scenarios [default: all, by weight]
     #[arg(long, value_name = "NAME", num_args = 1..)]
     pub(crate) scenario: Vec<String>,
-    /// How many seeds
+    /// Run this many seeds
     #[arg(long, default_value_t = 200)]
     pub(crate) seeds: u64,
     #[command(flatten)]
     pub(crate) range: Range,
-    /// Processes at a time [default: one per processor]
+    /// Run this many processes in parallel [default: one per CPU]
     #[arg(long)]
     pub(crate) jobs: Option<usize>,
-    /// Plant a failure as well, which must arrive in the report; exit 3 if it does not
+    /// Also run a seed that must fail; exit 3 if its failure is not reported
     #[arg(long)]
     pub(crate) canary: bool,
-    /// Stop after so many minutes, even if seeds are left
+    /// Stop after this many minutes, even if seeds remain
     #[arg(long)]
     pub(crate) minutes: Option<f64>,
-    /// Run only the k-th of n parts of the seeds
+    /// Run only shard K of N
     #[arg(long, value_name = "K/N", value_parser = shard)]
     pub(crate) shard: Option<(u64, u64)>,
-    /// Write the totals and every failure to this file, as JSON lines that merge
+    /// Write the totals and all failures to this file as JSON lines, for `merge` and `coverage`
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
     /// Stop at the first failure
     #[arg(long)]
     pub(crate) until_failure: bool,
-    /// Where failure reports go
+    /// Write failure reports below this directory
     #[arg(long, value_name = "DIR", default_value = "target/sim-failures")]
     pub(crate) reports: PathBuf,
-    /// The most seconds to look for a smaller run for each failure that is told; 0 for not at all
+    /// Spend up to this many seconds shrinking each failure that is printed; 0 disables shrinking
     #[arg(long, value_name = "S", default_value_t = 30)]
     pub(crate) shrink_seconds: u64,
 }
 
-/// Where the seeds begin.
+/// The options that select the first seed.
 #[derive(Args, Clone)]
 pub(crate) struct Range {
-    /// The first seed
+    /// Start at this seed
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Take the first seed from this commit, so that a red run is red again and the next commit
-    /// meets others
+    /// Derive the first seed from this commit hash, so that a rerun uses the same seeds and the
+    /// next commit uses new seeds
     #[arg(long, value_name = "COMMIT", conflicts_with = "from", value_parser = commit)]
     seeds_of: Option<u64>,
-    /// Begin so many seeds later
+    /// Skip this many seeds at the start
     #[arg(long, default_value_t = 0)]
     skip: u64,
 }
 
 impl Range {
-    /// The first seed.
+    /// Returns the first seed.
     pub(crate) fn first(&self) -> u64 {
         self.seeds_of.unwrap_or(self.from).saturating_add(self.skip)
     }
 }
 
-/// The first seed of a commit: its first nine digits, with room for a million seeds behind each.
+/// Derives a first seed from the first nine digits of a commit hash. Each commit gets a range of
+/// one million seeds.
 fn commit(text: &str) -> Result<u64, String> {
     let digits = text.get(..9).ok_or("expected a commit's hash, at least nine digits of it")?;
     let number = u64::from_str_radix(digits, 16).map_err(|_| "expected a commit's hash")?;
@@ -112,7 +114,7 @@ fn commit(text: &str) -> Result<u64, String> {
 
 #[derive(Args)]
 pub(crate) struct MergeOptions {
-    /// Files that `cargo sim run --json` wrote
+    /// Report files written by `cargo sim run --json`
     #[arg(required = true)]
     pub(crate) reports: Vec<PathBuf>,
     /// Write the merged report to this file
@@ -122,27 +124,27 @@ pub(crate) struct MergeOptions {
 
 #[derive(Args)]
 pub(crate) struct CoverageOptions {
-    /// Files that `cargo sim run --json` or `cargo sim merge` wrote; together they are one run
+    /// Report files written by `cargo sim run --json` or `cargo sim merge`, evaluated as one run
     #[arg(required = true)]
     pub(crate) reports: Vec<PathBuf>,
 }
 
-/// Which run: a scenario and a seed, or a file.
+/// Selects a run, either by scenario and seed or by file.
 #[derive(Args, Clone)]
-pub(crate) struct Which {
-    /// The scenario's name
+pub(crate) struct RunSelector {
+    /// Use this scenario
     #[arg(long, value_name = "NAME", required_unless_present = "file")]
     scenario: Option<String>,
-    /// The seed
+    /// Use this seed
     #[arg(long, required_unless_present = "file")]
     seed: Option<u64>,
-    /// A capsule, or a regression entry from seeds/, instead of scenario and seed
+    /// A reproducer file or a regression entry from seeds/, instead of a scenario and a seed
     #[arg(conflicts_with_all = ["scenario", "seed"])]
     pub(crate) file: Option<PathBuf>,
 }
 
-impl Which {
-    /// The run to start.
+impl RunSelector {
+    /// Returns the selected run.
     pub(crate) fn job(&self) -> Job {
         match (&self.file, &self.scenario, self.seed) {
             (Some(path), ..) => Job::Capsule(path.clone()),
@@ -155,8 +157,8 @@ impl Which {
 #[derive(Args)]
 pub(crate) struct TimelineOptions {
     #[command(flatten)]
-    pub(crate) which: Which,
-    /// Where the page goes; its name ends in .html
+    pub(crate) which: RunSelector,
+    /// Write the timeline to this file, whose name must end in .html
     #[arg(short, long, value_name = "FILE", default_value = "run.html")]
     pub(crate) output: PathBuf,
 }
@@ -164,11 +166,11 @@ pub(crate) struct TimelineOptions {
 #[derive(Args)]
 pub(crate) struct ReplayOptions {
     #[command(flatten)]
-    pub(crate) which: Which,
-    /// Show every event of the simulated world
+    pub(crate) which: RunSelector,
+    /// Print every simulated event
     #[arg(long)]
     pub(crate) trace: bool,
-    /// Write the report of a failure below this directory; a capsule's goes below DIR/replayed
+    /// Write a failure report below this directory, or below DIR/replayed when replaying a file
     #[arg(long, value_name = "DIR", default_value = "target/sim-failures")]
     pub(crate) reports: PathBuf,
     /// Spend up to this many seconds shrinking a failure; 0 disables shrinking
@@ -179,8 +181,8 @@ pub(crate) struct ReplayOptions {
 #[derive(Args)]
 pub(crate) struct CapsuleOptions {
     #[command(flatten)]
-    pub(crate) which: Which,
-    /// Where to write it
+    pub(crate) which: RunSelector,
+    /// Write the reproducer to this file
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: PathBuf,
 }
@@ -188,32 +190,33 @@ pub(crate) struct CapsuleOptions {
 #[derive(Args)]
 pub(crate) struct ShrinkOptions {
     #[command(flatten)]
-    pub(crate) which: Which,
-    /// Where to write the smallest capsule [default: target/sim-failures/<fingerprint>-shrunk.toml]
+    pub(crate) which: RunSelector,
+    /// Write the minimized reproducer to this file [default:
+    /// target/sim-failures/<fingerprint>-shrunk.toml]
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) effort: Effort,
+    pub(crate) limits: ShrinkLimits,
 }
 
-/// Runs to try at most for a smaller one.
+/// The default limit on candidate runs while shrinking.
 const TRIES_MAX: u64 = 4_000;
 
-/// How hard to look for the smallest capsule.
+/// The limits on shrinking a failure.
 #[derive(Args)]
-pub(crate) struct Effort {
-    /// The most runs to try
+pub(crate) struct ShrinkLimits {
+    /// Try at most this many candidate runs
     #[arg(long, default_value_t = TRIES_MAX)]
     pub(crate) tries: u64,
-    /// The most seconds to take; what was reached until then is kept
+    /// Stop after this many seconds and keep the smallest run found
     #[arg(long, default_value_t = 60)]
     pub(crate) seconds: u64,
-    /// Processes at a time [default: one per processor]
+    /// Run this many processes in parallel [default: one per CPU]
     #[arg(long)]
     pub(crate) jobs: Option<usize>,
 }
 
-impl Default for Effort {
+impl Default for ShrinkLimits {
     fn default() -> Self {
         Self { tries: TRIES_MAX, seconds: 60, jobs: None }
     }
@@ -221,69 +224,69 @@ impl Default for Effort {
 
 #[derive(Args)]
 pub(crate) struct SeedsOptions {
-    /// Only entries whose path contains this
+    /// Check only entries whose path contains this string
     #[arg(long, value_name = "TEXT", num_args = 1..)]
     pub(crate) only: Vec<String>,
-    /// Build no mutants: only see that every entry passes without its bug
+    /// Skip building the mutants and only check that every entry passes
     #[arg(long)]
     pub(crate) without_mutants: bool,
-    /// Has no effect any more: all mutants are in one build
+    /// Ignored; all mutants are now in one build
     #[arg(long = "built", hide = true)]
     _built: bool,
 }
 
 #[derive(Args)]
 pub(crate) struct DeterminismOptions {
-    /// How many seeds
+    /// Check this many seeds
     #[arg(long, default_value_t = 100)]
     pub(crate) seeds: u64,
     #[command(flatten)]
     pub(crate) range: Range,
-    /// Processes at a time [default: one per processor]
+    /// Run this many processes in parallel [default: one per CPU]
     #[arg(long)]
     pub(crate) jobs: Option<usize>,
-    /// Run each the second time with this runner, which was built in another way
+    /// Use this runner binary for the second run, to compare two builds
     #[arg(long, value_name = "RUNNER")]
     pub(crate) with: Option<PathBuf>,
-    /// Append a line about this run to the table in this file
+    /// Append the result as a row to the Markdown table in this file
     #[arg(long, value_name = "FILE")]
     pub(crate) log: Option<PathBuf>,
 }
 
 #[derive(Args)]
 pub(crate) struct MutantOptions {
-    /// Only mutants whose file name begins so
+    /// Run only mutants whose file name starts with one of these prefixes
     #[arg(long, value_name = "M07", num_args = 1..)]
     pub(crate) only: Vec<String>,
-    /// Those of ci/mutants-fresh instead: the simulator was not made by them
+    /// Run the mutants in ci/mutants-fresh, which were not used to tune the simulator
     #[arg(long)]
     pub(crate) fresh: bool,
-    /// Only build them, and print each runner's path: it replays and shrinks what it fails by
+    /// Only build the mutants and print the path of each runner, for use with `replay` and `shrink`
     #[arg(long, conflicts_with = "table")]
     pub(crate) build: bool,
-    /// Only the k-th of n parts of the mutants
+    /// Run only shard K of N
     #[arg(long, value_name = "K/N", value_parser = shard)]
     pub(crate) shard: Option<(u64, u64)>,
-    /// Write the table to this file, as Markdown
+    /// Write the results to this file as a Markdown table
     #[arg(long, value_name = "FILE")]
     pub(crate) table: Option<PathBuf>,
 }
 
 #[derive(Args)]
 pub(crate) struct PlantedOptions {
-    /// Only these families
+    /// Run only these invariant families
     #[arg(long, value_name = "FAMILY", num_args = 1..)]
     pub(crate) only: Vec<String>,
-    /// Write the table to this file, as Markdown
+    /// Write the results to this file as a Markdown table
     #[arg(long, value_name = "FILE")]
     pub(crate) table: Option<PathBuf>,
-    /// Where the reports go
+    /// Write failure reports below this directory
     #[arg(long, value_name = "DIR", default_value = "target/sim-planted")]
     pub(crate) reports: PathBuf,
-    /// The most seconds to look for a smaller run of each
+    /// Spend up to this many seconds shrinking each failure
     #[arg(long, value_name = "S", default_value_t = 30)]
     pub(crate) shrink_seconds: u64,
-    /// Has no effect any more: all mutants are in one build
+    /// Ignored; all mutants are now in one build
     #[arg(long = "built", hide = true)]
     _built: bool,
 }
@@ -291,11 +294,11 @@ pub(crate) struct PlantedOptions {
 #[derive(Args)]
 pub(crate) struct OneOptions {
     #[command(flatten)]
-    pub(crate) which: Which,
-    /// Write every event of the simulated world to this file; as a page if it ends in .html
+    pub(crate) which: RunSelector,
+    /// Write every simulated event to this file, as a timeline if its name ends in .html
     #[arg(long, value_name = "FILE")]
     pub(crate) trace: Option<PathBuf>,
-    /// Leave out what comes before this event, and what comes a mark later
+    /// Write only the events from this index up to the next hash checkpoint
     #[arg(long, value_name = "EVENT", default_value_t = 0, requires = "trace")]
     pub(crate) trace_from: u64,
 }
@@ -320,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_is_a_first_seed_and_others_have_others() {
+    fn different_commits_map_to_different_first_seeds() {
         assert_eq!(commit("00000000afff"), Ok(10_000_000));
         assert_ne!(commit("f930656a1b2c"), commit("f930656a2b2c"));
         assert!(commit("main").is_err() && commit("not-a-hash").is_err());
@@ -328,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_is_one_of_its_parts() {
+    fn a_shard_number_must_be_between_1_and_n() {
         assert_eq!(shard("2/4"), Ok((2, 4)));
         assert!(shard("0/4").is_err() && shard("5/4").is_err() && shard("4").is_err());
     }

@@ -1,5 +1,9 @@
-//! Many bugs in one text: a function that a bug changes keeps its body and gets the changed one
-//! beside it, with a switch in front.
+//! Combines many mutants in one source file. A mutated function keeps its original body and gains
+//! the mutated body behind a runtime switch.
+//!
+//! Function bodies are found by parsing the original and the mutated source, not from the position
+//! of an edit. A mutant may change any number of bodies. A mutant that changes anything else (a
+//! signature, a type, or a constant used outside function bodies) must be built separately.
 //!
 //! ```text
 //! fn end(&self) -> u64 { if crate::bug_is_awake("M01-…") { self.start } else { self.end } }
@@ -15,15 +19,15 @@ use std::ops::Range;
 use syn::spanned::Spanned;
 use syn::visit::Visit;
 
-/// The name of the switch, at the root of every crate that has bugs.
+/// The name of the switch function, which is added to the root of every mutated crate.
 const SWITCH: &str = "bug_is_awake";
 
-/// The switch itself: the name of the running program says which bug is awake, so that a link of
-/// another name is another program.
+/// Returns the source of the switch function. The executable's file name selects the active mutant,
+/// so each hard link to the binary runs a different mutant.
 pub(crate) fn switch(prefix: &str) -> String {
     format!(
         "
-/// Whether this process has the bug of this name.
+/// Returns true if the mutant with this name is active in this process.
 #[doc(hidden)]
 pub(crate) fn {SWITCH}(name: &str) -> bool {{
     static AWAKE: std::sync::OnceLock<String> = std::sync::OnceLock::new();
@@ -37,25 +41,26 @@ pub(crate) fn {SWITCH}(name: &str) -> bool {{
     )
 }
 
-/// A text with all the bugs of one file asleep in it.
+/// A source file that contains all of its mutants, each behind the switch.
 #[derive(Debug, Default)]
 pub(crate) struct Combined {
-    /// The text.
+    /// The combined source.
     pub(crate) text: String,
-    /// Where in it each bug stands.
+    /// The byte range of each mutated body in `text`, with the mutant's name.
     pub(crate) places: Vec<(Range<usize>, String)>,
-    /// Bugs that cannot be put beside the others, and why.
+    /// The mutants that cannot be combined, each with the reason.
     pub(crate) apart: Vec<(String, String)>,
 }
 
-/// Puts bugs beside the text of a file: for each its name, and the whole text with it.
+/// Combines the source `text` with its mutants. `bugs` has each mutant's name and complete mutated
+/// source.
 ///
 /// # Errors
-/// When the text is not Rust.
+/// Returns an error if `text` is not valid Rust.
 pub(crate) fn combine(text: &str, bugs: &[(String, String)]) -> Result<Combined, syn::Error> {
     let plain = Outline::of(text)?;
     let mut combined = Combined::default();
-    // By the number of the body: what it is with which bug.
+    // The mutated versions of each function body, keyed by the body's index.
     let mut changed: BTreeMap<usize, Vec<(&str, String)>> = BTreeMap::new();
     for (name, with) in bugs {
         match plain.changes(with) {
@@ -89,19 +94,19 @@ pub(crate) fn combine(text: &str, bugs: &[(String, String)]) -> Result<Combined,
 
 /// A function's body.
 struct Body {
-    /// From its brace to its brace.
+    /// The byte range from the opening brace to the closing brace.
     range: Range<usize>,
-    /// Whether it may run when the program is built.
+    /// Whether the function is a `const fn`, which cannot call the switch.
     is_const: bool,
 }
 
-/// A constant that a file keeps to itself. Where a child module names it, it stays what it was.
+/// A private constant. A mutation of it does not affect uses in child modules.
 struct Constant {
     name: String,
     range: Range<usize>,
 }
 
-/// A file as bodies and what stands between them.
+/// The function bodies and private constants of a source file.
 struct Outline<'a> {
     text: &'a str,
     bodies: Vec<Body>,
@@ -116,7 +121,7 @@ impl<'a> Outline<'a> {
         Ok(Self { text, bodies, constants })
     }
 
-    /// The bodies that are others in this text, by their number.
+    /// Returns the index and new source of each body that differs in the mutated source `with`.
     fn changes(&self, with: &str) -> Result<Vec<(usize, String)>, String> {
         let other = Outline::of(with).map_err(|error| format!("it is not Rust: {error}"))?;
         let constants = self.constants_of(&other)?;
@@ -144,7 +149,8 @@ impl<'a> Outline<'a> {
         }
     }
 
-    /// The constants that are others in this text: each stands in front of the bodies that name it.
+    /// Returns the constants that differ in `other`. The caller redeclares each of them inside the
+    /// bodies that use it.
     fn constants_of<'b>(&self, other: &Outline<'b>) -> Result<Vec<(String, &'b str)>, String> {
         let (own, theirs) = (self.between(), other.between());
         if own == theirs {
@@ -167,7 +173,7 @@ impl<'a> Outline<'a> {
         }
     }
 
-    /// What stands between the bodies.
+    /// Returns the source with every function body emptied.
     fn between(&self) -> String {
         let mut text = String::new();
         let mut done = 0;
@@ -181,7 +187,7 @@ impl<'a> Outline<'a> {
     }
 }
 
-/// Whether a text holds this name as a word.
+/// Returns true if `text` contains `name` as a whole word.
 pub(crate) fn mentions(text: &str, name: &str) -> bool {
     let is_part = |letter: char| letter.is_alphanumeric() || letter == '_';
     text.match_indices(name).any(|(at, _)| {
@@ -189,7 +195,7 @@ pub(crate) fn mentions(text: &str, name: &str) -> bool {
     })
 }
 
-/// Collects the outermost bodies, and the constants that a file keeps to itself.
+/// Collects the outermost function bodies and the private constants of a file.
 #[derive(Default)]
 struct Finder {
     bodies: Vec<Body>,
@@ -250,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bug_has_a_body_of_its_own_and_the_last_word_is_the_original() {
+    fn each_mutant_gets_a_branch_and_the_original_is_the_fallback() {
         let combined = with(&[("é +", "é -"), ("é + ", "é * "), ("one(2)", "one(3)")]);
         assert!(combined.apart.is_empty(), "{combined:?}");
         assert!(combined.text.contains(
@@ -266,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_private_constant_stands_in_front_of_the_bodies_that_name_it() {
+    fn a_mutated_constant_is_redeclared_in_the_bodies_that_use_it() {
         let combined = with(&[("STEP: u64 = 1", "STEP: u64 = 7")]);
         let body = "{ const STEP: u64 = 7; {\n    é + STEP\n} }";
         assert!(combined.text.contains(body), "{}", combined.text);
@@ -274,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_body_is_built_alone() {
+    fn changes_outside_function_bodies_are_built_separately() {
         let combined = with(&[
             ("fn one(é: u64) -> u64", "fn one(é: u64) -> u32"),
             ("{ 3 }", "{ 4 }"),
@@ -288,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_a_whole_word() {
+    fn mentions_matches_whole_words_only() {
         assert!(mentions("a + STEP;", "STEP") && !mentions("a + STEPS + ONE_STEP", "STEP"));
     }
 }

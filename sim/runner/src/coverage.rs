@@ -1,5 +1,5 @@
-//! `cargo sim coverage`: what never happened, and what happened too seldom. A run in which a fault
-//! never struck or an invariant never checked anything proves nothing about it.
+//! `cargo sim coverage`: reports faults, probes and invariants that a run exercised too rarely. A
+//! run proves nothing about a fault that it never injected or an invariant that checked nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,40 +8,42 @@ use serde::Deserialize;
 
 use crate::cli::CoverageOptions;
 use crate::error::RunnerError;
-use crate::farm::Report;
-use crate::scratch::workspace_root;
+use crate::mutant_builder::workspace_root;
+use crate::report::Report;
 use crate::totals::Totals;
 
-/// The file with the floors, below the workspace's root.
+/// The path of the coverage thresholds, relative to the workspace root.
 const FLOORS: &str = "ci/coverage-floor.toml";
 
-/// What a gate must reach.
+/// The coverage thresholds that a CI gate run must meet.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Floors {
-    /// Below so many seeds nothing is asked: chance would decide.
+    /// Runs with fewer seeds are not evaluated, because chance would dominate the result.
     seeds_min: u64,
-    /// So many of a hundred seeds acknowledged messages while faults struck.
+    /// The minimum percentage of seeds that acknowledge messages while faults are active.
     productive_percent: u64,
     /// The maximum percentage of acknowledged messages that may be excused from durability.
     excused_percent_max: f64,
-    /// By how much the budget may be passed before it is told, in percent.
+    /// The percentage by which CPU use may exceed the budget before a warning is printed.
     budget_growth_percent: u64,
-    /// The mean CPU of a seed, as a multiple of the calibration loop in the same run.
+    /// The budget for the mean CPU time per seed, as a multiple of the calibration loop's time in
+    /// the same run.
     budget_cpu: f64,
-    /// How often each class of fault strikes, in 1,000 seeds.
+    /// The minimum number of faults of each class per 1,000 seeds.
     faults: BTreeMap<String, u64>,
-    /// How much harm of each kind that no invariant forbids may be done in 1,000 seeds.
+    /// The maximum of each kind of tolerated degradation, such as duplicate deliveries, per 1,000
+    /// seeds.
     harm: BTreeMap<String, u64>,
-    /// Goals that the simulator cannot reach, and why.
+    /// The `sometimes!` probes that the simulator cannot reach, each with the reason.
     goals_elsewhere: BTreeMap<String, String>,
 }
 
 impl Floors {
-    /// The floors of this house.
+    /// Reads the thresholds from the workspace.
     ///
     /// # Errors
-    /// When the file cannot be read or is malformed.
+    /// Returns an error if the file cannot be read or is malformed.
     pub(crate) fn read() -> Result<Self, RunnerError> {
         let path = workspace_root().join(FLOORS);
         let text = std::fs::read_to_string(&path)
@@ -50,7 +52,8 @@ impl Floors {
             .map_err(|error| RunnerError::Malformed { path, problem: error.to_string() })
     }
 
-    /// What a run did not reach, in words; `invariants` and `goals` are all there are.
+    /// Returns a message for each threshold that the run missed. `invariants` and `goals` list all
+    /// invariant ids and all `sometimes!` probes.
     fn missed(
         &self,
         totals: &Totals,
@@ -102,8 +105,8 @@ impl Floors {
         missed
     }
 
-    /// A word about the budget, if it was passed. Machines differ, and so do neighbours on one: it
-    /// is a word and no failure.
+    /// Returns a warning if the run exceeded the CPU budget. This is not a failure, because CPU
+    /// time depends on the machine and its load.
     pub(crate) fn over_budget(&self, totals: &Totals) -> Option<String> {
         let cost = totals.cpu_calibrated()?;
         let limit = self.budget_cpu * (100 + self.budget_growth_percent) as f64 / 100.0;
@@ -114,13 +117,13 @@ impl Floors {
     }
 }
 
-/// Judges reports and says whether every floor was reached.
+/// Evaluates the reports and returns true if they meet every threshold.
 ///
 /// # Errors
-/// When a report or the floors cannot be read.
+/// Returns an error if a report or the threshold file cannot be read.
 pub(crate) fn coverage(options: &CoverageOptions) -> Result<bool, RunnerError> {
     let report = Report::read(&options.reports)?;
-    let missed = judge(&report.totals)?;
+    let missed = evaluate(&report.totals)?;
     if let Some(words) = &missed {
         words.iter().for_each(|words| println!("{words}"));
     }
@@ -132,11 +135,11 @@ pub(crate) fn coverage(options: &CoverageOptions) -> Result<bool, RunnerError> {
     Ok(misses == 0)
 }
 
-/// What a run missed; `None` when it is too short to ask.
+/// Returns the thresholds that a run missed, or `None` if it has too few seeds to evaluate.
 ///
 /// # Errors
-/// When the floors cannot be read.
-pub(crate) fn judge(totals: &Totals) -> Result<Option<Vec<String>>, RunnerError> {
+/// Returns an error if the threshold file cannot be read.
+pub(crate) fn evaluate(totals: &Totals) -> Result<Option<Vec<String>>, RunnerError> {
     let floors = Floors::read()?;
     if totals.passed + totals.failed < floors.seeds_min {
         return Ok(None);
@@ -145,17 +148,17 @@ pub(crate) fn judge(totals: &Totals) -> Result<Option<Vec<String>>, RunnerError>
     Ok(Some(floors.missed(totals, &crate::seed::invariant_ids(), &goals)))
 }
 
-/// Every "sometimes" goal of the product and of the traffic: a goal that no seed even comes near
-/// stands in no outcome, so the sources are asked.
+/// Returns the names of all `sometimes!` probes in the product and the workloads. They are read
+/// from the source, because a probe that no seed reaches appears in no outcome.
 fn goals(root: &Path) -> BTreeSet<String> {
     let mut goals = BTreeSet::new();
-    let mut rooms = vec![root.join("crates"), root.join("workloads/src")];
-    while let Some(room) = rooms.pop() {
-        let Ok(listing) = std::fs::read_dir(&room) else { continue };
+    let mut dirs = vec![root.join("crates"), root.join("workloads/src")];
+    while let Some(dir) = dirs.pop() {
+        let Ok(listing) = std::fs::read_dir(&dir) else { continue };
         for path in listing.flatten().map(|entry| entry.path()) {
             let is_test = path.ends_with("tests") || path.ends_with("runtime");
             if path.is_dir() && !is_test {
-                rooms.push(path);
+                dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = std::fs::read_to_string(&path).unwrap_or_default();
                 goals.extend(goals_in(&text));
@@ -165,7 +168,7 @@ fn goals(root: &Path) -> BTreeSet<String> {
     goals
 }
 
-/// The names in `sometimes!("name", …)`.
+/// Returns the name of each `sometimes!("name", …)` call in `text`.
 fn goals_in(text: &str) -> Vec<String> {
     let calls = text.split("sometimes!(").skip(1);
     let name = |call: &str| {
@@ -204,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_happened_is_named() {
+    fn missing_faults_checks_and_probes_are_reported() {
         let goals: BTreeSet<String> = ["a goal", "a far goal"].map(str::to_owned).into();
         assert!(floors().missed(&totals(1), &["D1"], &goals).is_empty());
         let more: BTreeSet<String> = ["another goal".to_owned()].into();
@@ -220,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn harm_above_its_budget_is_named_and_so_is_a_kind_without_one() {
+    fn degradation_above_or_without_a_budget_is_reported() {
         let goals = BTreeSet::new();
         let with = |kind: &str, done| {
             let mut totals = totals(1);
@@ -243,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_that_get_nothing_done_are_a_finding() {
+    fn too_few_productive_seeds_are_reported() {
         let mut idle = totals(1);
         (0..9).for_each(|_| idle.add(&SeedOutcome::default()));
         let missed = floors().missed(&idle, &["D1"], &BTreeSet::new());
@@ -251,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_is_told_when_it_is_passed_by_more_than_it_may() {
+    fn cpu_use_beyond_the_tolerance_is_reported() {
         let mut costly = totals(1);
         assert_eq!(floors().over_budget(&costly), None, "nothing was measured");
         costly.cpu_ns = 230;
@@ -271,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_floors_of_this_house_are_well_formed() {
+    fn the_threshold_file_is_well_formed() {
         let floors = Floors::read().expect("they are");
         assert!(floors.faults.len() >= 25, "{} classes", floors.faults.len());
         assert!(floors.faults.values().all(|floor| *floor >= 1));

@@ -1,10 +1,12 @@
-//! `cargo sim check-determinism`: the same seed, the same history, on any machine.
+//! `cargo sim check-determinism`: checks that a seed produces the same history in any process and
+//! environment.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::cli::DeterminismOptions;
+use crate::double_run::{ALTERNATE_ENV, common_event_count, is_same_history, run_in_alternate_env};
 use crate::error::RunnerError;
 use crate::host::{progress, this_program, write};
 use crate::job::Job;
@@ -12,12 +14,11 @@ use crate::outcome::SeedOutcome;
 use crate::pool;
 use crate::process;
 use crate::schedule;
-use crate::twice::{ELSEWHERE, alike, elsewhere, parted_at};
 
-/// Runs each seed twice and says whether every pair agrees.
+/// Runs each seed twice and returns true if every pair of runs is identical.
 ///
 /// # Errors
-/// When a trace cannot be read or the log cannot be written.
+/// Returns an error if a trace cannot be read or the log cannot be written.
 pub(crate) fn check(options: &DeterminismOptions) -> Result<bool, RunnerError> {
     let chosen = schedule::scenarios(&[])?;
     let first = options.range.first();
@@ -33,12 +34,12 @@ pub(crate) fn check(options: &DeterminismOptions) -> Result<bool, RunnerError> {
     let (mut same, mut differ) = (0u64, Vec::new());
     let pair = |job: &Job| {
         let one = process::run(&program, job, None, &[]);
-        (job.clone(), one, elsewhere(other, job))
+        (job.clone(), one, run_in_alternate_env(other, job))
     };
     pool::work_all(&jobs, pool::width(options.jobs), pair, |(job, first, second)| {
-        if alike(&first, &second) {
+        if is_same_history(&first, &second) {
             same += 1;
-            // No matter of determinism, and nothing to keep silent about.
+            // A violation is not a determinism failure, but it should still be reported.
             if let Some(broken) = first.broken.first() {
                 bar.suspend(|| println!("{job} has one history, which breaks {}", broken.id));
             }
@@ -61,7 +62,7 @@ pub(crate) fn check(options: &DeterminismOptions) -> Result<bool, RunnerError> {
     Ok(differ.is_empty())
 }
 
-/// Appends a line to the table of all runs.
+/// Appends the result to the Markdown table at `path`.
 fn log(
     path: &Path,
     first: u64,
@@ -76,28 +77,30 @@ fn log(
     write(path, &text)
 }
 
-/// The commit of the working tree, if git knows one.
+/// Returns the checked-out commit, or "unknown" if git does not report it.
 fn commit() -> String {
     let asked =
         std::process::Command::new("git").args(["rev-parse", "--short=12", "HEAD"]).output();
-    let told = asked.ok().filter(|output| output.status.success());
-    told.map_or("unknown".to_owned(), |output| {
+    let output = asked.ok().filter(|output| output.status.success());
+    output.map_or("unknown".to_owned(), |output| {
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     })
 }
 
-/// The first event that differs: the marks tell where to look, and only that part is traced.
+/// Describes the first event that differs between two runs. The hash checkpoints locate it, so only
+/// that part of each run is traced.
 fn first_difference(
     programs: [&PathBuf; 2],
     job: &Job,
     (first, second): (&SeedOutcome, &SeedOutcome),
 ) -> Result<String, RunnerError> {
-    let from = parted_at(first, second);
+    let from = common_event_count(first, second);
     let path = |run: u8| -> PathBuf {
         std::env::temp_dir().join(format!("hotfire-{run}-{}.trace", std::process::id()))
     };
     let mut texts = Vec::new();
-    for (run, program, environment) in [(1, programs[0], &[][..]), (2, programs[1], &ELSEWHERE[..])]
+    for (run, program, environment) in
+        [(1, programs[0], &[][..]), (2, programs[1], &ALTERNATE_ENV[..])]
     {
         let (trace, number) = (path(run), from.to_string());
         let window = ["--trace-from", &number, "--trace"].map(OsStr::new);
@@ -105,15 +108,15 @@ fn first_difference(
         process::run_with(program, job, &arguments, environment);
         let text = std::fs::read_to_string(&trace)
             .map_err(|source| RunnerError::File { path: trace.clone(), source })?;
-        // Left behind, a trace is only a file in the temporary directory.
+        // A failed removal only leaves a file in the temporary directory.
         let _ = std::fs::remove_file(trace);
         texts.push(text);
     }
-    Ok(parting(&texts[0], &texts[1], from))
+    Ok(describe_divergence(&texts[0], &texts[1], from))
 }
 
-/// Where two texts of a trace part.
-fn parting(one: &str, two: &str, from: u64) -> String {
+/// Describes the first line that differs between two traces.
+fn describe_divergence(one: &str, two: &str, from: u64) -> String {
     let (mut one, mut two) = (one.lines(), two.lines());
     let mut before = None;
     loop {
@@ -135,12 +138,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_difference_is_shown_with_what_was_before() {
-        let told = parting("a\nb\nc\n", "a\nb\nd\n", 1_024);
+    fn the_first_difference_is_shown_with_the_preceding_event() {
+        let output = describe_divergence("a\nb\nc\n", "a\nb\nd\n", 1_024);
         assert!(
-            told.contains("1024") && told.contains("    b\n") && told.contains("    d"),
-            "{told}"
+            output.contains("1024") && output.contains("    b\n") && output.contains("    d"),
+            "{output}"
         );
-        assert!(parting("a\n", "a\n", 0).contains("agree"));
+        assert!(describe_divergence("a\n", "a\n", 0).contains("agree"));
     }
 }

@@ -1,4 +1,4 @@
-//! A regression entry: a run that once failed, with its story, in `seeds/`.
+//! Regression entries: the files in `seeds/`, each describing a run that once failed.
 
 use std::path::{Path, PathBuf};
 
@@ -8,34 +8,34 @@ use sim_capsule::{Capsule, Expected, Plan};
 use crate::error::RunnerError;
 use crate::job::{self, Job};
 
-/// What is kept of a failure that was fixed. The run is a scenario and a seed, or a capsule, which
-/// stays the same run when scenarios or generators change.
+/// A regression test for a fixed failure. The run is given either as a scenario and a seed, or as a
+/// reproducer, which is unaffected by changes to scenarios and generators.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Entry {
-    /// One line.
+    /// A one-line summary.
     #[expect(dead_code, reason = "for the reader of the file; required so that it is written")]
     pub(crate) title: String,
-    /// Three sentences: what happened, why, what was changed.
+    /// A few sentences on what happened, why, and how it was fixed.
     #[expect(dead_code, reason = "for the reader of the file; required so that it is written")]
     pub(crate) story: String,
     /// The scenario's name.
     scenario: Option<String>,
     /// The seed.
     seed: Option<u64>,
-    /// The run, instead of scenario and seed.
+    /// The reproducer, as an alternative to a scenario and a seed.
     capsule: Option<Capsule>,
-    /// The invariant that was broken.
+    /// The id of the invariant that was violated.
     pub(crate) invariant: String,
-    /// The mutant that brings the bug back, if there is one.
+    /// The mutant that reintroduces the bug, if any.
     pub(crate) mutant: Option<String>,
 }
 
 impl Entry {
-    /// Reads one entry.
+    /// Reads the entry at `path`.
     ///
     /// # Errors
-    /// When the file cannot be read or is not an entry.
+    /// Returns an error if the file cannot be read or is malformed.
     pub(crate) fn read(path: &Path) -> Result<Self, RunnerError> {
         toml::from_str(&read(path)?).map_err(|error| malformed(path, error.to_string()))
     }
@@ -51,10 +51,10 @@ impl Entry {
     }
 }
 
-/// The plan of a run: from its file, or drawn from its scenario and its seed.
+/// Returns the plan of a job, read from its file or generated from its scenario and seed.
 ///
 /// # Errors
-/// When there is no such scenario or the file holds no capsule.
+/// Returns an error if the scenario is unknown or the file contains no reproducer.
 pub(crate) fn plan_of(job: &Job) -> Result<Plan, RunnerError> {
     match job {
         Job::Capsule(path) => Ok(capsule(path)?.plan),
@@ -62,13 +62,13 @@ pub(crate) fn plan_of(job: &Job) -> Result<Plan, RunnerError> {
     }
 }
 
-/// The capsule in a file, which holds nothing else or is an entry.
+/// Reads a reproducer from a reproducer file or a regression entry.
 ///
 /// # Errors
-/// When the file cannot be read or is neither.
+/// Returns an error if the file cannot be read or has neither format.
 pub(crate) fn capsule(path: &Path) -> Result<Capsule, RunnerError> {
     let text = read(path)?;
-    // Not by `toml::Table`: it knows no numbers above 2⁶³.
+    // `toml::Table` is not used because it cannot represent integers above 2⁶³.
     let head: Head = toml::from_str(&text).map_err(|error| malformed(path, error.to_string()))?;
     if head.story.is_some() {
         return Entry::read(path)?.capsule(path);
@@ -76,16 +76,16 @@ pub(crate) fn capsule(path: &Path) -> Result<Capsule, RunnerError> {
     Capsule::parse(&text).map_err(|error| malformed(path, error.to_string()))
 }
 
-/// What tells an entry from a capsule.
+/// Distinguishes a regression entry, which has a `story` key, from a reproducer.
 #[derive(Deserialize)]
 struct Head {
     story: Option<serde::de::IgnoredAny>,
 }
 
-/// Every entry below `dir`, by path.
+/// Reads all entries below `dir`, sorted by path.
 ///
 /// # Errors
-/// When one cannot be read or is not an entry.
+/// Returns an error if a file cannot be read or is malformed.
 pub(crate) fn all(dir: &Path) -> Result<Vec<(PathBuf, Entry)>, RunnerError> {
     let mut entries = Vec::new();
     for path in toml_files(dir) {
@@ -95,7 +95,7 @@ pub(crate) fn all(dir: &Path) -> Result<Vec<(PathBuf, Entry)>, RunnerError> {
     Ok(entries)
 }
 
-/// The TOML files below a directory, sorted; none if there is no such directory.
+/// Returns the sorted paths of the TOML files below `dir`, or nothing if `dir` does not exist.
 pub(crate) fn toml_files(dir: &Path) -> Vec<PathBuf> {
     let Ok(listing) = std::fs::read_dir(dir) else { return Vec::new() };
     let mut files = Vec::new();
@@ -124,8 +124,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_entry_in_the_house_holds_a_run() {
-        for (path, _) in all(&crate::scratch::workspace_root().join("seeds")).expect("they parse") {
+    fn every_regression_entry_describes_a_run() {
+        for (path, _) in
+            all(&crate::mutant_builder::workspace_root().join("seeds")).expect("they parse")
+        {
             assert!(!capsule(&path).expect("it holds a run").plan.nodes().is_empty());
         }
     }

@@ -1,4 +1,4 @@
-//! Why `cargo sim` could not do what it was asked; a seed that fails is not among it.
+//! Errors of `cargo sim` itself. A failing seed is an outcome, not an error.
 
 use std::path::PathBuf;
 
@@ -10,34 +10,34 @@ pub(crate) enum RunnerError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// A scenario that does not exist was named.
+    /// The requested scenario does not exist.
     #[error("there is no scenario `{name}`; there are: {known}")]
     UnknownScenario {
-        /// The name.
+        /// The requested name.
         name: String,
-        /// All names.
+        /// The names of all scenarios.
         known: String,
     },
-    /// A mutant or a regression entry is not what it should be.
+    /// A file such as a mutant or a regression entry is malformed.
     #[error("{}: {problem}", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// A failure that was planted did not arrive, so a green run means nothing.
+    /// A canary failure was not reported, so a passing run cannot be trusted.
     #[error("THE FARM IS BROKEN: {0}")]
-    Farm(String),
-    /// A mutant does not build, so nothing is known about it.
+    CanaryMissed(String),
+    /// A mutant does not build, so it cannot be tested.
     #[error("the tree with {mutant} does not build:\n{output}")]
     Build {
         /// The mutant's id.
         mutant: String,
-        /// What cargo said.
+        /// Cargo's output.
         output: String,
     },
 }

@@ -1,58 +1,61 @@
-//! A failure, told: a directory to keep, and at most forty lines on the terminal.
+//! Reports a failure: writes a report directory and prints a summary of at most forty lines.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::capsule;
-use crate::cli::Effort;
+use crate::cli::ShrinkLimits;
 use crate::entry;
 use crate::error::RunnerError;
 use crate::host::{this_program, write};
 use crate::job::Job;
-use crate::outcome::{Broken, SeedOutcome};
+use crate::outcome::{BrokenInvariant, SeedOutcome};
 use crate::process;
 use crate::shrink;
 use crate::table;
 
-/// Failures that are told in full on the terminal; the others are counted.
-const STORIES_MAX: usize = 3;
+/// The maximum number of failure summaries to print. Further failures are only counted.
+const SUMMARIES_MAX: usize = 3;
 
-/// Lines of a story, so that it stays on one screen.
+/// The maximum number of lines in a summary, so that it fits on one screen.
 const LINES_MAX: usize = 40;
-/// Lines of each part of it.
+/// The line limits for the sections of a summary.
 const DETAILS_MAX: usize = 4;
 const DERIVATION_MAX: usize = 6;
 const LIFE_MAX: usize = 4;
 const LAST_MAX: usize = 3;
 const WORLD_MAX: usize = 4;
-/// Columns of a line that are shown; the files have all.
+/// The width at which summary lines are truncated. The report files have longer lines.
 const COLUMNS_MAX: usize = 140;
 
-/// How failures are told.
-pub(crate) struct Telling<'a> {
-    /// Where reports go.
+/// The options for reporting failures.
+pub(crate) struct ReportOptions<'a> {
+    /// The directory below which reports are written.
     pub(crate) reports: &'a Path,
-    /// The runner in which they failed.
+    /// The runner binary that produced the failures.
     pub(crate) program: &'a Path,
-    /// The most that is done to find a smaller run for each that is told.
-    pub(crate) effort: Effort,
+    /// The limits on shrinking each printed failure.
+    pub(crate) limits: ShrinkLimits,
 }
 
-/// Keeps a report of every failure and tells the first of each fingerprint, the first few of them.
-/// A replay command is printed after it was tried twice, and a smaller run is looked for.
+/// Writes a report for every failure, and prints a summary for the first failure of each of the
+/// first few fingerprints. A printed failure is first replayed twice and shrunk.
 ///
 /// # Errors
-/// When a report cannot be written.
-pub(crate) fn tell(failures: &[SeedOutcome], telling: &Telling<'_>) -> Result<(), RunnerError> {
-    let mut told: Vec<String> = Vec::new();
+/// Returns an error if a report cannot be written.
+pub(crate) fn report_all(
+    failures: &[SeedOutcome],
+    reporting: &ReportOptions<'_>,
+) -> Result<(), RunnerError> {
+    let mut printed: Vec<String> = Vec::new();
     for outcome in failures {
         let print = outcome.fingerprint();
-        let tells = told.len() < STORIES_MAX && !told.contains(&print);
-        let same = tells.then(|| verify(outcome, telling.program));
-        let (dir, story) = write_report(outcome, telling, same)?;
-        if tells {
-            told.push(print);
-            story.iter().for_each(|line| println!("{line}"));
+        let is_printed = printed.len() < SUMMARIES_MAX && !printed.contains(&print);
+        let same = is_printed.then(|| verify(outcome, reporting.program));
+        let (dir, summary) = write_report(outcome, reporting, same)?;
+        if is_printed {
+            printed.push(print);
+            summary.iter().for_each(|line| println!("{line}"));
             println!("  kept in {}\n", dir.display());
         }
     }
@@ -64,54 +67,55 @@ pub(crate) fn tell(failures: &[SeedOutcome], telling: &Telling<'_>) -> Result<()
 /// `same` is the result of [`verify`], if it was called. Only a verified failure is shrunk.
 ///
 /// # Errors
-/// When a file cannot be written.
+/// Returns an error if a file cannot be written.
 pub(crate) fn write_report(
     outcome: &SeedOutcome,
-    telling: &Telling<'_>,
+    reporting: &ReportOptions<'_>,
     same: Option<bool>,
 ) -> Result<(PathBuf, Vec<String>), RunnerError> {
-    let dir = keep(telling.reports, outcome)?;
-    let less = if same.is_some() { shrink(outcome, telling, &dir)? } else { None };
-    let story = story(outcome, telling.program, same, less.as_ref());
-    write(&dir.join("story.txt"), &whole(&story))?;
-    Ok((dir, story))
+    let dir = write_details(reporting.reports, outcome)?;
+    let shrunk = if same.is_some() { shrink(outcome, reporting, &dir)? } else { None };
+    let summary = summary(outcome, reporting.program, same, shrunk.as_ref());
+    write(&dir.join("story.txt"), &join_lines(&summary))?;
+    Ok((dir, summary))
 }
 
-/// A smaller run that fails in the same way, in files.
-pub(crate) struct Less {
-    /// Its capsule.
+/// The files that describe a shrunk failure.
+pub(crate) struct ShrunkFiles {
+    /// The path of the reproducer.
     capsule: PathBuf,
-    /// Its timeline.
+    /// The path of the timeline.
     page: PathBuf,
-    /// What is left of how much.
+    /// A one-line comparison of the shrunk run with the original.
     sum: String,
 }
 
-/// Looks for a smaller run and puts it, its figures and its timeline into the report. None when
-/// that takes no time by order, or cannot be done: a run that hangs takes minutes for each try, and
-/// one run alone has no two histories.
+/// Shrinks a failure and adds the reproducer, its statistics and its timeline to the report.
+/// Returns `None` if shrinking is disabled or impractical: each attempt at a hung run takes
+/// minutes, and a single run cannot reproduce nondeterminism (X1).
 fn shrink(
     outcome: &SeedOutcome,
-    telling: &Telling<'_>,
+    reporting: &ReportOptions<'_>,
     dir: &Path,
-) -> Result<Option<Less>, RunnerError> {
-    let cannot = |first: &Broken| first.id == "X1" || first.details.starts_with("hung");
-    if telling.effort.seconds == 0 || outcome.broken.first().is_none_or(cannot) {
+) -> Result<Option<ShrunkFiles>, RunnerError> {
+    let cannot = |first: &BrokenInvariant| first.id == "X1" || first.details.starts_with("hung");
+    if reporting.limits.seconds == 0 || outcome.broken.first().is_none_or(cannot) {
         return Ok(None);
     }
-    let least = shrink::least(telling.program, &outcome.job(), outcome, &telling.effort)?;
+    let minimized =
+        shrink::minimize(reporting.program, &outcome.job(), outcome, &reporting.limits)?;
     let (capsule, page) = (dir.join("shrunk.toml"), dir.join("run.html"));
-    write(&capsule, &least.capsule.text())?;
-    write(&dir.join("shrunk.txt"), &whole(&least.lines))?;
-    process::run(telling.program, &Job::Capsule(capsule.clone()), Some(&page), &[]);
-    let figures = serde_json::to_string(&least.figures).expect("figures are plain data");
+    write(&capsule, &minimized.capsule.text())?;
+    write(&dir.join("shrunk.txt"), &join_lines(&minimized.lines))?;
+    process::run(reporting.program, &Job::Capsule(capsule.clone()), Some(&page), &[]);
+    let figures = serde_json::to_string(&minimized.figures).expect("figures are plain data");
     write(&dir.join("shrunk.json"), &figures)?;
-    let doubt = if least.holds { "" } else { "; NOT ALL OF IT IS NEEDED: see shrunk.txt" };
-    let sum = format!("{}{doubt}", least.figures);
-    Ok(Some(Less { capsule, page, sum }))
+    let doubt = if minimized.holds { "" } else { "; NOT ALL OF IT IS NEEDED: see shrunk.txt" };
+    let sum = format!("{}{doubt}", minimized.figures);
+    Ok(Some(ShrunkFiles { capsule, page, sum }))
 }
 
-/// Failures that are the same, as a table.
+/// Returns a table of the failures, grouped by fingerprint.
 fn groups(failures: &[SeedOutcome]) -> Vec<String> {
     let mut groups: BTreeMap<String, Vec<&SeedOutcome>> = BTreeMap::new();
     for outcome in failures {
@@ -128,7 +132,8 @@ fn groups(failures: &[SeedOutcome]) -> Vec<String> {
     table::align(&rows)
 }
 
-/// Whether two more processes make the same history of it.
+/// Replays a run in two new processes and returns true if both have the same hash and fingerprint
+/// as `outcome`.
 pub(crate) fn verify(outcome: &SeedOutcome, program: &Path) -> bool {
     (0..2).all(|_| {
         let again = process::run(program, &outcome.job(), None, &[]);
@@ -136,21 +141,21 @@ pub(crate) fn verify(outcome: &SeedOutcome, program: &Path) -> bool {
     })
 }
 
-/// How a runner is called again: by cargo, or by its path if it is another program than the tree
-/// makes, such as one with a bug that was put in on purpose.
+/// Returns the command that invokes `program`: `cargo sim` for the normal runner, or the path of
+/// any other binary, such as a mutant.
 fn command(program: &Path) -> String {
     let is_trees = program.file_name().is_some_and(|name| name == env!("CARGO_PKG_NAME"))
         && this_program().is_ok_and(|this| this == program);
     if is_trees { "cargo sim".to_owned() } else { program.display().to_string() }
 }
 
-/// What a person is shown. `program` is the runner in which it failed; `same` says whether more runs made the same history, if they were tried;
-/// `less` is a smaller run, if one was looked for.
-pub(crate) fn story(
+/// Returns the terminal summary of a failure. `program` is the runner that failed. `same` is
+/// whether the replays matched, if any were run. `shrunk` is the shrunk run, if there is one.
+pub(crate) fn summary(
     outcome: &SeedOutcome,
     program: &Path,
     same: Option<bool>,
-    less: Option<&Less>,
+    shrunk: Option<&ShrunkFiles>,
 ) -> Vec<String> {
     let (command, arguments) = (command(program), outcome.job().arguments().join(" "));
     let tried = match same {
@@ -162,12 +167,12 @@ pub(crate) fn story(
         format!("{} FAILED", outcome.job()),
         format!("  again:  {command} replay {arguments}    ({tried})"),
     ];
-    match less {
+    match shrunk {
         None => lines.extend([
             format!("  less:   {command} shrink {arguments}"),
             format!("  look:   {command} timeline {arguments} -o run.html"),
         ]),
-        Some(Less { capsule, page, sum }) => lines.extend([
+        Some(ShrunkFiles { capsule, page, sum }) => lines.extend([
             format!("  less:   {command} replay {}", capsule.display()),
             format!("          {sum}"),
             format!("  look:   {}", page.display()),
@@ -216,28 +221,28 @@ pub(crate) fn story(
     lines
 }
 
-/// Where the report of a failure is kept.
+/// Returns the report directory for a failure.
 pub(crate) fn dir(reports: &Path, outcome: &SeedOutcome) -> PathBuf {
     let (print, scenario) = (outcome.fingerprint(), slug(&outcome.scenario));
     reports.join(format!("{print}-{scenario}-{}", outcome.seed))
 }
 
-/// Writes everything that is known below `reports` and returns the directory.
+/// Writes all details of a failure below `reports` and returns the report directory.
 ///
 /// # Errors
-/// When a file cannot be written.
-fn keep(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, RunnerError> {
+/// Returns an error if a file cannot be written.
+fn write_details(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, RunnerError> {
     let dir = dir(reports, outcome);
     std::fs::create_dir_all(&dir)
         .map_err(|source| RunnerError::File { path: dir.clone(), source })?;
-    write(&dir.join("world.txt"), &whole(&outcome.world))?;
+    write(&dir.join("world.txt"), &join_lines(&outcome.world))?;
     if let Some(culprit) = &outcome.culprit {
-        write(&dir.join("derivation.txt"), &whole(&culprit.derivation))?;
-        write(&dir.join("culprit.txt"), &whole(&culprit.life))?;
-        write(&dir.join("ledger.txt"), &whole(&culprit.ledger))?;
-        write(&dir.join("disks.txt"), &whole(&culprit.disks))?;
-        write(&dir.join("log.txt"), &whole(&culprit.log))?;
-        write(&dir.join("answers.txt"), &whole(&culprit.answers))?;
+        write(&dir.join("derivation.txt"), &join_lines(&culprit.derivation))?;
+        write(&dir.join("culprit.txt"), &join_lines(&culprit.life))?;
+        write(&dir.join("ledger.txt"), &join_lines(&culprit.ledger))?;
+        write(&dir.join("disks.txt"), &join_lines(&culprit.disks))?;
+        write(&dir.join("log.txt"), &join_lines(&culprit.log))?;
+        write(&dir.join("answers.txt"), &join_lines(&culprit.answers))?;
     }
     let capsule = capsule::of(entry::plan_of(&outcome.job())?, outcome);
     write(&dir.join("capsule.toml"), &capsule.text())?;
@@ -246,11 +251,11 @@ fn keep(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, RunnerError> {
     Ok(dir)
 }
 
-fn whole(lines: &[String]) -> String {
+fn join_lines(lines: &[String]) -> String {
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
 
-/// A scenario's name, or a path in its stead, as part of a directory's name.
+/// Converts a scenario name or a path into a string that is safe in a directory name.
 fn slug(name: &str) -> String {
     name.chars().map(|letter| if letter.is_alphanumeric() { letter } else { '_' }).collect()
 }
@@ -258,18 +263,18 @@ fn slug(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outcome::Culprit;
+    use crate::outcome::Diagnosis;
 
     #[test]
-    fn a_story_fits_on_a_screen_however_much_there_is_to_tell() {
+    fn a_summary_always_fits_on_one_screen() {
         let many = |what: &str| vec![what.repeat(90); 300];
-        let broken = Broken {
+        let broken = BrokenInvariant {
             id: "D1".into(),
             sentence: "It stays.".into(),
             details: many("gone ").join("\n"),
             events: many("event "),
         };
-        let culprit = Culprit {
+        let culprit = Diagnosis {
             derivation: many("why "),
             life: many("life "),
             ledger: many("PK "),
@@ -283,15 +288,15 @@ mod tests {
             culprit: Some(culprit),
             ..SeedOutcome::default()
         };
-        let less = Less {
+        let shrunk = ShrunkFiles {
             capsule: "reports/shrunk.toml".into(),
             page: "reports/run.html".into(),
             sum: "1 of 9 events".into(),
         };
         let bug = Path::new("target/mutants/M07");
-        let lines = story(&outcome, bug, Some(true), Some(&less));
+        let lines = summary(&outcome, bug, Some(true), Some(&shrunk));
         assert!(lines.len() < LINES_MAX, "{}", lines.join("\n"));
-        for told in [
+        for expected in [
             "target/mutants/M07 replay",
             "300 things went wrong on disks",
             "SYSTEM_BUSY",
@@ -303,7 +308,7 @@ mod tests {
             "fingerprint D1-",
             "ledger",
         ] {
-            assert!(lines.iter().any(|line| line.contains(told)), "{told}");
+            assert!(lines.iter().any(|line| line.contains(expected)), "{expected}");
         }
     }
 }

@@ -1,23 +1,24 @@
-//! What makes two failures the same: the invariant, and what its details say without the values.
+//! Fingerprints identify equivalent failures by the invariant and its message, ignoring
+//! seed-specific values.
 
-/// Letters of the normalised details that count.
+/// The number of characters of the normalized message that are hashed.
 const WORDS_MAX: usize = 240;
 
-/// The fingerprint of a broken invariant, such as `D1-3fa90c21`.
+/// Returns the fingerprint of a violation, such as `D1-3fa90c21`.
 pub(crate) fn of(id: &str, details: &str) -> String {
-    let hash = normalised(telling(details))
+    let hash = normalised(key_line(details))
         .bytes()
         .fold(0x811c_9dc5u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     format!("{id}-{hash:08x}")
 }
 
-/// The line that tells most: a panic's, or the first.
-fn telling(details: &str) -> &str {
+/// Returns the most informative line: the panic message if there is one, otherwise the first line.
+fn key_line(details: &str) -> &str {
     let panic = details.lines().find(|line| line.contains("panicked: "));
     panic.or_else(|| details.lines().next()).unwrap_or_default()
 }
 
-/// The words without what a seed chose: numbers, names with numbers, and whatever stands in
+/// Removes seed-specific values from a line: numbers, names that contain digits, and text in
 /// brackets.
 fn normalised(line: &str) -> String {
     let mut depth = 0usize;
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_do_not_count_and_words_do() {
+    fn fingerprints_ignore_values_but_not_words() {
         let one = of("D1", "on broker-0: 0/3/1; was OK at Traffic-0@broker-0:2 offset 5 and gone");
         let two =
             of("D1", "on broker-1: 1/44/0; was OK at Traffic-1@broker-1:0 offset 71 and gone");
@@ -57,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_in_brackets_does_not_count() {
+    fn fingerprints_ignore_text_in_brackets() {
         let (one, two) =
             ("fell from Some(QueueOffset(7)) to 3", "fell from Some(QueueOffset(9)) to 1");
         assert_eq!(of("Q3", one), of("Q3", two));
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_told_by_its_own_line() {
+    fn a_panic_is_identified_by_its_message() {
         let details =
             "exit status: 101\nseed 5, at 3s: task `flush` on node `broker-0` panicked: no";
         let other =

@@ -1,4 +1,4 @@
-//! The machine on which the runner runs: its own binary, files to write, the terminal.
+//! Access to the host machine: the runner's own binary, output files and the terminal.
 
 use std::path::PathBuf;
 
@@ -6,26 +6,26 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::error::RunnerError;
 
-/// The binary that runs, for its children.
+/// Returns the path of the running binary, for starting child processes.
 ///
 /// # Errors
-/// When the operating system does not say.
+/// Returns an error if the operating system cannot provide the path.
 pub(crate) fn this_program() -> Result<PathBuf, RunnerError> {
     std::env::current_exe()
         .map_err(|source| RunnerError::File { path: PathBuf::from("the running binary"), source })
 }
 
-/// A progress bar on a terminal, nothing elsewhere.
+/// Creates a progress bar, which is shown only on a terminal.
 pub(crate) fn progress(len: u64) -> ProgressBar {
     let template = "{bar:40} {pos}/{len} seeds  {per_sec}  {eta} left  {msg}";
     let style = ProgressStyle::with_template(template).expect("the template is well formed");
     ProgressBar::new(len).with_style(style)
 }
 
-/// Writes a file that the caller asked for.
+/// Writes `text` to the file at `path`.
 ///
 /// # Errors
-/// When it cannot be written, with its path.
+/// Returns an error that includes the path if the file cannot be written.
 pub(crate) fn write(path: &std::path::Path, text: &str) -> Result<(), RunnerError> {
     std::fs::write(path, text).map_err(|source| RunnerError::File { path: path.to_owned(), source })
 }

@@ -1,4 +1,4 @@
-//! Which run to start.
+//! Identifies a run to execute, and lists the available scenarios.
 
 use std::path::PathBuf;
 
@@ -8,27 +8,27 @@ use workloads::scenario;
 
 use crate::error::RunnerError;
 
-/// A run to start.
+/// A run to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Job {
-    /// Of a scenario and a seed.
+    /// A run generated from a scenario and a seed.
     Seed {
         /// The scenario's name.
         scenario: String,
         /// The seed.
         seed: u64,
     },
-    /// Of a file that holds a capsule, or a regression entry.
+    /// A run read from a reproducer file or a regression entry.
     Capsule(PathBuf),
 }
 
 impl Job {
-    /// A scenario and a seed.
+    /// Creates a job from a scenario and a seed.
     pub(crate) fn seed(scenario: &str, seed: u64) -> Self {
         Job::Seed { scenario: scenario.to_owned(), seed }
     }
 
-    /// What stands behind `cargo sim replay` for this run.
+    /// Returns the arguments that select this run in `cargo sim replay`.
     pub(crate) fn arguments(&self) -> Vec<String> {
         match self {
             Job::Seed { scenario, seed } => {
@@ -78,10 +78,10 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
     entries
 }
 
-/// The plan that a seed makes of a scenario.
+/// Generates the plan for a scenario name and a seed.
 ///
 /// # Errors
-/// When there is no such scenario.
+/// Returns an error if the scenario is unknown.
 pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan, RunnerError> {
     let rng = sim::root(seed).stream("plan");
     match generator::generate(name, &rng.stream("scenario")).or_else(|| scenario::named(name)) {

@@ -1,4 +1,5 @@
-//! `cargo sim`: plan, run, observe, replay, report.
+//! `cargo sim`: runs the cluster in the simulator, checks the invariants, and reports, replays and
+//! shrinks failures.
 
 #![expect(clippy::disallowed_methods, reason = "it faces the developer: processes, reports, time")]
 
@@ -7,15 +8,15 @@ mod cli;
 mod combine;
 mod coverage;
 mod determinism;
+mod double_run;
 mod entry;
 mod error;
 mod failure;
-mod farm;
 mod fingerprint;
 mod host;
-mod hunt;
 mod job;
 mod meter;
+mod mutant_builder;
 mod mutants;
 mod outcome;
 mod planted;
@@ -23,10 +24,11 @@ mod pool;
 mod process;
 mod recording;
 mod replay;
+mod report;
 mod run;
 mod schedule;
 mod score;
-mod scratch;
+mod search;
 mod seed;
 mod seeds;
 mod shrink;
@@ -34,7 +36,6 @@ mod sink;
 mod table;
 mod timeline;
 mod totals;
-mod twice;
 
 use std::process::ExitCode;
 
@@ -43,7 +44,7 @@ use clap::Parser;
 use crate::cli::{Cli, Command};
 use crate::error::RunnerError;
 
-/// Runs are short and allocate much: see the decision in ARCHITECTURE.md.
+/// Runs are short and allocate heavily, so mimalloc saves CPU; see ARCHITECTURE.md.
 #[global_allocator]
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -51,7 +52,7 @@ fn main() -> ExitCode {
     match execute(Cli::parse()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
-        Err(error @ RunnerError::Farm(_)) => {
+        Err(error @ RunnerError::CanaryMissed(_)) => {
             eprintln!("{error}");
             ExitCode::from(3)
         }
@@ -62,17 +63,17 @@ fn main() -> ExitCode {
     }
 }
 
-/// Does what was asked and says whether all is well.
+/// Executes the subcommand and returns true if it succeeded.
 fn execute(cli: Cli) -> Result<bool, RunnerError> {
     match cli.command {
         Command::Run(options) => run::run(&options),
         Command::Replay(options) => replay::replay(&options),
-        Command::Capsule(options) => capsule::write_down(&options),
+        Command::Capsule(options) => capsule::save(&options),
         Command::Timeline(options) => timeline::timeline(&options),
         Command::Shrink(options) => shrink::shrink(&options),
         Command::Seeds(options) => seeds::check(&options),
         Command::CheckDeterminism(options) => determinism::check(&options),
-        Command::Merge(options) => farm::merge(&options),
+        Command::Merge(options) => report::merge(&options),
         Command::Coverage(options) => coverage::coverage(&options),
         Command::Mutants(options) => mutants::run(&options),
         Command::Planted(options) => planted::run(&options),

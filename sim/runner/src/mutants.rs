@@ -1,6 +1,8 @@
-//! `cargo sim mutants`: bugs are put into a copy of the product; an invariant must see each.
+//! `cargo sim mutants`: inserts deliberate bugs into a copy of the product and checks that an
+//! invariant detects each of them.
 //!
-//! One runner holds all of them, asleep. The name under which it is started wakes one.
+//! One runner binary contains all mutants. The file name under which it is started selects the
+//! active mutant.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,29 +14,29 @@ use crate::entry::{self, toml_files};
 use crate::error::RunnerError;
 use crate::host::{progress, write};
 use crate::job::Job;
+use crate::mutant_builder::{Bug, Edit, MutantBuilder, Placed, workspace_root};
 use crate::outcome::SeedOutcome;
 use crate::schedule;
-use crate::score::{self, Fate, SHELVES, Verdict};
-use crate::scratch::{Bug, Edit, Placed, Scratch, workspace_root};
-use crate::{hunt, pool, process, twice};
+use crate::score::{self, Fate, SUITES, Verdict};
+use crate::{double_run, pool, process, search};
 
-/// A bug as data.
+/// The contents of a mutant file.
 #[derive(Debug, Deserialize)]
 struct Mutant {
-    /// The file of the product, from the workspace's root.
+    /// The file to mutate, relative to the workspace root.
     file: PathBuf,
-    /// What to change there.
+    /// The main edit.
     #[serde(flatten)]
     edit: Edit,
-    /// What else to change there, when one place alone would not be the bug.
+    /// Further edits to the same file, if the bug needs more than one.
     #[serde(default)]
     also: Vec<Edit>,
-    /// The invariants that may kill it; any failure does if none is named.
+    /// The invariants that count as killing the mutant. If empty, any failure counts.
     #[serde(default)]
     kills: Vec<String>,
-    /// The scenario in which it must die; the gate's mix of all of them if none is named.
+    /// The scenario that must kill the mutant. Defaults to the CI gate's mix of all scenarios.
     scenario: Option<String>,
-    /// Seeds within which it must die.
+    /// The number of seeds within which the mutant must be killed.
     budget: u64,
     /// The first seed to try.
     #[serde(default = "one")]
@@ -49,7 +51,7 @@ impl Mutant {
         Bug { name, file: &self.file, edits }
     }
 
-    /// The runs in which it must die.
+    /// Returns the runs that may be used to kill the mutant.
     fn jobs(&self) -> Result<Vec<Job>, RunnerError> {
         match &self.scenario {
             None => schedule::mix(self.from, self.budget),
@@ -65,50 +67,51 @@ impl Mutant {
     }
 }
 
-/// A runner with a bug in the product, and where it shows.
+/// A runner binary with one active mutant, and the seeds expected to kill it.
 pub(crate) struct Built {
     /// The mutant's name.
     pub(crate) name: String,
-    /// The runner.
+    /// The path of the runner binary.
     pub(crate) program: PathBuf,
-    /// The scenario in which it dies.
+    /// The scenario that kills the mutant.
     pub(crate) scenario: String,
     /// The first seed to try.
     pub(crate) from: u64,
-    /// Seeds within which it must die.
+    /// The number of seeds within which the mutant must be killed.
     pub(crate) budget: u64,
 }
 
-/// All mutants of the workspace, built.
+/// The built runners for all mutants of the workspace.
 pub(crate) struct Runners {
-    scratch: Scratch,
+    builder: MutantBuilder,
     mutants: BTreeMap<String, Mutant>,
     placed: BTreeMap<String, Placed>,
 }
 
 impl Runners {
-    /// Builds one runner that holds all mutants.
+    /// Builds one runner that contains all mutants.
     ///
     /// # Errors
-    /// When a mutant's file is malformed, or the copy does not build and no mutant is to blame.
+    /// Returns an error if a mutant file is malformed, or if the build fails and the failure cannot
+    /// be attributed to a mutant.
     pub(crate) fn build(root: &Path) -> Result<Self, RunnerError> {
         let mut mutants = BTreeMap::new();
-        for shelf in SHELVES {
-            mutants.extend(read(&root.join(shelf.dir))?);
+        for suite in SUITES {
+            mutants.extend(read(&root.join(suite.dir))?);
         }
-        let scratch = Scratch::new(root);
+        let builder = MutantBuilder::new(root);
         eprintln!("building one runner with {} mutants in it", mutants.len());
         let bugs: Vec<Bug<'_>> = mutants.iter().map(|(name, mutant)| mutant.bug(name)).collect();
-        let placed = scratch.build_all(&bugs)?;
+        let placed = builder.build_all(&bugs)?;
         drop(bugs);
-        Ok(Self { scratch, mutants, placed })
+        Ok(Self { builder, mutants, placed })
     }
 
-    /// The program in which this mutant is awake. One that cannot stand beside the others is built
-    /// now.
+    /// Returns the binary in which the mutant `name` is active. A mutant that could not be combined
+    /// with the others is built now.
     ///
     /// # Errors
-    /// When it does not fit the tree, or does not build.
+    /// Returns an error if the mutant does not apply to the source or does not build.
     fn program(&self, name: &str) -> Result<PathBuf, RunnerError> {
         match &self.placed[name] {
             Placed::Ready(program) => Ok(program.clone()),
@@ -117,17 +120,17 @@ impl Runners {
             }
             Placed::Alone(why) => {
                 eprintln!("{name}: building it alone: {why}");
-                self.scratch.build_alone(&self.mutants[name].bug(name))
+                self.builder.build_alone(&self.mutants[name].bug(name))
             }
         }
     }
 
-    /// The runner with the mutant whose file's name begins with `id`.
+    /// Returns the runner for the mutant whose name starts with `id`.
     ///
     /// # Errors
-    /// When there is none, or it does not build.
+    /// Returns an error if there is no such mutant or it does not build.
     pub(crate) fn of(&self, id: &str) -> Result<Built, RunnerError> {
-        let found = self.mutants.iter().find(|(name, _)| is_called(name, id));
+        let found = self.mutants.iter().find(|(name, _)| matches_id(name, id));
         let (name, mutant) = found.ok_or_else(|| unknown(id))?;
         Ok(Built {
             name: name.clone(),
@@ -143,26 +146,27 @@ fn one() -> u64 {
     1
 }
 
-/// One of those that are tried.
-struct Tried<'a> {
+/// A mutant selected for testing, with its runner binary.
+struct Candidate<'a> {
     name: &'a str,
     mutant: &'a Mutant,
     program: PathBuf,
 }
 
-/// Tries every mutant and says whether all died. Each verdict is told, and stands in the table, as
-/// soon as it is known.
+/// Tests the selected mutants and returns true if all were killed. Each result is printed and
+/// written to the table as soon as it is known.
 ///
 /// # Errors
-/// When a mutant's file is malformed, or the copy does not build and no mutant is to blame.
+/// Returns an error if a mutant file is malformed, or if the build fails and the failure cannot be
+/// attributed to a mutant.
 pub(crate) fn run(options: &MutantOptions) -> Result<bool, RunnerError> {
     let root = workspace_root();
     let runners = Runners::build(&root)?;
-    let shelf = if options.fresh { &SHELVES[1] } else { &SHELVES[0] };
-    let chosen = chosen(names_in(&root, shelf.dir), options)?;
+    let suite = if options.fresh { &SUITES[1] } else { &SUITES[0] };
+    let chosen = chosen(names_in(&root, suite.dir), options)?;
     let names = names(&root);
     let (mut killed, mut failed) = (0, 0);
-    let mut tell = |verdict: &Verdict| {
+    let mut report = |verdict: &Verdict| {
         println!("{}", verdict.line());
         match verdict.fate {
             Fate::Killed(..) => killed += 1,
@@ -172,28 +176,27 @@ pub(crate) fn run(options: &MutantOptions) -> Result<bool, RunnerError> {
         let old = std::fs::read_to_string(path).unwrap_or_default();
         write(path, &score::markdown(&old, &names, verdict))
     };
-    let mut tried = Vec::new();
+    let mut candidates = Vec::new();
     for name in &chosen {
         let mutant = &runners.mutants[name];
-        // One that does not fit the tree any more is a failure, and no reason to leave the others
-        // untried.
+        // A mutant that no longer applies is a failure, but the other mutants are still tested.
         match runners.program(name) {
             Ok(program) if options.build => println!("{}", program.display()),
-            Ok(program) => tried.push(Tried { name, mutant, program }),
+            Ok(program) => candidates.push(Candidate { name, mutant, program }),
             Err(error) => {
                 eprintln!("{error}");
-                tell(&mutant.verdict(name, Fate::Unbuilt))?;
+                report(&mutant.verdict(name, Fate::Unbuilt))?;
             }
         }
     }
-    hunt(tried, (&root, &runners.scratch.asleep()), &mut tell)?;
+    find_killers(candidates, (&root, &runners.builder.baseline()), &mut report)?;
     if !options.build {
         println!("{killed} passed, {failed} failed");
     }
     Ok(failed == 0)
 }
 
-/// The names that were asked for.
+/// Filters `names` by the `--only` and `--shard` options.
 fn chosen(names: Vec<String>, options: &MutantOptions) -> Result<Vec<String>, RunnerError> {
     let MutantOptions { only, shard, .. } = options;
     if let Some(id) = only.iter().find(|id| !names.iter().any(|name| name.starts_with(*id))) {
@@ -209,7 +212,7 @@ fn unknown(id: &str) -> RunnerError {
     RunnerError::Malformed { path: id.into(), problem: "no mutant's name begins so".to_owned() }
 }
 
-/// The mutants below a directory, by name.
+/// Reads the mutants below `dir`, with their names.
 fn read(dir: &Path) -> Result<Vec<(String, Mutant)>, RunnerError> {
     let mut mutants = Vec::new();
     for path in toml_files(dir) {
@@ -232,49 +235,50 @@ fn names_in(root: &Path, dir: &str) -> Vec<String> {
     toml_files(&root.join(dir)).iter().map(|path| name_of(path)).collect()
 }
 
-/// The names of all mutants, shelf by shelf.
+/// Returns the names of all mutants, grouped by suite.
 pub(crate) fn names(root: &Path) -> Vec<Vec<String>> {
-    SHELVES.iter().map(|shelf| names_in(root, shelf.dir)).collect()
+    SUITES.iter().map(|suite| names_in(root, suite.dir)).collect()
 }
 
-/// Runs the seeds of all these mutants until one of its invariants is broken in each, which holds in
-/// the runner `asleep`.
-fn hunt(
-    mut tried: Vec<Tried<'_>>,
-    (root, asleep): (&Path, &Path),
-    tell: &mut impl FnMut(&Verdict) -> Result<(), RunnerError>,
+/// Runs each mutant's seeds until one of its invariants is violated. A violation counts only if it
+/// does not also occur in `baseline`, the runner with no active mutant.
+fn find_killers(
+    mut candidates: Vec<Candidate<'_>>,
+    (root, baseline): (&Path, &Path),
+    report: &mut impl FnMut(&Verdict) -> Result<(), RunnerError>,
 ) -> Result<(), RunnerError> {
-    // What is quickly known is told first. The long searches at the end are shared by all.
-    tried.sort_by_key(|one| one.mutant.budget);
+    // Start with the small budgets so that results appear early. All workers share the long
+    // searches at the end.
+    candidates.sort_by_key(|one| one.mutant.budget);
     let jobs: Vec<Vec<Job>> =
-        tried.iter().map(|one| one.mutant.jobs()).collect::<Result<_, _>>()?;
+        candidates.iter().map(|one| one.mutant.jobs()).collect::<Result<_, _>>()?;
     let entries = entry::all(&root.join("seeds"))?;
     let bar = progress(jobs.iter().map(|jobs| jobs.len() as u64).sum());
     let work = |at: usize, job: &Job| {
-        let Tried { name, mutant, program } = &tried[at];
-        // Two histories of one seed show only when it runs twice.
+        let Candidate { name, mutant, program } = &candidates[at];
+        // Nondeterminism (X1) can be detected only by running a seed twice.
         let run = |program: &Path| match mutant.kills.iter().any(|id| id == "X1") {
-            true => twice::pair(program, job),
+            true => double_run::pair(program, job),
             false => process::run(program, job, None, &[]),
         };
         let id = killer(&run(program), &mutant.kills)?;
-        if run(asleep).broken.iter().any(|broken| broken.id == id) {
+        if run(baseline).broken.iter().any(|broken| broken.id == id) {
             eprintln!("{name}: {job} breaks {id} without the mutant, too; that is another bug");
             return None;
         }
         Some(id)
     };
-    let mut told = Ok(());
-    hunt::search_all(
+    let mut reported = Ok(());
+    search::search_all(
         &jobs,
         pool::width(None),
         work,
         || bar.inc(1),
         |at, found| {
-            let Tried { name, mutant, program } = &tried[at];
+            let Candidate { name, mutant, program } = &candidates[at];
             let mut fate = found.map_or(Fate::Survived, |(id, seeds)| Fate::Killed(id, seeds));
-            // The entries of `seeds/` that say that they kill it must do so, too.
-            let mine = |id: &Option<String>| id.as_ref().is_some_and(|id| is_called(name, id));
+            // Every entry in `seeds/` that names this mutant must also kill it.
+            let mine = |id: &Option<String>| id.as_ref().is_some_and(|id| matches_id(name, id));
             for (path, _) in entries.iter().filter(|(_, entry)| mine(&entry.mutant)) {
                 let job = Job::Capsule(path.clone());
                 let outcome = process::run(program, &job, None, &[]);
@@ -283,17 +287,18 @@ fn hunt(
                     fate = Fate::Survived;
                 }
             }
-            if told.is_ok() {
-                told = bar.suspend(|| tell(&mutant.verdict(name, fate)));
+            if reported.is_ok() {
+                reported = bar.suspend(|| report(&mutant.verdict(name, fate)));
             }
         },
     );
     bar.finish_and_clear();
-    told
+    reported
 }
 
-/// Whether a mutant's name begins with `id`: M16 is not M160.
-fn is_called(name: &str, id: &str) -> bool {
+/// Returns true if `name` starts with `id` and the number matches exactly, so that M16 does not
+/// match M160.
+fn matches_id(name: &str, id: &str) -> bool {
     name.strip_prefix(id).is_some_and(|rest| !rest.starts_with(|next: char| next.is_ascii_digit()))
 }
 
@@ -307,18 +312,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_names_one_mutant() {
-        assert!(is_called("M16-first-place", "M16") && is_called("M16-first-place", "M16-first"));
-        assert!(!is_called("M160-half-of", "M16"));
+    fn an_id_matches_the_whole_number() {
+        assert!(matches_id("M16-first-place", "M16") && matches_id("M16-first-place", "M16-first"));
+        assert!(!matches_id("M160-half-of", "M16"));
     }
 
     #[test]
-    fn every_mutant_fits_the_tree() {
+    fn every_mutant_applies_to_the_source() {
         let root = workspace_root();
         let mut known = crate::seed::invariant_ids();
         known.extend(["LIVE", "RUN", "X1", "X5"]);
-        for shelf in SHELVES {
-            for (name, mutant) in read(&root.join(shelf.dir)).expect("they parse") {
+        for suite in SUITES {
+            for (name, mutant) in read(&root.join(suite.dir)).expect("they parse") {
                 let text = std::fs::read_to_string(root.join(&mutant.file)).expect(&name);
                 let edits = std::iter::once(&mutant.edit).chain(&mutant.also);
                 Edit::all(edits, &text).expect(&name);

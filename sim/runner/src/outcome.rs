@@ -1,4 +1,4 @@
-//! What one seed's run says of itself, as one line of JSON between processes.
+//! The outcome of one seed, which a child process passes to the runner as one line of JSON.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,35 +8,35 @@ use serde::{Deserialize, Serialize};
 use crate::fingerprint;
 use crate::job::Job;
 
-/// One broken invariant, ready to be shown.
+/// An invariant violation, formatted for display.
 #[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
-pub(crate) struct Broken {
+pub(crate) struct BrokenInvariant {
     /// The invariant's id, such as `D1`.
     pub(crate) id: String,
-    /// What it claims.
+    /// The statement of the invariant.
     pub(crate) sentence: String,
-    /// What happened instead, with the values.
+    /// What happened instead, with the actual values.
     pub(crate) details: String,
-    /// The life of the culprit: the events that show it, one line each.
+    /// The events that demonstrate the violation, one per line.
     pub(crate) events: Vec<String>,
 }
 
-/// What is told of a failure besides the violation itself.
+/// Supporting information for diagnosing a failure.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Culprit {
-    /// From the configuration over the faults to what is still owed.
+pub(crate) struct Diagnosis {
+    /// The derivation of the durability guarantee from the configuration and the injected faults.
     pub(crate) derivation: Vec<String>,
-    /// The last events that touch the message it is about, oldest first.
+    /// The last events that involve the affected message, oldest first.
     pub(crate) life: Vec<String>,
-    /// Every fault, and every step in a server's life.
+    /// The fault log: every fault and every server lifecycle event.
     pub(crate) ledger: Vec<String>,
-    /// What went wrong on disks, whether or not somebody noticed.
+    /// All disk faults that occurred, whether or not the product noticed them.
     #[serde(default)]
     pub(crate) disks: Vec<String>,
-    /// The last lines of each node's own log, from WARN up.
+    /// The last log lines of each node, at level WARN or above.
     #[serde(default)]
     pub(crate) log: Vec<String>,
-    /// The last answer of each client that was no plain success, oldest first.
+    /// Each client's last response that was not a plain success, oldest first.
     #[serde(default)]
     pub(crate) answers: Vec<String>,
 }
@@ -48,10 +48,10 @@ pub(crate) struct SeedOutcome {
     pub(crate) scenario: String,
     /// The seed.
     pub(crate) seed: u64,
-    /// The file it was read from, if it was.
+    /// The file from which the plan was read, if any.
     #[serde(default)]
     pub(crate) file: Option<PathBuf>,
-    /// How many events the run had.
+    /// The number of events in the run.
     #[serde(default)]
     pub(crate) events: u64,
     /// When the first violation was seen, in ms of simulated time.
@@ -61,48 +61,49 @@ pub(crate) struct SeedOutcome {
     pub(crate) hash: String,
     /// Simulated time, in ms.
     pub(crate) simulated_ms: u64,
-    /// Sends that were acknowledged.
+    /// The number of acknowledged sends.
     pub(crate) acknowledged: u64,
     /// Acknowledged messages that the durability guarantee no longer required at the end.
     #[serde(default)]
     pub(crate) excused: u64,
-    /// Messages that consumers finished.
+    /// The number of messages that consumers finished processing.
     pub(crate) processed: u64,
-    /// Whether messages were acknowledged while faults struck.
+    /// Whether any message was acknowledged between the first fault and the heal.
     #[serde(default)]
     pub(crate) productive: bool,
-    /// The hash after every so many events.
+    /// The hash checkpoints, one per `EVENTS_PER_MARK` events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) marks: Vec<u64>,
-    /// How often it ran once more, elsewhere, and gave the same history.
+    /// The number of reruns in a different environment that produced the same history.
     #[serde(default)]
     pub(crate) again: u64,
-    /// The CPU it took in ns, if it is known.
+    /// The CPU time in ns, if known.
     #[serde(default)]
     pub(crate) cpu_ns: Option<u64>,
-    /// The most memory it held in KiB, if it is known.
+    /// The peak memory in KiB, if known.
     #[serde(default)]
     pub(crate) peak_kib: Option<u64>,
-    /// How often each invariant really checked something.
+    /// The number of checks that each invariant performed.
     pub(crate) checks: BTreeMap<String, u64>,
-    /// How often each class of fault struck.
+    /// The number of injected faults of each class.
     pub(crate) faults: BTreeMap<String, u64>,
-    /// How much harm of each kind was done that no invariant forbids.
+    /// The amount of each kind of degradation that violates no invariant, such as duplicate
+    /// deliveries.
     #[serde(default)]
     pub(crate) harm: BTreeMap<String, u64>,
-    /// How often each "sometimes" goal was reached.
+    /// How often each `sometimes!` probe was reached with a true condition.
     pub(crate) goals: BTreeMap<String, u64>,
-    /// What was broken; empty when the seed passed.
-    pub(crate) broken: Vec<Broken>,
-    /// The world in a few lines: nodes, plan, faults with their times.
+    /// The violations. Empty if the seed passed.
+    pub(crate) broken: Vec<BrokenInvariant>,
+    /// A short description of the run: its scenario, its nodes, and its faults with their times.
     pub(crate) world: Vec<String>,
-    /// When something was broken: more about it.
+    /// Diagnostic details, present if the seed failed.
     #[serde(default)]
-    pub(crate) culprit: Option<Culprit>,
+    pub(crate) culprit: Option<Diagnosis>,
 }
 
 impl SeedOutcome {
-    /// The run that it is the outcome of.
+    /// Returns the job that produced this outcome.
     pub(crate) fn job(&self) -> Job {
         match &self.file {
             Some(path) => Job::Capsule(path.clone()),
@@ -110,21 +111,20 @@ impl SeedOutcome {
         }
     }
 
-    /// Whether nothing was broken.
+    /// Returns true if no invariant was violated.
     pub(crate) fn passed(&self) -> bool {
         self.broken.is_empty()
     }
 
-    /// What makes two failures the same: the first broken invariant and what its details say,
-    /// without the values.
+    /// Returns the fingerprint of the first violation, or an empty string if the seed passed.
     pub(crate) fn fingerprint(&self) -> String {
         let first = self.broken.first();
         first.map_or_else(String::new, |broken| fingerprint::of(&broken.id, &broken.details))
     }
 
-    /// The outcome of a run that did not come to an end by itself.
+    /// Creates the outcome of a run that panicked or hung.
     pub(crate) fn crashed(scenario: &str, seed: u64, details: String) -> Self {
-        let broken = Broken {
+        let broken = BrokenInvariant {
             id: "RUN".to_owned(),
             sentence: "Every run ends by itself, without a panic.".to_owned(),
             details,

@@ -1,60 +1,61 @@
-//! `cargo sim planted`: a failure of each family, from the bug to the page.
+//! `cargo sim planted`: an end-to-end test of failure reporting, with one mutant per invariant
+//! family.
 //!
-//! A mutant of each family of invariants is built, and seeds run until one fails: its report is
-//! kept, told, replayed, made smaller and drawn as a timeline. What came of it is a row of a table.
+//! For each mutant, seeds run until one fails. The failure is then reported, replayed, shrunk and
+//! rendered as a timeline. Each result becomes a table row.
 
 use std::path::Path;
 
 use serde::Deserialize;
 
-use crate::cli::{Effort, PlantedOptions};
+use crate::cli::{PlantedOptions, ShrinkLimits};
 use crate::error::RunnerError;
-use crate::failure::{self, Telling};
+use crate::failure::{self, ReportOptions};
 use crate::host::write;
 use crate::job::Job;
+use crate::mutant_builder::workspace_root;
 use crate::mutants::{Built, Runners};
 use crate::outcome::SeedOutcome;
 use crate::pool;
 use crate::process;
-use crate::scratch::workspace_root;
 use crate::shrink::Figures;
 
-/// Lines that a failure may take on the terminal, with the one that says where it is kept.
+/// The maximum number of terminal lines for a failure, including the line with the report's path.
 const LINES_MAX: usize = 40;
 
-/// What is planted.
+/// The contents of `ci/planted.toml`.
 #[derive(Deserialize)]
 struct List {
     planted: Vec<Planted>,
 }
 
-/// A family of invariants, and a bug that one of them finds.
+/// An invariant family and a mutant that the family detects.
 #[derive(Deserialize)]
 struct Planted {
-    /// The letters before an invariant's number.
+    /// The letters that precede the number in an invariant's id.
     family: String,
-    /// The mutant, by the beginning of its name.
+    /// A prefix of the mutant's name.
     mutant: String,
 }
 
-/// What came of one.
+/// The result for one family.
 struct Row {
     family: String,
     mutant: String,
-    /// The seed that failed, and by what.
+    /// The outcome of the seed that failed.
     failed: SeedOutcome,
     figures: Figures,
-    /// Lines on the terminal.
+    /// The number of lines printed on the terminal.
     lines: usize,
-    /// What is not as it should be.
-    amiss: Vec<&'static str>,
+    /// The problems found in the report.
+    problems: Vec<&'static str>,
 }
 
-/// Plants what is listed in ci/planted.toml and says whether all of it was found, told in few
-/// lines, replayed, made smaller and drawn.
+/// Tests the mutants listed in `ci/planted.toml`. Returns true if each was detected, summarized
+/// briefly, replayed, shrunk and rendered.
 ///
 /// # Errors
-/// When the list or a mutant is malformed, or a report cannot be read.
+/// Returns an error if the list or a mutant is malformed, or a report cannot be read.
 pub(crate) fn run(options: &PlantedOptions) -> Result<bool, RunnerError> {
     let root = workspace_root();
     let list = root.join("ci/planted.toml");
@@ -69,7 +70,7 @@ pub(crate) fn run(options: &PlantedOptions) -> Result<bool, RunnerError> {
         let built = runners.of(&planted.mutant)?;
         let row = plant(&planted, &built, options)?;
         println!("{}", row.as_ref().map_or_else(|| planted.missing(), Row::text));
-        whole &= row.as_ref().is_some_and(|row| row.amiss.is_empty());
+        whole &= row.as_ref().is_some_and(|row| row.problems.is_empty());
         rows.push(row.map_or_else(|| planted.missing(), |row| row.text()));
     }
     if let Some(path) = &options.table {
@@ -85,8 +86,8 @@ impl Planted {
     }
 }
 
-/// Lets the mutant's runner run seeds until one fails by the family; keeps, tells, shrinks and
-/// draws that.
+/// Runs seeds with the mutant until an invariant of the family fails, then reports, shrinks and
+/// renders that failure.
 fn plant(
     planted: &Planted,
     built: &Built,
@@ -104,64 +105,64 @@ fn plant(
     });
     let Some(failed) = failed else { return Ok(None) };
     let reports = options.reports.join(&planted.family);
-    let effort = Effort { seconds: options.shrink_seconds, ..Effort::default() };
-    let telling = Telling { reports: &reports, program: &built.program, effort };
-    failure::tell(std::slice::from_ref(&failed), &telling)?;
+    let limits = ShrinkLimits { seconds: options.shrink_seconds, ..ShrinkLimits::default() };
+    let reporting = ReportOptions { reports: &reports, program: &built.program, limits };
+    failure::report_all(std::slice::from_ref(&failed), &reporting)?;
     let dir = failure::dir(&reports, &failed);
     let figures = serde_json::from_str(&read(&dir.join("shrunk.json"))?).map_err(|error| {
         RunnerError::Malformed { path: dir.join("shrunk.json"), problem: error.to_string() }
     })?;
-    let amiss = amiss(&failed, &built.program, &dir)?;
+    let problems = problems(&failed, &built.program, &dir)?;
     let lines = lines(&dir)?;
     let (family, mutant) = (planted.family.clone(), built.name.clone());
-    Ok(Some(Row { family, mutant, failed, figures, lines, amiss }))
+    Ok(Some(Row { family, mutant, failed, figures, lines, problems }))
 }
 
-/// The letters of the invariant that was broken first.
+/// Returns the family of the first violated invariant.
 fn family(outcome: &SeedOutcome) -> &str {
     let first = outcome.broken.first().map_or("", |broken| broken.id.as_str());
     first.trim_end_matches(|letter: char| letter.is_ascii_digit())
 }
 
-/// Lines on the terminal: the story, and where it is kept.
+/// Returns the number of terminal lines: the summary plus the line with the report's path.
 fn lines(dir: &Path) -> Result<usize, RunnerError> {
     Ok(read(&dir.join("story.txt"))?.lines().count() + 1)
 }
 
-/// What is not as it should be with a report.
-fn amiss(
+/// Checks a failure report and returns its problems.
+fn problems(
     failed: &SeedOutcome,
     program: &Path,
     dir: &Path,
 ) -> Result<Vec<&'static str>, RunnerError> {
-    let mut amiss = Vec::new();
+    let mut problems = Vec::new();
     let again = process::run(program, &Job::Capsule(dir.join("shrunk.toml")), None, &[]);
     if again.fingerprint() != failed.fingerprint() || !failure::verify(&again, program) {
-        amiss.push("the capsule does not fail so again");
+        problems.push("the capsule does not fail so again");
     }
     if read(&dir.join("shrunk.txt"))?.contains("not needed") {
-        amiss.push("a fault is left that is not needed");
+        problems.push("a fault is left that is not needed");
     }
     let first = failed.broken.first().map_or("", |broken| broken.id.as_str());
     if !read(&dir.join("run.html"))?.contains(first) {
-        amiss.push("the page does not show it");
+        problems.push("the page does not show it");
     }
     if lines(dir)? > LINES_MAX || !read(&dir.join("story.txt"))?.contains("the same hash") {
-        amiss.push("the report is not told in 40 lines, with a replay that was tried");
+        problems.push("the report is not told in 40 lines, with a replay that was tried");
     }
-    Ok(amiss)
+    Ok(problems)
 }
 
 impl Row {
     fn text(&self) -> String {
-        let Self { family, mutant, failed, figures, lines, amiss } = self;
+        let Self { family, mutant, failed, figures, lines, problems } = self;
         let cell = |what| {
             let (before, after) = figures.of(what);
             format!("{before} → {after}")
         };
         let (print, percent) = (failed.fingerprint(), figures.percent("events"));
         let seconds = figures.seconds;
-        let verdict = if amiss.is_empty() { "yes".to_owned() } else { amiss.join("; ") };
+        let verdict = if problems.is_empty() { "yes".to_owned() } else { problems.join("; ") };
         let (scenario, seed) = (&failed.scenario, failed.seed);
         format!(
             "| {family} | {mutant} | `{scenario}` {seed} | {print} | {} ({percent:.1} %) | {} | {} \
@@ -174,7 +175,7 @@ impl Row {
     }
 }
 
-/// The whole page.
+/// Returns the complete Markdown page.
 fn page(rows: &[String]) -> String {
     let head = "# Planted failures\n\n\
         Made by `cargo sim planted --table docs/simulation/planted.md`: a bug of each family of \
@@ -197,11 +198,11 @@ fn read(path: &Path) -> Result<String, RunnerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outcome::Broken;
+    use crate::outcome::BrokenInvariant;
 
     #[test]
     fn a_row_has_as_many_cells_as_the_head() {
-        let broken = Broken {
+        let broken = BrokenInvariant {
             id: "D4".into(),
             sentence: String::new(),
             details: "gone".into(),
@@ -211,7 +212,7 @@ mod tests {
         let counts = vec![("events".to_owned(), 1_000, 25)];
         let figures = Figures { counts, seconds: 3.0 };
         let (family, mutant) = ("D".to_owned(), "M01-x".to_owned());
-        let row = Row { family, mutant, failed, figures, lines: 20, amiss: Vec::new() };
+        let row = Row { family, mutant, failed, figures, lines: 20, problems: Vec::new() };
         let page = page(&[row.text()]);
         let cells: Vec<usize> = page
             .lines()
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_of_the_house_names_mutants_of_the_house() {
+    fn the_list_names_existing_mutants() {
         let root = workspace_root();
         let list: List = toml::from_str(&read(&root.join("ci/planted.toml")).unwrap()).unwrap();
         let names = crate::mutants::names(&root).concat();

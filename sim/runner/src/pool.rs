@@ -1,9 +1,9 @@
-//! Several seeds at a time, their outcomes handed over one by one as they come.
+//! A worker pool that runs jobs in parallel and delivers their results in completion order.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-/// Does all jobs, `width` at a time. `on_done` returns false to stop early.
+/// Runs all jobs, `width` at a time. `on_done` returns false to stop early.
 pub(crate) fn work_all<J: Sync, T: Send>(
     jobs: &[J],
     width: usize,
@@ -35,7 +35,7 @@ pub(crate) fn work_all<J: Sync, T: Send>(
     });
 }
 
-/// How many processes at a time, unless the caller said: one per processor.
+/// Returns the number of parallel processes: the requested number, or one per CPU.
 pub(crate) fn width(asked: Option<usize>) -> usize {
     asked.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from))
 }

@@ -1,4 +1,4 @@
-//! One process per seed: nothing leaks from one run into the next.
+//! Runs each seed in its own process, so that no state leaks from one run into the next.
 
 use std::ffi::OsStr;
 use std::io::Read;
@@ -11,11 +11,11 @@ use crate::job::Job;
 use crate::meter;
 use crate::outcome::SeedOutcome;
 
-/// How long a run may take on the wall clock before it is given up as hung. Only a watchdog: no
-/// verdict depends on how fast the machine is, short of a run that never ends.
+/// The wall-clock time after which a run is considered hung. This is only a watchdog; no other
+/// result depends on the machine's speed.
 const HUNG_AFTER: Duration = Duration::from_secs(240);
 
-/// Runs one seed in a process of its own, with these variables in its environment.
+/// Runs one job in a new process, with `environment` added to its environment variables.
 pub(crate) fn run(
     program: &Path,
     job: &Job,
@@ -27,7 +27,7 @@ pub(crate) fn run(
     run_with(program, job, &trace, environment)
 }
 
-/// As [`run`], with further arguments.
+/// Like [`run`], with additional command-line arguments.
 pub(crate) fn run_with(
     program: &Path,
     job: &Job,
@@ -44,7 +44,7 @@ pub(crate) fn run_with(
     }
 }
 
-/// The outcome of a run that did not come to an end by itself.
+/// Creates the outcome of a run that panicked, hung or could not be started.
 fn crashed(job: &Job, details: String) -> SeedOutcome {
     match job {
         Job::Seed { scenario, seed } => SeedOutcome::crashed(scenario, *seed, details),
@@ -56,18 +56,18 @@ fn crashed(job: &Job, details: String) -> SeedOutcome {
 }
 
 fn finish(mut child: Child, job: &Job) -> SeedOutcome {
-    // The pipes are drained by threads, so that a talkative child never waits for us. They hang up
-    // when the child ends: to look again and again would cost a tenth of the seeds per second.
+    // Threads drain the pipes so that the child never blocks on output. They disconnect the channel
+    // when the child exits. Polling the child instead would reduce throughput by a tenth.
     let (ends, ended) = mpsc::channel();
     let (out, err) = (drain(child.stdout.take(), &ends), drain(child.stderr.take(), &ends));
     drop(ends);
-    // Nobody sends anything: both pipes are closed, or the time is up.
+    // Nothing is sent on this channel. The call returns when both pipes are closed or on timeout.
     let hung = ended.recv_timeout(HUNG_AFTER) == Err(mpsc::RecvTimeoutError::Timeout);
     if hung {
-        // A child that ended in the meantime cannot be killed, and need not be.
+        // The kill fails only if the child has already exited.
         let _ = child.kill();
     }
-    // Until somebody waits for it, the kernel still knows what its first thread used.
+    // The CPU time of the child's main thread is available until the child is reaped.
     let cpu_ns = meter::cpu_ns_of(child.id());
     let status = match child.wait() {
         _ if hung => format!("hung: no end after {} s", HUNG_AFTER.as_secs()),
@@ -99,7 +99,7 @@ fn drain(
         let _hangs_up = ends;
         let mut bytes = Vec::new();
         if let Some(mut pipe) = pipe {
-            // What was read before an error is still worth showing.
+            // Output read before an error is still worth showing.
             let _ = pipe.read_to_end(&mut bytes);
         }
         String::from_utf8_lossy(&bytes).into_owned()

@@ -1,11 +1,11 @@
-//! `cargo sim replay`: one seed again, byte for byte, and what happened in it.
+//! `cargo sim replay`: repeats one run exactly and shows what happened.
 
 use std::path::Path;
 
-use crate::cli::{Effort, ReplayOptions};
+use crate::cli::{ReplayOptions, ShrinkLimits};
 use crate::entry;
 use crate::error::RunnerError;
-use crate::failure::{self, Telling};
+use crate::failure::{self, ReportOptions};
 use crate::host::this_program;
 use crate::outcome::SeedOutcome;
 use crate::process;
@@ -15,10 +15,10 @@ use crate::totals::percent_of;
 /// directory as `run`. Returns true if the seed passed and all three runs were identical.
 ///
 /// # Errors
-/// When the scenario or the entry is unknown, or a file cannot be written.
+/// Returns an error if the scenario or input file is invalid, or a file cannot be written.
 pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
     let job = options.which.job();
-    // What is wrong with the name or the file is said here, not by a child.
+    // Report an invalid scenario or file here instead of in a child process.
     entry::plan_of(&job)?;
     let program = this_program()?;
     let trace = std::env::temp_dir().join(format!("hotfire-{}.trace", std::process::id()));
@@ -37,17 +37,17 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
         );
         println!("  hash {}", outcome.hash);
     } else {
-        // A shrunk capsule has the scenario and seed of the original run, so its report would
+        // A shrunk reproducer has the scenario and seed of the original run, so its report would
         // overwrite the original report.
         let reports = match options.which.file {
             Some(_) => options.reports.join("replayed"),
             None => options.reports.clone(),
         };
-        let effort = Effort { seconds: options.shrink_seconds, ..Effort::default() };
-        let telling = Telling { reports: &reports, program: &program, effort };
-        let (dir, story) = failure::write_report(&outcome, &telling, Some(same))?;
+        let limits = ShrinkLimits { seconds: options.shrink_seconds, ..ShrinkLimits::default() };
+        let reporting = ReportOptions { reports: &reports, program: &program, limits };
+        let (dir, summary) = failure::write_report(&outcome, &reporting, Some(same))?;
         print_faults(&outcome);
-        story.iter().for_each(|line| println!("{line}"));
+        summary.iter().for_each(|line| println!("{line}"));
         println!("  kept in {}", dir.display());
     }
     let verdict = if same { "the same hash" } else { "ANOTHER HISTORY: a bug of first rank" };

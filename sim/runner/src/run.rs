@@ -1,33 +1,33 @@
-//! `cargo sim run`: seeds, a progress bar, the totals, exit 1 on any violation.
+//! `cargo sim run`: runs seeds in parallel, prints the totals, and exits with 1 on any violation.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::cli::{Effort, RunOptions};
+use crate::cli::{RunOptions, ShrinkLimits};
 use crate::coverage::Floors;
 use crate::error::RunnerError;
-use crate::failure::{self, Telling};
-use crate::farm::Report;
+use crate::failure::{self, ReportOptions};
 use crate::host::{progress, this_program, write};
 use crate::job::Job;
 use crate::outcome::SeedOutcome;
+use crate::report::Report;
 use crate::totals::Totals;
-use crate::{meter, pool, schedule, twice};
+use crate::{double_run, meter, pool, schedule};
 
-/// Seeds from which on an invariant that never checked anything is a failure.
+/// In a run with at least this many seeds, an invariant that checked nothing is a failure.
 const VACUITY_SEEDS_MIN: u64 = 500;
 
-/// Seeds between two measurements of the machine: they take half a percent of the time.
+/// The number of seeds between calibration loops. Calibration takes about 0.5% of the time.
 const SEEDS_PER_CALIBRATION: u64 = 100;
 
-/// The scenario whose failure is planted, and must arrive.
+/// The scenario that must always fail, which proves that failures are reported.
 const CANARY: &str = "canary";
 
-/// Runs the seeds and says whether all passed.
+/// Runs the seeds and returns true if all passed.
 ///
 /// # Errors
-/// When a scenario is unknown, a report cannot be written, or a planted failure does not arrive.
+/// Returns an error if a scenario is unknown, a report cannot be written, or the canary passes.
 pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
     let mut jobs = schedule::jobs(options)?;
     if options.canary {
@@ -40,8 +40,8 @@ pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
     let mut report = Report::default();
     let meter = Meter::default();
     let work = |job: &Job| {
-        meter.look();
-        twice::run(&program, job)
+        meter.sample();
+        double_run::run(&program, job)
     };
     pool::work_all(&jobs, pool::width(options.jobs), work, |outcome| {
         bar.inc(1);
@@ -54,17 +54,20 @@ pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
     });
     let took = started.elapsed();
     bar.finish_and_clear();
-    meter.tell(&mut report);
+    meter.add_to(&mut report);
     report.failures.sort_by(|a, b| (&a.scenario, a.seed).cmp(&(&b.scenario, b.seed)));
-    let effort =
-        Effort { seconds: options.shrink_seconds, jobs: options.jobs, ..Effort::default() };
-    let telling = Telling { reports: &options.reports, program: &program, effort };
-    failure::tell(&report.failures, &telling)?;
+    let limits = ShrinkLimits {
+        seconds: options.shrink_seconds,
+        jobs: options.jobs,
+        ..ShrinkLimits::default()
+    };
+    let reporting = ReportOptions { reports: &options.reports, program: &program, limits };
+    failure::report_all(&report.failures, &reporting)?;
     finish(options, &report, took)
 }
 
-/// Adds an outcome to the report. A canary is no failure; one that passes is none of a seed, but of
-/// the farm.
+/// Adds an outcome to the report. The canary's expected failure is counted separately; if the
+/// canary passes, failure detection is broken.
 fn take(report: &mut Report, outcome: SeedOutcome) {
     if outcome.scenario == CANARY {
         report.totals.canary(outcome.broken.iter().any(|broken| broken.id == "D1"));
@@ -76,8 +79,8 @@ fn take(report: &mut Report, outcome: SeedOutcome) {
     }
 }
 
-/// Measures how fast the machine is while seeds run: a processor whose neighbour works is slower
-/// than one that is alone, and a seed's CPU is held against the same circumstances.
+/// Measures the machine's speed while seeds run. A CPU is slower when its neighbors are busy, so
+/// calibration must run under the same load as the seeds.
 #[derive(Default)]
 struct Meter {
     jobs: AtomicU64,
@@ -85,21 +88,21 @@ struct Meter {
 }
 
 impl Meter {
-    /// Measures before the first seed and now and then after it.
-    fn look(&self) {
+    /// Runs the calibration loop before the first seed and periodically after it.
+    fn sample(&self) {
         if self.jobs.fetch_add(1, Ordering::Relaxed).is_multiple_of(SEEDS_PER_CALIBRATION) {
             let mut loops_ns = self.loops_ns.lock().unwrap_or_else(PoisonError::into_inner);
             loops_ns.extend(meter::calibrate_ns());
         }
     }
 
-    fn tell(self, report: &mut Report) {
+    fn add_to(self, report: &mut Report) {
         let loops_ns = self.loops_ns.into_inner().unwrap_or_else(PoisonError::into_inner);
         loops_ns.into_iter().for_each(|cpu_ns| report.totals.calibrated(cpu_ns));
     }
 }
 
-/// Prints the tables, writes the report and says whether all is well.
+/// Prints the totals, writes the JSON report, and returns true if the run passed.
 fn finish(options: &RunOptions, report: &Report, took: Duration) -> Result<bool, RunnerError> {
     let totals = &report.totals;
     totals.lines(Some(took)).iter().for_each(|line| println!("{line}"));
@@ -118,13 +121,14 @@ fn finish(options: &RunOptions, report: &Report, took: Duration) -> Result<bool,
     let (first, count) = (options.range.first(), options.seeds);
     println!("seeds {first} to {}", first.saturating_add(count).saturating_sub(1));
     println!("{} passed, {} failed", totals.passed, totals.failed + u64::from(!vacuous.is_empty()));
-    match totals.farm_is_broken() {
-        Some(words) => Err(RunnerError::Farm(words)),
+    match totals.canary_error() {
+        Some(words) => Err(RunnerError::CanaryMissed(words)),
         None => Ok(totals.failed == 0 && vacuous.is_empty()),
     }
 }
 
-/// A full run of all scenarios must give every invariant something to check.
+/// Returns the invariants that checked nothing. This applies only to a large run of all scenarios,
+/// which must exercise every invariant.
 fn vacuous(options: &RunOptions, totals: &Totals) -> Vec<String> {
     if !options.scenario.is_empty() || totals.passed + totals.failed < VACUITY_SEEDS_MIN {
         return Vec::new();

@@ -1,17 +1,16 @@
-//! Which seeds run under which scenario: a pure function of the options.
+//! Assigns a scenario to each seed, as a pure function of the options.
 
 use crate::cli::RunOptions;
 use crate::entry;
 use crate::error::RunnerError;
 use crate::job::Job;
-use crate::scratch::workspace_root;
+use crate::mutant_builder::workspace_root;
 
-/// The jobs of a run: every seed under one scenario, chosen by the scenarios' weights and the
-/// seed's own number, so that a seed means the same whatever the range it is in. A run of all
-/// scenarios begins with the seeds that once failed.
+/// Returns the jobs of a run. Each seed's scenario depends only on the seed and the scenario
+/// weights, not on the range of seeds. A run of all scenarios starts with the regression entries.
 ///
 /// # Errors
-/// When a scenario is unknown or an entry in `seeds/` is malformed.
+/// Returns an error if a scenario is unknown or an entry in `seeds/` is malformed.
 pub(crate) fn jobs(options: &RunOptions) -> Result<Vec<Job>, RunnerError> {
     let chosen = scenarios(&options.scenario)?;
     let (k, n) = options.shard.unwrap_or((1, 1));
@@ -21,7 +20,8 @@ pub(crate) fn jobs(options: &RunOptions) -> Result<Vec<Job>, RunnerError> {
     let mut jobs = Vec::new();
     if options.scenario.is_empty() {
         let entries = entry::all(&workspace_root().join("seeds"))?;
-        // Each shard has its part of them, too, or a merged run would count them n times.
+        // The entries are sharded as well, because a merged report would otherwise count them n
+        // times.
         let mine = (0..).zip(entries).filter(|(at, _)| at % n == k - 1);
         jobs.extend(mine.map(|(_, (path, _))| Job::Capsule(path)));
     }
@@ -29,10 +29,10 @@ pub(crate) fn jobs(options: &RunOptions) -> Result<Vec<Job>, RunnerError> {
     Ok(jobs)
 }
 
-/// So many seeds of all scenarios, as a run of the gate takes them.
+/// Returns `count` jobs from the default scenario mix, which the CI gate uses.
 ///
 /// # Errors
-/// As [`scenarios`].
+/// Returns the errors of [`scenarios`].
 pub(crate) fn mix(from: u64, count: u64) -> Result<Vec<Job>, RunnerError> {
     let chosen = scenarios(&[])?;
     Ok((from..from.saturating_add(count))
@@ -40,17 +40,18 @@ pub(crate) fn mix(from: u64, count: u64) -> Result<Vec<Job>, RunnerError> {
         .collect())
 }
 
-/// Names and weights of the scenarios that were asked for; all if none was.
+/// Returns the names and weights of the requested scenarios, or of the default mix if `names` is
+/// empty.
 ///
 /// # Errors
-/// When one is unknown.
+/// Returns an error if a scenario is unknown.
 pub(crate) fn scenarios(names: &[String]) -> Result<Vec<(String, u64)>, RunnerError> {
     let all: Vec<(String, u64)> = crate::job::scenarios()
         .iter()
         .map(|scenario| (scenario.name.clone(), u64::from(scenario.weight)))
         .collect();
     if names.is_empty() {
-        // What weighs nothing runs only when it is asked for.
+        // A scenario with weight 0 runs only when it is requested by name.
         return Ok(all.into_iter().filter(|(_, weight)| *weight > 0).collect());
     }
     let find = |name: &String| {
@@ -64,7 +65,8 @@ pub(crate) fn scenarios(names: &[String]) -> Result<Vec<(String, u64)>, RunnerEr
 
 fn pick(scenarios: &[(String, u64)], seed: u64) -> String {
     let total: u64 = scenarios.iter().map(|(_, weight)| weight.max(&1)).sum();
-    // A golden-ratio walk: neighbours differ, and every weight gets its share soon.
+    // A golden-ratio sequence spreads consecutive seeds evenly, so even a short run matches the
+    // weights.
     let mut place =
         ((u128::from(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)) * u128::from(total)) >> 64) as u64;
     for (name, weight) in scenarios {
@@ -82,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn weights_are_shares() {
+    fn scenarios_are_picked_in_proportion_to_their_weights() {
         let scenarios = [("calm".to_owned(), 1), ("kill".to_owned(), 3)];
         let calm = (0..4000).filter(|seed| pick(&scenarios, *seed) == "calm").count();
         assert!((900..1100).contains(&calm), "{calm} of 4000");

@@ -1,20 +1,20 @@
-//! How mutants fared: a line for each, and a table that is kept.
+//! Formats mutant results as terminal lines and as the tables in `docs/mutants.md`.
 
-/// A place where mutants are kept, and its part of the table.
-pub(crate) struct Shelf {
-    /// The directory, from the workspace's root.
+/// A directory of mutants and its section of the results page.
+pub(crate) struct Suite {
+    /// The directory, relative to the workspace root.
     pub(crate) dir: &'static str,
     heading: &'static str,
 }
 
-/// The shelves: bugs that were seen elsewhere, by which the simulator was made; and fresh ones.
-pub(crate) const SHELVES: [Shelf; 2] = [
-    Shelf {
+/// The two suites: the mutants used to develop the simulator, and the fresh mutants that were not.
+pub(crate) const SUITES: [Suite; 2] = [
+    Suite {
         dir: "ci/mutants",
         heading: "# Mutants\n\nMade by `cargo sim mutants --table docs/mutants.md`; a part of the \
                   mutants (`--only`, `--shard`) changes its own rows.\n\n",
     },
-    Shelf {
+    Suite {
         dir: "ci/mutants-fresh",
         heading: "\n## Fresh mutants\n\nMade by `cargo sim mutants --fresh --table \
                   docs/mutants.md`. Written without a look at the invariants, and not used to tune \
@@ -27,30 +27,30 @@ pub(crate) const SHELVES: [Shelf; 2] = [
 const COLUMNS: &str =
     "| Mutant | Killed by | Seeds it took | Budget | Source |\n|---|---|---|---|---|\n";
 
-/// How a mutant fared.
+/// The test result of one mutant.
 pub(crate) struct Verdict {
-    /// Its file's name.
+    /// The mutant's file name, without the extension.
     pub(crate) name: String,
     /// Where such a bug was seen.
     pub(crate) source: String,
-    /// Seeds within which it must die.
+    /// The number of seeds within which the mutant must be killed.
     pub(crate) budget: u64,
-    /// What became of it.
+    /// Whether the mutant was killed.
     pub(crate) fate: Fate,
 }
 
-/// What became of a mutant.
+/// Whether a mutant was killed, survived or could not be built.
 pub(crate) enum Fate {
-    /// It died by this invariant, after so many seeds.
+    /// This invariant killed the mutant after this many seeds.
     Killed(String, u64),
-    /// No invariant saw it.
+    /// No invariant detected the mutant.
     Survived,
-    /// It does not fit the tree any more, or does not build.
+    /// The mutant no longer applies to the source or does not build.
     Unbuilt,
 }
 
 impl Verdict {
-    /// The verdict in a line.
+    /// Formats the result as one terminal line.
     pub(crate) fn line(&self) -> String {
         let (Self { name, budget, .. }, (by, seeds)) = (self, self.cells());
         match self.fate {
@@ -74,8 +74,8 @@ impl Verdict {
     }
 }
 
-/// The tables of all shelves, whose mutants have these names: a new row for the one that was tried
-/// now, and the old rows of the others, so that the matrix may be tried part by part.
+/// Returns the results page for the mutants in `names`. It has a new row for `verdict` and keeps
+/// the other rows from `old`, so that the mutants can be tested in several runs.
 pub(crate) fn markdown(old: &str, names: &[Vec<String>], verdict: &Verdict) -> String {
     let row = |name: &String| {
         let old = || old.lines().find(|line| line.starts_with(&format!("| {name} |")));
@@ -85,9 +85,9 @@ pub(crate) fn markdown(old: &str, names: &[Vec<String>], verdict: &Verdict) -> S
         }
     };
     let mut text = String::new();
-    for (shelf, names) in SHELVES.iter().zip(names).filter(|(_, names)| !names.is_empty()) {
+    for (suite, names) in SUITES.iter().zip(names).filter(|(_, names)| !names.is_empty()) {
         let rows: Vec<String> = names.iter().map(row).collect();
-        text.push_str(shelf.heading);
+        text.push_str(suite.heading);
         text.push_str(COLUMNS);
         rows.iter().for_each(|row| text.push_str(&format!("{row}\n")));
         text.push_str(&format!("\n{}\n", sum(&rows)));
@@ -95,7 +95,7 @@ pub(crate) fn markdown(old: &str, names: &[Vec<String>], verdict: &Verdict) -> S
     text
 }
 
-/// How many died, and within how many seeds the one in the middle.
+/// Summarizes how many mutants were killed and the median number of seeds needed.
 fn sum(rows: &[String]) -> String {
     let seeds = |row: &String| row.split(" | ").nth(2).and_then(|cell| cell.parse::<u64>().ok());
     let mut killed: Vec<u64> = rows.iter().filter_map(seeds).collect();
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_the_mutants_changes_its_own_rows_and_those_that_are_gone_go() {
+    fn a_result_updates_its_own_row_and_deleted_mutants_are_dropped() {
         let all = [vec!["M01-a".to_owned(), "M02-b".to_owned()], vec!["F01-c".to_owned()]];
         let first = markdown("| M00-gone | D1 | 1 | 1 | x |", &all, &verdict("M01-a", 7));
         assert!(first.contains("| M01-a | D1 | 7 | 64 | here |\n| M02-b | not tried yet |"));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_survivor_is_told_as_one() {
+    fn a_surviving_mutant_is_reported() {
         let survivor = Verdict { fate: Fate::Survived, ..verdict("F01-c", 0) };
         assert_eq!(survivor.line(), "F01-c: SURVIVED 64 seeds");
         assert_eq!(sum(&[survivor.row()]), "0 of 1 killed.");

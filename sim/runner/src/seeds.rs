@@ -1,7 +1,7 @@
-//! `cargo sim seeds`: which regression entries have rotted.
+//! `cargo sim seeds`: finds regression entries that no longer reproduce their bug.
 //!
-//! An entry that names a mutant must fail under it, by the invariant it names, and pass without it.
-//! One that names none can only be seen to pass.
+//! An entry that names a mutant must violate its invariant with that mutant and pass without it. An
+//! entry without a mutant only has to pass.
 
 use std::path::PathBuf;
 
@@ -10,15 +10,15 @@ use crate::entry::{self, Entry};
 use crate::error::RunnerError;
 use crate::host::this_program;
 use crate::job::Job;
+use crate::mutant_builder::workspace_root;
 use crate::mutants::Runners;
 use crate::process;
-use crate::scratch::workspace_root;
 use crate::table;
 
-/// Holds every entry against its mutant and says whether none has rotted.
+/// Checks every entry against its mutant and returns true if none is stale.
 ///
 /// # Errors
-/// When an entry or its mutant is malformed, or the mutant does not build.
+/// Returns an error if an entry or its mutant is malformed, or the mutant does not build.
 pub(crate) fn check(options: &SeedsOptions) -> Result<bool, RunnerError> {
     let root = workspace_root();
     let mut entries = entry::all(&root.join("seeds"))?;
@@ -29,7 +29,7 @@ pub(crate) fn check(options: &SeedsOptions) -> Result<bool, RunnerError> {
     let runners = if options.without_mutants { None } else { Some(Runners::build(&root)?) };
     let program = this_program()?;
     let mut rows = vec![["entry", "without", "mutant", "with"].map(str::to_owned).to_vec()];
-    let mut rotten = 0;
+    let mut stale = 0;
     for (path, entry) in &entries {
         let job = Job::Capsule(path.clone());
         let without = process::run(&program, &job, None, &[]);
@@ -41,12 +41,12 @@ pub(crate) fn check(options: &SeedsOptions) -> Result<bool, RunnerError> {
             _ => None,
         };
         let kills = with.as_ref().is_none_or(|ids| ids.contains(&entry.invariant));
-        rotten += usize::from(!without.passed() || !kills);
+        stale += usize::from(!without.passed() || !kills);
         rows.push(row(&root, (path, entry), without.passed(), with.as_deref()));
     }
     table::align(&rows).iter().for_each(|line| println!("{line}"));
-    println!("{} passed, {rotten} failed", entries.len() - rotten);
-    Ok(rotten == 0)
+    println!("{} passed, {stale} failed", entries.len() - stale);
+    Ok(stale == 0)
 }
 
 fn row(

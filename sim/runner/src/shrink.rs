@@ -1,4 +1,4 @@
-//! `cargo sim shrink`: the smallest capsule that still fails in the same way.
+//! `cargo sim shrink`: finds the smallest reproducer that still fails in the same way.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use sim_capsule::shrink::{self, Oracle, Trial};
 use sim_capsule::{Capsule, Plan};
 
 use crate::capsule;
-use crate::cli::{Effort, ShrinkOptions};
+use crate::cli::{ShrinkLimits, ShrinkOptions};
 use crate::entry;
 use crate::error::RunnerError;
 use crate::host::{this_program, write};
@@ -20,36 +20,36 @@ use crate::pool;
 use crate::process;
 use crate::table;
 
-/// The smallest run that was found, and what was found out about it.
-pub(crate) struct Least {
-    /// Its capsule.
+/// The smallest failing run that was found, and the results of verifying it.
+pub(crate) struct Minimized {
+    /// The minimized reproducer.
     pub(crate) capsule: Capsule,
-    /// Whether it fails in the same way, with the same hash in two processes, and needs each of its
-    /// faults.
+    /// Whether the run has the original fingerprint, has the same hash in two processes, and needs
+    /// all of its faults.
     pub(crate) holds: bool,
-    /// What is left of how much.
+    /// The size of the run before and after shrinking.
     pub(crate) figures: Figures,
-    /// All that there is to say.
+    /// The full report, one line per element.
     pub(crate) lines: Vec<String>,
 }
 
-/// What is left of how much.
+/// The size of a run before and after shrinking.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Figures {
-    /// What there was of everything, and what is left.
+    /// The name of each measure, with its values before and after.
     pub(crate) counts: Vec<(String, u64, u64)>,
-    /// How long it took, in seconds.
+    /// The time spent shrinking, in seconds.
     pub(crate) seconds: f64,
 }
 
 impl Figures {
-    /// How many of these there were, and how many are left.
+    /// Returns the values of the measure `what` before and after shrinking.
     pub(crate) fn of(&self, what: &str) -> (u64, u64) {
         let found = self.counts.iter().find(|(known, ..)| known == what);
         found.map_or((0, 0), |(_, before, after)| (*before, *after))
     }
 
-    /// The share that is left of these, in percent.
+    /// Returns the percentage of the measure `what` that remains.
     pub(crate) fn percent(&self, what: &str) -> f64 {
         let (before, after) = self.of(what);
         after as f64 * 100.0 / before.max(1) as f64
@@ -66,11 +66,11 @@ impl std::fmt::Display for Figures {
     }
 }
 
-/// Shrinks the job's run, writes the capsule, and says what is left and whether each fault that is
-/// left is needed. False when the run does not fail at all.
+/// Shrinks the selected run, writes the reproducer, and prints its size and whether each remaining
+/// fault is needed. Returns false if the run does not fail or the result fails verification.
 ///
 /// # Errors
-/// When there is no such run or a file cannot be written.
+/// Returns an error if the scenario or input file is invalid, or a file cannot be written.
 pub(crate) fn shrink(options: &ShrinkOptions) -> Result<bool, RunnerError> {
     let job = options.which.job();
     let program = this_program()?;
@@ -79,7 +79,7 @@ pub(crate) fn shrink(options: &ShrinkOptions) -> Result<bool, RunnerError> {
         println!("{job} passes: there is nothing to shrink");
         return Ok(false);
     }
-    let least = least(&program, &job, &before, &options.effort)?;
+    let minimized = minimize(&program, &job, &before, &options.limits)?;
     let output = options.output.clone().unwrap_or_else(|| {
         format!("target/sim-failures/{}-shrunk.toml", before.fingerprint()).into()
     });
@@ -87,24 +87,24 @@ pub(crate) fn shrink(options: &ShrinkOptions) -> Result<bool, RunnerError> {
         std::fs::create_dir_all(parent)
             .map_err(|source| RunnerError::File { path: parent.to_owned(), source })?;
     }
-    write(&output, &least.capsule.text())?;
-    least.lines.iter().for_each(|line| println!("{line}"));
+    write(&output, &minimized.capsule.text())?;
+    minimized.lines.iter().for_each(|line| println!("{line}"));
     println!("  cargo sim replay {}", output.display());
-    Ok(least.holds)
+    Ok(minimized.holds)
 }
 
-/// Finds the smallest run that fails as `before` did, which is the outcome of `job`.
+/// Finds the smallest run that fails in the same way as `before`, the outcome of `job`.
 ///
 /// # Errors
-/// When there is no such run or a file cannot be written.
-pub(crate) fn least(
+/// Returns an error if the scenario or input file is invalid, or a file cannot be written.
+pub(crate) fn minimize(
     program: &Path,
     job: &Job,
     before: &SeedOutcome,
-    effort: &Effort,
-) -> Result<Least, RunnerError> {
+    limits: &ShrinkLimits,
+) -> Result<Minimized, RunnerError> {
     let plan = entry::plan_of(job)?;
-    let mut trials = Trials::new(program, before, effort)?;
+    let mut trials = Trials::new(program, before, limits)?;
     let smallest = shrink::shrink(trial(plan.clone(), before), &mut trials);
     trials.bar.finish_and_clear();
     let seconds = trials.started.elapsed().as_secs_f64();
@@ -117,17 +117,23 @@ pub(crate) fn least(
     let figures = Figures { counts, seconds };
     lines.extend(rows(&figures).into_iter().map(|line| format!("  {line}")));
     let mut say = |line| lines.push(line);
-    let needed = necessary(&smallest.plan, &trials, &mut say)
+    let needed = are_all_faults_needed(&smallest.plan, &trials, &mut say)
         && stalls(&plan, &smallest.plan, &trials, &mut say);
     let verdict = if same { "the same hash" } else { "ANOTHER HISTORY: a bug of first rank" };
     lines.push(format!("  again in another process: {verdict}"));
-    // What is left behind in the temporary directory is only files.
+    // A failed removal only leaves files in the temporary directory.
     let _ = std::fs::remove_dir_all(&trials.dir);
-    Ok(Least { capsule: capsule::of(smallest.plan, &after), holds: same && needed, figures, lines })
+    Ok(Minimized {
+        capsule: capsule::of(smallest.plan, &after),
+        holds: same && needed,
+        figures,
+        lines,
+    })
 }
 
-/// Tries each plan in which one of the faults is missing, and says what came of it.
-fn necessary(plan: &Plan, trials: &Trials<'_>, say: &mut impl FnMut(String)) -> bool {
+/// Runs the plan once without each fault and reports the results. Returns true if every fault is
+/// needed.
+fn are_all_faults_needed(plan: &Plan, trials: &Trials<'_>, say: &mut impl FnMut(String)) -> bool {
     let mut needed = true;
     for (strike, neighbour) in plan.strikes.iter().zip(shrink::neighbours(plan)) {
         let outcome = trials.run(0, &neighbour);
@@ -143,7 +149,8 @@ fn necessary(plan: &Plan, trials: &Trials<'_>, say: &mut impl FnMut(String)) -> 
     needed
 }
 
-/// Whether who does not come in the time that was left does not come in all the time either.
+/// Returns true if a run that stalls with the shortened settle limit also stalls with the original
+/// limit.
 fn stalls(before: &Plan, small: &Plan, trials: &Trials<'_>, say: &mut impl FnMut(String)) -> bool {
     let settle_ms = before.phases.settle_ms;
     if small.phases.settle_ms == settle_ms {
@@ -190,7 +197,7 @@ fn trial(plan: Plan, outcome: &SeedOutcome) -> Trial {
     Trial { plan, events, failed_at_ms, ended_ms }
 }
 
-/// Tries plans, each in a process of its own, several at a time.
+/// Runs candidate plans in parallel, each in its own process.
 struct Trials<'a> {
     program: &'a Path,
     fingerprint: String,
@@ -198,7 +205,7 @@ struct Trials<'a> {
     width: usize,
     tries_max: u64,
     tried: u64,
-    /// What is known not to fail in this way.
+    /// The hashes of plans that are known not to reproduce the failure.
     refuted: BTreeSet<String>,
     started: Instant,
     limit: Duration,
@@ -206,7 +213,11 @@ struct Trials<'a> {
 }
 
 impl<'a> Trials<'a> {
-    fn new(program: &'a Path, failed: &SeedOutcome, effort: &Effort) -> Result<Self, RunnerError> {
+    fn new(
+        program: &'a Path,
+        failed: &SeedOutcome,
+        limits: &ShrinkLimits,
+    ) -> Result<Self, RunnerError> {
         let (id, print) = (std::process::id(), failed.fingerprint());
         let dir = std::env::temp_dir().join(format!("hotfire-shrink-{id}-{print}"));
         std::fs::create_dir_all(&dir)
@@ -217,17 +228,17 @@ impl<'a> Trials<'a> {
             program,
             fingerprint: print,
             dir,
-            width: pool::width(effort.jobs),
-            tries_max: effort.tries,
+            width: pool::width(limits.jobs),
+            tries_max: limits.tries,
             tried: 0,
             refuted: BTreeSet::new(),
             started: Instant::now(),
-            limit: Duration::from_secs(effort.seconds),
-            bar: ProgressBar::new(effort.tries).with_style(style),
+            limit: Duration::from_secs(limits.seconds),
+            bar: ProgressBar::new(limits.tries).with_style(style),
         })
     }
 
-    /// Runs a plan; `slot` names its file among those that run at the same time.
+    /// Runs a plan. `slot` gives it a file name that concurrent runs do not use.
     fn run(&self, slot: usize, plan: &Plan) -> SeedOutcome {
         let path = self.dir.join(format!("{slot}.toml"));
         let text = capsule::of(plan.clone(), &SeedOutcome::default()).text();
@@ -237,7 +248,7 @@ impl<'a> Trials<'a> {
         }
     }
 
-    /// Runs a few plans at the same time; their outcomes in the same order.
+    /// Runs plans concurrently and returns their outcomes in the same order.
     fn run_all(&self, plans: &[(usize, Plan)]) -> Vec<SeedOutcome> {
         std::thread::scope(|scope| {
             let runs: Vec<_> = plans
@@ -251,7 +262,8 @@ impl<'a> Trials<'a> {
 }
 
 impl Oracle for Trials<'_> {
-    /// Which one it is does not depend on how many run at the same time.
+    /// Returns the first failing candidate in order, so the result does not depend on the degree of
+    /// parallelism.
     fn first(
         &mut self,
         candidates: &mut dyn Iterator<Item = (usize, Plan)>,
@@ -286,7 +298,7 @@ impl Oracle for Trials<'_> {
     }
 }
 
-/// A plan in few bytes that no other plan of a hunt has.
+/// Returns a 128-bit hash that identifies a plan.
 fn key(plan: &Plan) -> String {
     let text = capsule::of(plan.clone(), &SeedOutcome::default()).text();
     let lanes = [0xcbf2_9ce4_8422_2325u64, 0x9e37_79b9_7f4a_7c15];

@@ -1,4 +1,4 @@
-//! Where the trace of a run goes: lines of text, or a timeline when the file ends in `.html`.
+//! Writes the trace of a run as text lines, or as a timeline if the file name ends in `.html`.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -9,43 +9,42 @@ use crate::error::RunnerError;
 use crate::outcome::SeedOutcome;
 use crate::recording::Recording;
 
-/// Where a trace goes that nobody reads.
-pub(crate) const NOWHERE: &str = "/dev/null";
+/// The path that selects a discarded trace.
+pub(crate) const DISCARD_PATH: &str = "/dev/null";
 
-/// One event in so many is put into words when nobody reads them. A run is watched to show that it
-/// changes nothing (X2): each event goes to the sink for that, and the words would be an eighth of
-/// all that the run costs.
+/// A discarded trace formats one event in this many. Such a trace only checks that tracing does not
+/// change the run (X2), and formatting every event would take an eighth of the run's CPU time.
 const SAMPLE: u64 = 16;
 
-/// A file that a trace goes to. Clones are the same file.
+/// The destination of a trace. Clones write to the same file.
 #[derive(Clone)]
 pub(crate) struct Sink {
     path: PathBuf,
-    /// Lines of events before that are left out, and then those a mark later.
+    /// If not 0, only the events from this index up to the next hash checkpoint are written.
     from: u64,
     form: Form,
 }
 
 #[derive(Clone)]
 enum Form {
-    /// Nobody reads it: only a sample is put into words, which are thrown away.
-    Nowhere,
+    /// The trace is discarded, after formatting a sample of its events.
+    Discard,
     Lines(Arc<Mutex<BufWriter<File>>>),
     Page(Recording),
 }
 
 impl Sink {
-    /// A sink that writes to `path`: all of the run, or, as lines, what lies within a mark from
-    /// event `from` on.
+    /// Creates a sink that writes to `path`. For a text trace, a nonzero `from` limits the output
+    /// to the events from that index up to the next hash checkpoint.
     ///
     /// # Errors
-    /// When the file cannot be created.
+    /// Returns an error if the file cannot be created.
     pub(crate) fn open(path: &Path, from: u64) -> Result<Self, RunnerError> {
         let page = path.extension().is_some_and(|ending| ending == "html");
         let form = if page {
             Form::Page(Recording::default())
-        } else if path == Path::new(NOWHERE) {
-            Form::Nowhere
+        } else if path == Path::new(DISCARD_PATH) {
+            Form::Discard
         } else {
             let file = File::create(path)
                 .map_err(|source| RunnerError::File { path: path.to_owned(), source })?;
@@ -54,12 +53,12 @@ impl Sink {
         Ok(Self { path: path.to_owned(), from, form })
     }
 
-    /// Takes in every event of a world from now on.
+    /// Starts receiving every event of `world`.
     pub(crate) fn watch(&self, world: &sim::World) {
         match &self.form {
-            Form::Nowhere => world.trace().watch(|event| {
+            Form::Discard => world.trace().watch(|event| {
                 if event.index.is_multiple_of(SAMPLE) {
-                    // What is thrown away cannot fail to be written.
+                    // Writing to `io::sink` cannot fail.
                     let _ = write!(std::io::sink(), "{event}");
                 }
             }),
@@ -75,20 +74,20 @@ impl Sink {
                         return;
                     }
                     let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
-                    // A trace that cannot be written is told at the end, when it is flushed.
+                    // A write error is reported when the file is flushed at the end.
                     let _ = writeln!(lines, "{event}");
                 });
             }
         }
     }
 
-    /// Writes what is left to write, after the run.
+    /// Writes the remaining output after the run.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Returns an error if the file cannot be written.
     pub(crate) fn close(self, outcome: &SeedOutcome) -> Result<(), RunnerError> {
         let written = match &self.form {
-            Form::Nowhere => Ok(()),
+            Form::Discard => Ok(()),
             Form::Page(recording) => std::fs::write(&self.path, recording.page(outcome)),
             Form::Lines(lines) => lines.lock().unwrap_or_else(PoisonError::into_inner).flush(),
         };
@@ -101,9 +100,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_reads_needs_no_file() {
-        let sink = Sink::open(Path::new(NOWHERE), 0).expect("nothing is opened");
-        assert!(matches!(sink.form, Form::Nowhere));
+    fn a_discarded_trace_needs_no_file() {
+        let sink = Sink::open(Path::new(DISCARD_PATH), 0).expect("nothing is opened");
+        assert!(matches!(sink.form, Form::Discard));
         sink.close(&SeedOutcome::default()).expect("nothing is written");
     }
 }

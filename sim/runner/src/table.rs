@@ -1,7 +1,7 @@
-//! Tables that align.
+//! Formats aligned tables for the terminal.
 
-/// Lines of `rows`, each column as wide as its widest cell; the first column is left-aligned, the
-/// others right-aligned.
+/// Formats `rows` as lines, with each column as wide as its widest cell. The first column is
+/// left-aligned and the others are right-aligned.
 pub(crate) fn align(rows: &[Vec<String>]) -> Vec<String> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
@@ -18,7 +18,7 @@ pub(crate) fn align(rows: &[Vec<String>]) -> Vec<String> {
         .collect()
 }
 
-/// Names and counts in as few lines as fit into 100 columns.
+/// Formats names and counts, wrapped at 100 columns.
 pub(crate) fn wrap<'a>(counts: impl Iterator<Item = (&'a String, &'a u64)>) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for (name, count) in counts {

@@ -1,4 +1,4 @@
-//! `cargo sim timeline`: one run as a page to look at.
+//! `cargo sim timeline`: renders one run as an HTML page.
 
 use std::path::Path;
 
@@ -8,14 +8,14 @@ use crate::error::RunnerError;
 use crate::host::this_program;
 use crate::process;
 
-/// Runs what is asked for once more and writes its page. A failed run is no error here: it is what
-/// one wants to see.
+/// Replays the selected run and writes its timeline. A failing run is not an error, because
+/// inspecting failures is the purpose of this command.
 ///
 /// # Errors
-/// When the scenario or the entry is unknown, or the page cannot be written.
+/// Returns an error if the scenario or input file is invalid, or the page cannot be written.
 pub(crate) fn timeline(options: &TimelineOptions) -> Result<bool, RunnerError> {
     let job = options.which.job();
-    // What is wrong with the name or the file is said here, not by a child.
+    // Report an invalid scenario or file here instead of in a child process.
     entry::plan_of(&job)?;
     let page = options.output.as_path();
     if page.extension().is_none_or(|ending| ending != "html") {
@@ -37,7 +37,7 @@ pub(crate) fn timeline(options: &TimelineOptions) -> Result<bool, RunnerError> {
     Ok(true)
 }
 
-/// The path, whole if it can be told.
+/// Returns the absolute path of `page`, or the given path if it cannot be resolved.
 fn shown(page: &Path) -> String {
     page.canonicalize().unwrap_or_else(|_| page.to_owned()).display().to_string()
 }

@@ -1,4 +1,4 @@
-//! What all seeds of a run add up to.
+//! Aggregates the outcomes of all seeds of a run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::outcome::SeedOutcome;
 use crate::table;
 
-/// One scenario's share.
+/// The totals of one scenario.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ScenarioTotals {
     seeds: u64,
@@ -19,50 +19,53 @@ pub(crate) struct ScenarioTotals {
     excused: u64,
     processed: u64,
     simulated_ms: u64,
-    /// CPU of its seeds whose CPU is known, in ns.
+    /// The CPU time in ns of the seeds for which it was measured.
     cpu_ns: u64,
 }
 
-/// The sums over all seeds, and now and then a maximum or a minimum: so they merge in any order.
+/// The totals over all seeds. Every field is a sum, a maximum or a minimum, so totals can be merged
+/// in any order.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Totals {
-    /// Seeds that broke nothing.
+    /// The number of seeds that passed.
     pub(crate) passed: u64,
-    /// Seeds that broke something.
+    /// The number of seeds that failed.
     pub(crate) failed: u64,
-    /// Seeds that acknowledged messages while faults struck.
+    /// The number of seeds that acknowledged messages while faults were active.
     pub(crate) productive: u64,
-    /// Seeds that ran once more in another process and environment, and gave the same history.
+    /// The number of seeds that were rerun in a different environment and produced the same
+    /// history.
     pub(crate) again: u64,
-    /// Planted failures, and how many of them arrived.
+    /// The number of canaries that ran, and the number that failed as expected.
     pub(crate) canaries: (u64, u64),
-    /// CPU of all seeds whose CPU is known, in ns.
+    /// The CPU time in ns of the seeds for which it was measured.
     pub(crate) cpu_ns: u64,
-    /// Simulated time of these, in ms.
+    /// The simulated time in ms of the seeds included in `cpu_ns`.
     pub(crate) cpu_simulated_ms: u64,
-    /// How many these are.
+    /// The number of seeds included in `cpu_ns`.
     pub(crate) cpu_seeds: u64,
-    /// The most memory that a seed held, in KiB, if it is known.
+    /// The highest peak memory of any seed, in KiB, if known.
     pub(crate) peak_kib: Option<u64>,
-    /// Calibration loops: how many, and their CPU in ns.
+    /// The number of calibration loops and their total CPU time in ns.
     pub(crate) calibrations: (u64, u64),
-    /// By scenario.
+    /// The totals of each scenario.
     pub(crate) scenarios: BTreeMap<String, ScenarioTotals>,
-    /// How often each invariant really checked something.
+    /// The number of checks that each invariant performed.
     pub(crate) checks: BTreeMap<String, u64>,
-    /// How often each class of fault struck.
+    /// The number of injected faults of each class.
     pub(crate) faults: BTreeMap<String, u64>,
-    /// How much harm of each kind was done that no invariant forbids.
+    /// The amount of each kind of degradation that violates no invariant, such as duplicate
+    /// deliveries.
     #[serde(default)]
     pub(crate) harm: BTreeMap<String, u64>,
-    /// How often each goal was reached.
+    /// How often each `sometimes!` probe was reached with a true condition.
     pub(crate) goals: BTreeMap<String, u64>,
-    /// Failures by fingerprint, with the least seed of each.
+    /// The number of failures and the lowest failing seed for each fingerprint.
     pub(crate) fingerprints: BTreeMap<String, (u64, u64)>,
 }
 
 impl Totals {
-    /// Adds one seed.
+    /// Adds the outcome of one seed.
     pub(crate) fn add(&mut self, outcome: &SeedOutcome) {
         let scenario = self.scenarios.entry(outcome.scenario.clone()).or_default();
         scenario.seeds += 1;
@@ -92,19 +95,19 @@ impl Totals {
         merge(&mut self.goals, &outcome.goals);
     }
 
-    /// Adds the CPU of one calibration loop, in ns.
+    /// Adds the CPU time of one calibration loop, in ns.
     pub(crate) fn calibrated(&mut self, cpu_ns: u64) {
         self.calibrations.0 += 1;
         self.calibrations.1 += cpu_ns;
     }
 
-    /// Adds a planted failure that arrived, or did not.
+    /// Counts a canary run. `arrived` is true if it failed as expected.
     pub(crate) fn canary(&mut self, arrived: bool) {
         self.canaries.0 += 1;
         self.canaries.1 += u64::from(arrived);
     }
 
-    /// Adds what another run adds up to.
+    /// Adds the totals of another run.
     pub(crate) fn merge(&mut self, other: &Totals) {
         self.passed += other.passed;
         self.failed += other.failed;
@@ -142,7 +145,7 @@ impl Totals {
         *known = (known.0 + count, known.1.min(seed));
     }
 
-    /// The mean CPU of a seed as a multiple of the calibration loop of the same runs.
+    /// Returns the mean CPU time per seed as a multiple of the calibration loop's mean time.
     pub(crate) fn cpu_calibrated(&self) -> Option<f64> {
         let (loops, loops_ns) = self.calibrations;
         if self.cpu_seeds == 0 || loops == 0 || loops_ns == 0 {
@@ -160,21 +163,22 @@ impl Totals {
         percent_of(excused, scenarios().map(|share| share.acknowledged).sum())
     }
 
-    /// Why nothing that this run says can be believed, if so.
-    pub(crate) fn farm_is_broken(&self) -> Option<String> {
+    /// Returns an error message if a canary passed, in which case the run's results cannot be
+    /// trusted.
+    pub(crate) fn canary_error(&self) -> Option<String> {
         let (planted, arrived) = self.canaries;
         (planted != arrived)
             .then(|| format!("{planted} failures were planted and {arrived} arrived"))
     }
 
-    /// Invariants that never checked anything: a gate run in which one is vacuous proves nothing
-    /// about it.
+    /// Returns the invariants in `all` that checked nothing. The run proves nothing about them.
     pub(crate) fn vacuous(&self, all: &[&str]) -> Vec<String> {
         let idle = |id: &&&str| self.checks.get(**id).copied().unwrap_or(0) == 0;
         all.iter().filter(idle).map(|id| (*id).to_owned()).collect()
     }
 
-    /// The tables a person reads at the end; `took` is the time on the wall of a single run.
+    /// Formats the final summary. `took` is the wall-clock time, if the totals come from a single
+    /// run.
     pub(crate) fn lines(&self, took: Option<Duration>) -> Vec<String> {
         let mut lines = table::align(&self.rows());
         let mut section = |title: &str, counts: &BTreeMap<String, u64>| {
@@ -219,7 +223,7 @@ impl Totals {
         rows
     }
 
-    /// Speed, cost and what makes the run worth believing, a line each.
+    /// Formats the throughput, cost and coverage statistics, one per line.
     fn figures(&self, took: Option<Duration>) -> Vec<String> {
         let seeds = self.passed + self.failed;
         let mut lines = Vec::new();
@@ -277,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vacuous_invariant_is_named() {
+    fn an_invariant_without_checks_is_reported() {
         let mut totals = Totals::default();
         let mut outcome = SeedOutcome { scenario: "calm".into(), ..SeedOutcome::default() };
         outcome.checks.insert("D1".into(), 3);

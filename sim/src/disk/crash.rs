@@ -1,73 +1,74 @@
-//! Every crash that a stretch of time allows: not the one that a seed drew, but all of them.
+//! Enumerates the possible crash states of a disk, instead of the single state that a seed selects.
 //!
-//! While a disk is *recorded*, its state is noted after each of its operations; pages are shared,
-//! so a moment costs little. From the moments follow the disks that a crash may leave behind: after
-//! each operation, with each prefix of what was still under way to the device, or with a random
-//! part of it. Each can be laid on a node, to see what starts there.
+//! While a disk is recorded, a snapshot is taken after each operation. Snapshots are cheap because
+//! they share pages. From them, this module derives the disk contents after a crash at any
+//! operation, with any prefix or a random subset of the in-flight writes applied. Each crash image
+//! can be installed on a node to test recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use runtime::Rng;
 
-use super::file::{Content, Survival};
+use super::file::{Content, LossChances};
 use super::page::Pages;
-use super::tree::{Change, Names, Target, apply, mend_directories};
+use super::tree::{Change, Names, Target, apply, restore_directories};
 
-/// All of a disk, right after one of its operations.
+/// The complete state of a disk immediately after an operation.
 #[derive(Clone)]
-pub(crate) struct Moment {
-    /// What was done, and to what.
+pub(crate) struct Snapshot {
+    /// The operation's name and path.
     pub(super) operation: String,
-    /// The names that the device holds.
+    /// The durable directory entries.
     pub(super) names: Names,
-    /// The changes of names under way, with their numbers, oldest first.
+    /// The directory changes that are not yet durable, with their sequence numbers, oldest first.
     pub(super) pending: Vec<(u64, Change)>,
-    /// How many changes of names there had been.
+    /// The total number of directory changes so far.
     pub(super) changes: u64,
     pub(super) files: BTreeMap<u64, Content>,
 }
 
-/// What a crash left on a disk: every name and every byte.
+/// A crash image: the directory entries and file contents that a crash left on a disk.
 #[derive(Clone)]
 pub struct Wreck {
     pub(super) names: Names,
-    /// The bytes of each file, and whether it is sparse.
+    /// The contents of each file, and whether the file is sparse.
     pub(super) files: BTreeMap<u64, (Pages, bool)>,
 }
 
-/// The moments of a recorded disk, oldest first; the first stands before all operations.
-pub struct Crashes(Vec<Moment>);
+/// The snapshots of a recorded disk, oldest first. The first snapshot precedes all operations.
+pub struct Crashes(Vec<Snapshot>);
 
 impl Crashes {
-    pub(crate) fn new(moments: Vec<Moment>) -> Self {
-        Self(moments)
+    pub(crate) fn new(snapshots: Vec<Snapshot>) -> Self {
+        Self(snapshots)
     }
 
-    /// How many operations were recorded.
+    /// Returns the number of recorded operations.
     pub fn operations(&self) -> usize {
         self.0.len().saturating_sub(1)
     }
 
-    /// What operation `at`, counted from 1, was; the state before the first for 0.
+    /// Returns a description of operation `at`, counting from 1. Index 0 is the initial state.
     pub fn operation(&self, at: usize) -> &str {
         &self.0[at].operation
     }
 
-    /// What the death of the process after operation `at` leaves: the page cache.
+    /// Returns the image left by a process kill after operation `at`, which is the contents of the
+    /// page cache.
     pub fn killed(&self, at: usize) -> Wreck {
         self.wreck(at, at, &self.dirty(at))
     }
 
-    /// What a power failure after operation `at` leaves when a prefix of everything that was under
-    /// way reached the device: every such prefix, the longest first, the empty one last.
+    /// Returns the images left by a power failure after operation `at`, one for each prefix of the
+    /// in-flight writes. The longest prefix comes first and the empty prefix last.
     pub fn prefixes(&self, at: usize) -> Vec<Wreck> {
         let mut wrecks = vec![self.killed(at)];
         let mut kept = self.dirty(at);
         for earlier in (0..at).rev() {
             let (before, after) = (&self.0[earlier], &self.0[earlier + 1]);
             let differs = before.changes != after.changes
-                || kept.iter().any(|&(file, page)| !before.shows_as(after, file, page))
+                || kept.iter().any(|&(file, page)| !before.has_same_page(after, file, page))
                 || before.lengths() != after.lengths();
             kept.retain(|&(file, page)| before.is_dirty(file, page));
             if differs {
@@ -82,42 +83,42 @@ impl Crashes {
         wrecks
     }
 
-    /// What a power failure after operation `at` leaves when a random part of what was under way
-    /// reached the device, pages torn between sectors included.
+    /// Returns the image left by a power failure after operation `at` if a random subset of the
+    /// in-flight writes reached the device. Pages can be torn at sector boundaries.
     pub fn sample(&self, at: usize, rng: &Rng) -> Wreck {
-        let moment = &self.0[at];
+        let snapshot = &self.0[at];
         let lost = [0.1, 0.5, 0.9][rng.below(3) as usize];
-        let mut names = moment.names.clone();
-        for (_, change) in moment.pending.iter().filter(|_| !rng.chance(lost)) {
+        let mut names = snapshot.names.clone();
+        for (_, change) in snapshot.pending.iter().filter(|_| !rng.chance(lost)) {
             apply(change.clone(), &mut names);
         }
-        mend_directories(&mut names);
+        restore_directories(&mut names);
         let survived = |content: &Content| {
             let mut content = content.clone();
-            content.power_fail(rng, Survival { lost, torn: 0.3 });
+            content.power_fail(rng, LossChances { lost, torn: 0.3 });
             (content.durable().clone(), content.is_sparse())
         };
-        let files = moment.files.iter().map(|(id, content)| (*id, survived(content))).collect();
+        let files = snapshot.files.iter().map(|(id, content)| (*id, survived(content))).collect();
         Wreck { names, files }
     }
 
-    /// The pages that are not on the device after operation `at`.
+    /// Returns the file and page numbers of the dirty pages after operation `at`.
     fn dirty(&self, at: usize) -> BTreeSet<(u64, u64)> {
         let files = self.0[at].files.iter();
         files.flat_map(|(id, content)| content.dirty().map(|page| (*id, page))).collect()
     }
 
-    /// The device as of operation `at`, with `kept` pages and all names as they were shown after
-    /// operation `until`.
+    /// Returns the device contents after operation `at`, plus the `kept` pages and the directory
+    /// entries as they were cached after operation `until`.
     fn wreck(&self, at: usize, until: usize, kept: &BTreeSet<(u64, u64)>) -> Wreck {
-        let (moment, shown) = (&self.0[at], &self.0[until]);
-        let mut names = moment.names.clone();
-        for (_, change) in moment.pending.iter().filter(|(id, _)| *id < shown.changes) {
+        let (snapshot, shown) = (&self.0[at], &self.0[until]);
+        let mut names = snapshot.names.clone();
+        for (_, change) in snapshot.pending.iter().filter(|(id, _)| *id < shown.changes) {
             apply(change.clone(), &mut names);
         }
-        mend_directories(&mut names);
+        restore_directories(&mut names);
         let mut files = BTreeMap::new();
-        for (id, content) in &moment.files {
+        for (id, content) in &snapshot.files {
             let pages = match shown.files.get(id) {
                 Some(shown) => {
                     let kept = kept.range((*id, 0)..=(*id, u64::MAX)).map(|(_, page)| *page);
@@ -131,13 +132,13 @@ impl Crashes {
     }
 }
 
-impl Moment {
+impl Snapshot {
     fn is_dirty(&self, file: u64, page: u64) -> bool {
         self.files.get(&file).is_some_and(|content| content.is_dirty(page))
     }
 
-    /// Whether both moments show the page alike.
-    fn shows_as(&self, other: &Moment, file: u64, page: u64) -> bool {
+    /// Returns true if both snapshots have the same cached version of the page.
+    fn has_same_page(&self, other: &Snapshot, file: u64, page: u64) -> bool {
         match (self.files.get(&file), other.files.get(&file)) {
             (Some(one), Some(other)) => one.cache().shares(other.cache(), page),
             _ => false,
@@ -150,7 +151,7 @@ impl Moment {
 }
 
 impl Wreck {
-    /// A number that differs, as good as always, where a name or a byte does.
+    /// Returns a hash of all paths and file contents.
     pub fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         for (path, target) in &self.names {
@@ -163,10 +164,11 @@ impl Wreck {
         hasher.finish()
     }
 
-    /// Takes away whatever was under way at the moment: names and lengths, too.
-    fn without(mut self, moment: &Moment) -> Self {
-        self.names = moment.names.clone();
-        for (id, content) in &moment.files {
+    /// Discards everything that was not durable in `snapshot`, including directory entries and file
+    /// lengths.
+    fn without(mut self, snapshot: &Snapshot) -> Self {
+        self.names = snapshot.names.clone();
+        for (id, content) in &snapshot.files {
             self.files.insert(*id, (content.durable().clone(), content.is_sparse()));
         }
         self

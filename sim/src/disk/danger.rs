@@ -1,22 +1,23 @@
-//! States of a disk in which a crash finds more than in others.
+//! Disk states in which a crash is especially likely to expose a bug.
 
 use super::tree::{Tree, parent};
 
-/// A state that lasts for microseconds, unless the disk is slow.
+/// A vulnerable disk state. It lasts only microseconds unless the disk is slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Danger {
-    /// A file is synced, and its name is not durable yet.
+    /// A file is fsynced, but its directory entry is not durable yet.
     Unnamed,
-    /// A table has just taken the place of its last version, and that is not durable yet.
+    /// A metadata table has been renamed over its previous version, and the rename is not durable
+    /// yet.
     TableReplaced,
     /// A checkpoint is being written.
     Checkpoint,
-    /// A file of the log was made, and its name is not durable yet.
+    /// A CommitLog file has been created, and its directory entry is not durable yet.
     NewLogFile,
 }
 
 impl Danger {
-    /// Whether it is there when an operation of that kind has just had its effect.
+    /// Returns true if the disk is in this state right after the operation `what` on `path`.
     pub(crate) fn begins(self, what: &str, path: &str, tree: &Tree) -> bool {
         match self {
             Danger::Unnamed => what == "sync" && tree.is_unnamed(path),

@@ -1,4 +1,4 @@
-//! What a disk says when it says no, each with the path.
+//! The errors of the simulated disk. Each includes the path.
 
 use std::io::{Error, ErrorKind};
 
@@ -46,12 +46,12 @@ pub(crate) fn without_blocks(path: &str, offset: u64, len: u64) -> Error {
     Error::new(ErrorKind::StorageFull, message)
 }
 
-/// EIO.
+/// Returns an injected I/O error (EIO).
 pub(crate) fn failed(path: &str, what: &str) -> Error {
     Error::other(format!("{path}: {what} failed: input/output error (injected)"))
 }
 
-/// A handle of a process that is dead: whatever it still tries has no effect.
+/// Returns the error for using a handle of a dead process. The operation has no effect.
 pub(crate) fn fenced(path: &str) -> Error {
     Error::other(format!("{path}: the process that opened this is dead"))
 }

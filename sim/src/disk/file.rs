@@ -1,4 +1,4 @@
-//! One file: what the page cache shows, and what the device holds.
+//! A simulated file, with separate contents in the page cache and on the device.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,15 +9,16 @@ use runtime::Rng;
 
 use super::page::{PAGE, Pages, SECTOR};
 
-/// A file apart from its names. It lives as long as a name or a handle holds it.
+/// A file, independent of its names. It exists while a directory entry or an open handle refers to
+/// it.
 pub(crate) struct Inode {
-    /// Its number on the node's disk, never given twice.
+    /// The inode number, which is never reused on this disk.
     pub(crate) id: u64,
     content: Mutex<Content>,
-    /// What all files of the disk take, in bytes.
+    /// The space used by all files of the disk, in bytes.
     used: Arc<AtomicU64>,
     charged: AtomicU64,
-    /// How many segments of it are open.
+    /// The number of open segment handles.
     open: AtomicU64,
 }
 
@@ -36,20 +37,20 @@ impl Inode {
         self.content.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A segment of it was opened.
+    /// Records that a segment handle was opened.
     pub(crate) fn opened(&self) {
         self.open.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A segment of it was closed. The kernel may forget what nobody has open, and with it that
-    /// its writeback failed: here it always does.
+    /// Records that a segment handle was closed. Linux may forget a writeback error once a file is
+    /// no longer open; the simulator always does.
     pub(crate) fn closed(&self) {
         if self.open.fetch_sub(1, Ordering::Relaxed) == 1 {
-            self.content().tell_failure();
+            self.content().take_writeback_error();
         }
     }
 
-    /// Lets the file take `len` bytes of the disk from now on.
+    /// Sets the disk space used by this file to `len` bytes.
     pub(crate) fn charge(&self, len: u64) {
         let before = self.charged.swap(len, Ordering::Relaxed);
         self.used.fetch_add(len, Ordering::Relaxed);
@@ -63,45 +64,45 @@ impl Drop for Inode {
     }
 }
 
-/// How a power failure treats what was not synced.
+/// The probabilities that determine what a power failure does to unsynced data.
 #[derive(Clone, Copy)]
-pub(crate) struct Survival {
-    /// The chance that a dirty page, a length or a name is lost.
+pub(crate) struct LossChances {
+    /// The probability that a dirty page, a length change or a directory change is lost.
     pub(crate) lost: f64,
-    /// The chance that a dirty page that is not lost is torn.
+    /// The probability that a surviving dirty page is torn.
     pub(crate) torn: f64,
 }
 
-/// What a power failure did to the pages that were not synced.
+/// The number of dirty pages that a power failure kept, lost and tore.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Toll {
+pub(crate) struct PageFates {
     pub(crate) kept: u64,
     pub(crate) lost: u64,
     pub(crate) torn: u64,
 }
 
-/// The bytes of a file, twice.
+/// The cached and the durable contents of a file.
 #[derive(Clone, Default)]
 pub(crate) struct Content {
-    /// What the process sees.
+    /// The contents that the process sees.
     cache: Pages,
-    /// What the device holds.
+    /// The contents on the device.
     durable: Pages,
-    /// The pages of the cache that the kernel knows to differ from the device. After a failed sync
-    /// a page may differ without standing here: it is lost, and nobody will say so again.
+    /// The dirty pages. After a failed fsync, a page can differ from the device without being
+    /// dirty; its data is lost and no further error is reported.
     dirty: BTreeSet<u64>,
-    /// The file was cut to nothing and the device does not know yet.
+    /// Whether the file was truncated to zero length and the truncation is not yet durable.
     truncated: bool,
-    /// The kernel's own writeback failed, and no sync has said so yet.
-    failed_unseen: bool,
+    /// Whether background writeback failed and no fsync has reported it yet.
+    has_writeback_error: bool,
     /// Pages that the device cannot read.
     bad: BTreeSet<u64>,
-    /// Only pages that were written take room.
+    /// Whether only written pages use disk space.
     sparse: bool,
-    /// Up to where it takes room, of one that is not sparse; `None`: all of it.
+    /// The number of allocated bytes of a non-sparse file. `None` means the whole file.
     blocks: Option<u64>,
-    /// Pages that somebody let go of and nobody has touched since. They still show the cache's
-    /// bytes: what a clean page of the device is.
+    /// Clean pages that were released from memory and not accessed since. Reads of them still
+    /// return the cached bytes.
     cold: BTreeSet<u64>,
 }
 
@@ -110,31 +111,31 @@ impl Content {
         self.cache.len()
     }
 
-    /// Makes it `len` zero bytes, in the cache.
+    /// Sets the cached contents to `len` zero bytes.
     pub(crate) fn allocate(&mut self, len: u64) {
         self.cache = Pages::zeros(len);
     }
 
-    /// The clean pages of the range go out of memory.
+    /// Marks the clean pages in `range` as not resident in memory.
     pub(crate) fn release(&mut self, range: Range<u64>) {
         let pages = range.start.div_ceil(PAGE)..range.end / PAGE;
         self.cold.extend(pages.filter(|page| !self.dirty.contains(page)));
     }
 
-    /// The pages of the range come into memory.
+    /// Marks the pages in `range` as resident in memory.
     pub(crate) fn load(&mut self, range: &Range<u64>) {
         for page in range.start / PAGE..range.end.div_ceil(PAGE) {
             self.cold.remove(&page);
         }
     }
 
-    /// Whether all pages of the range are in memory.
+    /// Returns true if all pages in `range` are resident in memory.
     pub(crate) fn is_loaded(&self, range: &Range<u64>) -> bool {
         let pages = range.start / PAGE..range.end.div_ceil(PAGE);
         self.cold.is_empty() || self.cold.range(pages).next().is_none()
     }
 
-    /// Whether its blocks come with the first write.
+    /// Returns true if the file's blocks are allocated on first write.
     pub(crate) fn is_sparse(&self) -> bool {
         self.sparse
     }
@@ -143,8 +144,8 @@ impl Content {
         self.sparse = sparse;
     }
 
-    /// The room it takes on the disk, in bytes.
-    pub(crate) fn takes(&self) -> u64 {
+    /// Returns the disk space that the file uses, in bytes.
+    pub(crate) fn space_used(&self) -> u64 {
         match self.blocks {
             _ if self.sparse => self.cache.written() * PAGE,
             Some(blocks) => blocks.min(self.len()),
@@ -152,12 +153,12 @@ impl Content {
         }
     }
 
-    /// Gives it blocks up to there, and no others.
+    /// Sets the allocated size to `to` bytes.
     pub(crate) fn set_blocks(&mut self, to: u64) {
         self.blocks = (to < self.len()).then_some(to);
     }
 
-    /// The offset behind the last page that was ever written.
+    /// Returns the end offset of the last page that was ever written.
     pub(crate) fn data_end(&self) -> u64 {
         self.cache.written_end().min(self.len())
     }
@@ -172,21 +173,21 @@ impl Content {
         self.dirty.extend(Pages::touched(offset, bytes.len() as u64));
     }
 
-    /// Cuts the file to nothing, in the cache.
+    /// Truncates the cached file to zero length.
     pub(crate) fn truncate(&mut self) {
         self.cache.resize(0);
         self.dirty.clear();
         self.truncated = true;
     }
 
-    /// Cuts the file and writes it anew.
+    /// Truncates the file and writes `bytes` to it.
     pub(crate) fn rewrite(&mut self, bytes: &[u8]) {
         self.truncate();
         self.cache.resize(bytes.len() as u64);
         self.write(0, bytes);
     }
 
-    /// The dirty pages in a range of bytes.
+    /// Returns the dirty pages in a byte range.
     pub(crate) fn dirty_in(&self, range: &Range<u64>) -> Vec<u64> {
         let pages = range.start / PAGE..range.end.div_ceil(PAGE);
         self.dirty.range(pages).copied().collect()
@@ -196,7 +197,7 @@ impl Content {
         self.dirty.iter().copied()
     }
 
-    /// The device takes the page as the cache shows it now, if it is still dirty.
+    /// Writes a page from the cache to the device, if it is still dirty.
     pub(crate) fn flush(&mut self, page: u64) {
         if self.dirty.remove(&page) {
             self.commit_truncation();
@@ -205,7 +206,7 @@ impl Content {
         }
     }
 
-    /// The device puts the page over another one.
+    /// Writes a dirty page to the wrong position `onto` on the device.
     pub(crate) fn misdirect(&mut self, page: u64, onto: u64) {
         if self.dirty.remove(&page) {
             self.commit_truncation();
@@ -213,7 +214,7 @@ impl Content {
         }
     }
 
-    /// The page drops out of the cache, and the next look at it sees the device.
+    /// Evicts a clean page from the cache, so that the next read returns the device's contents.
     pub(crate) fn reload(&mut self, page: u64) {
         if !self.truncated && self.durable.len() == self.cache.len() && !self.dirty.contains(&page)
         {
@@ -221,7 +222,7 @@ impl Content {
         }
     }
 
-    /// The pages that the device holds and the cache does not know better.
+    /// Returns the pages that exist on the device and have no newer version in the cache.
     pub(crate) fn clean_pages(&self) -> Vec<u64> {
         if self.truncated {
             return Vec::new();
@@ -229,75 +230,76 @@ impl Content {
         self.durable.numbers().filter(|page| !self.dirty.contains(page)).collect()
     }
 
-    /// The kernel's own writeback of some pages failed. The next sync will say so, once.
-    pub(crate) fn fail_unseen(&mut self) {
-        self.failed_unseen = true;
+    /// Records a background writeback error, which the next fsync reports once.
+    pub(crate) fn set_writeback_error(&mut self) {
+        self.has_writeback_error = true;
     }
 
-    /// Whether there is a failure to tell; it is told once.
-    pub(crate) fn tell_failure(&mut self) -> bool {
-        std::mem::take(&mut self.failed_unseen)
+    /// Clears the pending writeback error and returns true if there was one.
+    pub(crate) fn take_writeback_error(&mut self) -> bool {
+        std::mem::take(&mut self.has_writeback_error)
     }
 
-    /// The device cannot read the page at `offset` any more.
-    pub(crate) fn spoil(&mut self, offset: u64) {
+    /// Makes the page at `offset` unreadable.
+    pub(crate) fn add_bad_sector(&mut self, offset: u64) {
         self.bad.insert(offset / PAGE);
     }
 
-    /// The device can read every page again.
-    pub(crate) fn mend(&mut self) {
+    /// Makes all pages readable again.
+    pub(crate) fn clear_bad_sectors(&mut self) {
         self.bad.clear();
     }
 
-    /// Whether the device can read all of a range.
+    /// Returns true if the range contains no unreadable page.
     pub(crate) fn is_readable(&self, offset: u64, len: u64) -> bool {
         self.bad.is_empty() || self.bad.range(Pages::touched(offset, len)).next().is_none()
     }
 
-    /// The kernel takes the page for clean although the device never got it.
+    /// Marks a page as clean without writing it to the device.
     pub(crate) fn forget(&mut self, page: u64) {
         self.dirty.remove(&page);
     }
 
-    /// The device takes the file's length.
+    /// Makes the file's length durable.
     pub(crate) fn flush_len(&mut self) {
         self.commit_truncation();
         self.durable.resize(self.cache.len());
     }
 
-    /// The power goes: the device keeps what it holds and a part of what was under way.
-    pub(crate) fn power_fail(&mut self, rng: &Rng, survival: Survival) -> Toll {
-        let mut toll = Toll::default();
-        if self.truncated && rng.chance(survival.lost) {
-            // Not even the cut reached the device: the old content stands.
+    /// Simulates a power failure. The device keeps its durable data and a random part of the
+    /// unsynced data.
+    pub(crate) fn power_fail(&mut self, rng: &Rng, chances: LossChances) -> PageFates {
+        let mut fates = PageFates::default();
+        if self.truncated && rng.chance(chances.lost) {
+            // The truncation did not reach the device, so the old contents remain.
             self.truncated = false;
             self.dirty.clear();
         }
         self.commit_truncation();
-        if self.durable.len() != self.cache.len() && !rng.chance(survival.lost) {
+        if self.durable.len() != self.cache.len() && !rng.chance(chances.lost) {
             self.durable.resize(self.cache.len());
         }
         for page in std::mem::take(&mut self.dirty) {
-            self.survive(page, rng, survival, &mut toll);
+            self.survive(page, rng, chances, &mut fates);
         }
         self.durable.trim();
-        self.failed_unseen = false;
+        self.has_writeback_error = false;
         self.cache = self.durable.clone();
-        toll
+        fates
     }
 
-    /// One dirty page: lost, kept, or torn between sectors.
-    fn survive(&mut self, page: u64, rng: &Rng, survival: Survival, toll: &mut Toll) {
-        if rng.chance(survival.lost) {
-            toll.lost += 1;
+    /// Decides whether one dirty page is lost, kept, or torn at sector boundaries.
+    fn survive(&mut self, page: u64, rng: &Rng, chances: LossChances, fates: &mut PageFates) {
+        if rng.chance(chances.lost) {
+            fates.lost += 1;
             return;
         }
-        if !rng.chance(survival.torn) {
-            toll.kept += 1;
+        if !rng.chance(chances.torn) {
+            fates.kept += 1;
             self.durable.copy_page(page, &self.cache);
             return;
         }
-        toll.torn += 1;
+        fates.torn += 1;
         for sector in page * PAGE / SECTOR..(page + 1) * PAGE / SECTOR {
             if rng.chance(0.5) {
                 self.durable.copy_sector(sector, &self.cache);
@@ -305,7 +307,7 @@ impl Content {
         }
     }
 
-    /// One bit of the device turns over; the cache shows it unless it holds a newer page.
+    /// Flips one bit on the device. The cache also shows the flip unless the page is dirty.
     pub(crate) fn rot(&mut self, offset: u64, bit: u8) {
         if offset < self.durable.len() {
             self.durable.flip(offset, bit);
@@ -315,8 +317,8 @@ impl Content {
         }
     }
 
-    /// The pages drop out of the cache where the kernel takes them for clean; what the device does
-    /// not hold is gone then.
+    /// Evicts all clean pages from the cache. Data in clean pages that never reached the device is
+    /// lost.
     pub(crate) fn evict(&mut self) {
         if self.truncated || self.durable.len() != self.cache.len() {
             return;
@@ -332,11 +334,11 @@ impl Content {
         self.dirty.contains(&page)
     }
 
-    /// What the device would hold if it took these pages, and the length, from `shown`, an earlier
-    /// or the same state of the file.
+    /// Returns the device contents after writing `pages` and the file length from `shown`, which is
+    /// the current or an earlier state of this file.
     pub(crate) fn with_pages_of(&self, shown: &Content, pages: impl Iterator<Item = u64>) -> Pages {
         if self.truncated {
-            // The cut and what came with it are one step of a small file: all or nothing.
+            // A truncation and its rewrite, which only small files use, are applied atomically.
             return if shown.truncated { shown.cache.clone() } else { self.durable.clone() };
         }
         let mut device = self.durable.clone();
@@ -348,8 +350,8 @@ impl Content {
         device
     }
 
-    /// Takes these bytes in place of all there are, durably.
-    pub(crate) fn lay(&mut self, pages: Pages, sparse: bool) {
+    /// Replaces both the cached and the durable contents with `pages`.
+    pub(crate) fn install(&mut self, pages: Pages, sparse: bool) {
         *self = Self { cache: pages.clone(), durable: pages, sparse, ..Self::default() };
     }
 

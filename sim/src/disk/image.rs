@@ -1,4 +1,4 @@
-//! What lies on a disk, for those who judge: raw bytes, no product in between.
+//! Raw disk images, which the invariants inspect without using product code.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,17 @@ use bytes::Bytes;
 use super::machine::NodeDisk;
 use super::tree::Target;
 
-/// Every file of a node's disk, by path.
+/// The contents of every file on a node's disk, keyed by path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskImages {
-    /// What a process that starts now would read.
+    /// The contents that a process started now would read.
     pub cache: BTreeMap<String, Bytes>,
-    /// What the device surely holds: the least that a power failure leaves.
+    /// The durable contents, which is the minimum that survives a power failure.
     pub durable: BTreeMap<String, Bytes>,
 }
 
 impl NodeDisk {
-    /// Both images as they are now. Draws nothing and changes nothing.
+    /// Returns the current cached and durable images. Does not affect the run.
     pub(crate) fn images(&self) -> DiskImages {
         let state = self.state();
         let mut images = DiskImages::default();
@@ -34,7 +34,7 @@ impl NodeDisk {
             if let Target::File(file) = target {
                 let content = file.content();
                 let (cache, durable) = (content.cache(), content.durable());
-                // What is synced is the same twice; most files are.
+                // Most files are fully synced, so both images can share one buffer.
                 let same = durable.is_shared(cache).then(|| cached.get(&file.id)).flatten();
                 let bytes = same.cloned();
                 let bytes = bytes.unwrap_or_else(|| durable.read(0, durable.len()).into());

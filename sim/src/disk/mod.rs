@@ -1,34 +1,34 @@
-//! A disk that loses what was not synced.
+//! A simulated disk that loses unsynced data.
 //!
-//! Faults played here:
-//! - power failure ([`crate::Control::power_fail`]): a dirty page is lost, kept, or torn between
-//!   sectors of 512 bytes; a length or a name that was not synced is lost; renames and removals
-//!   that were not synced are undone; an old content may stand in place of a cut one;
-//! - writeback by the kernel: dirty pages reach the device in any order, between files too;
-//! - [`crate::fault::sync_error`]: a sync fails, and its pages are clean although nothing was
-//!   written; the next sync succeeds;
-//! - [`crate::fault::io_error`]: a read or a write fails;
-//! - [`crate::fault::full_disk`]: no space is left;
-//! - [`crate::fault::slow_disk`]: slow, for some files only, or stalled until released;
-//! - [`crate::fault::misdirected_write`]: a page goes over another one on the device;
-//! - [`crate::fault::bad_sector`]: a page that cannot be read until it is written anew;
-//! - [`crate::fault::bit_rot`]: a bit turns over on the device;
-//! - [`crate::fault::wiped_disk`]: another, empty disk.
+//! Modelled faults:
+//! - Power failure ([`crate::Control::power_fail`]): each dirty page is lost, kept, or torn at
+//!   512-byte sector boundaries. Unsynced length changes, creations, renames and removals can be
+//!   lost, and a truncated file can revert to its old contents.
+//! - Background writeback: dirty pages reach the device in any order, also across files.
+//! - [`crate::fault::sync_error`]: an fsync fails and marks its pages clean without writing them,
+//!   so the next fsync succeeds.
+//! - [`crate::fault::io_error`]: a read or a write fails.
+//! - [`crate::fault::full_disk`]: the disk runs out of space.
+//! - [`crate::fault::slow_disk`]: the disk or some of its files are slow, or the disk stalls.
+//! - [`crate::fault::misdirected_write`]: a page overwrites another page on the device.
+//! - [`crate::fault::bad_sector`]: a page is unreadable until it is rewritten.
+//! - [`crate::fault::bit_rot`]: a bit flips on the device.
+//! - [`crate::fault::wiped_disk`]: the disk is replaced with an empty disk.
 //!
-//! Never played: a synced page that is lost or changed without bit rot or a misdirected write, a
-//! rename that happens by half, a directory created by `create_dir` that vanishes.
+//! Not modelled: loss or corruption of a synced page other than by bit rot or a misdirected write,
+//! a partial rename, and loss of a directory created by `create_dir`.
 
+mod backend;
 mod crash;
 mod danger;
-mod door;
 mod error;
 mod file;
 mod image;
-mod knobs;
 mod machine;
 mod page;
 mod recorder;
 mod segment;
+mod settings;
 mod sync;
 mod tree;
 mod writeback;
@@ -38,5 +38,5 @@ pub use danger::Danger;
 pub use image::DiskImages;
 pub use page::{PAGE, SECTOR};
 
-pub(crate) use door::SimDisk;
+pub(crate) use backend::SimDisk;
 pub(crate) use machine::NodeDisk;

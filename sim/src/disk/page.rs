@@ -1,18 +1,18 @@
-//! The bytes of a file, page by page, shared until written to.
+//! Copy-on-write storage for the pages of a file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A page of the page cache, in bytes: what is written back and lost as one.
+/// The size of a page in bytes. A page is the unit of writeback and of data loss.
 pub const PAGE: u64 = 4096;
 
-/// A sector of the device, in bytes: what is never torn.
+/// The size of a sector in bytes. A sector is never torn.
 pub const SECTOR: u64 = 512;
 
 type Page = [u8; PAGE as usize];
 
-/// Bytes of a given length. Pages that were never written take no memory and read as zeros; a
-/// clone shares the pages until either side writes.
+/// A byte array stored as pages. Unwritten pages use no memory and read as zeros. Clones share
+/// pages until either clone writes.
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Pages {
     len: u64,
@@ -28,27 +28,27 @@ impl Pages {
         self.len
     }
 
-    /// How many pages were written.
+    /// Returns the number of written pages.
     pub(crate) fn written(&self) -> u64 {
         self.pages.len() as u64
     }
 
-    /// The offset behind the last page that was written.
+    /// Returns the end offset of the last written page.
     pub(crate) fn written_end(&self) -> u64 {
         self.pages.last_key_value().map_or(0, |(number, _)| (number + 1) * PAGE)
     }
 
-    /// The pages that were written, in order.
+    /// Returns the numbers of the written pages in ascending order.
     pub(crate) fn numbers(&self) -> impl Iterator<Item = u64> + '_ {
         self.pages.keys().copied()
     }
 
-    /// Whether a page was written.
+    /// Returns true if the page was written.
     pub(crate) fn holds(&self, number: u64) -> bool {
         self.pages.contains_key(&number)
     }
 
-    /// Whether both hold the very same page of that number, or none.
+    /// Returns true if both arrays share page `number`, or neither has it.
     pub(crate) fn shares(&self, other: &Pages, number: u64) -> bool {
         match (self.pages.get(&number), other.pages.get(&number)) {
             (Some(one), Some(other)) => Arc::ptr_eq(one, other),
@@ -57,7 +57,7 @@ impl Pages {
         }
     }
 
-    /// Whether no byte within the length is anything but zero.
+    /// Returns true if all bytes are zero.
     pub(crate) fn is_zero(&self) -> bool {
         self.pages.iter().all(|(&number, page)| {
             let within = self.len.saturating_sub(number * PAGE).min(PAGE) as usize;
@@ -65,7 +65,8 @@ impl Pages {
         })
     }
 
-    /// Whether both are of one length and share every page: then their bytes are the same.
+    /// Returns true if both arrays have the same length and share every page, which implies equal
+    /// contents.
     pub(crate) fn is_shared(&self, other: &Pages) -> bool {
         let mut pairs = self.pages.iter().zip(other.pages.iter());
         self.len == other.len
@@ -73,7 +74,7 @@ impl Pages {
             && pairs.all(|((a, one), (b, other))| a == b && Arc::ptr_eq(one, other))
     }
 
-    /// Cuts or extends with zeros.
+    /// Truncates the array or extends it with zeros.
     pub(crate) fn resize(&mut self, len: u64) {
         if len < self.len {
             let pages = Arc::make_mut(&mut self.pages);
@@ -86,7 +87,7 @@ impl Pages {
         self.len = len;
     }
 
-    /// Drops what was taken over past the end.
+    /// Discards copied data that lies past the end.
     pub(crate) fn trim(&mut self) {
         let len = self.len;
         if self.pages.last_key_value().is_some_and(|(&number, _)| (number + 1) * PAGE > len) {
@@ -95,7 +96,7 @@ impl Pages {
         }
     }
 
-    /// Writes within the length.
+    /// Writes `bytes` at `offset`. The range must be within the length.
     pub(crate) fn write(&mut self, offset: u64, bytes: &[u8]) {
         debug_assert!(offset + bytes.len() as u64 <= self.len, "a write past the end");
         let pages = Arc::make_mut(&mut self.pages);
@@ -109,7 +110,7 @@ impl Pages {
         }
     }
 
-    /// Reads within the length.
+    /// Reads `len` bytes at `offset`. The range must be within the length.
     pub(crate) fn read(&self, offset: u64, len: u64) -> Vec<u8> {
         debug_assert!(offset + len <= self.len, "a read past the end");
         let mut bytes = vec![0; len as usize];
@@ -123,12 +124,12 @@ impl Pages {
         bytes
     }
 
-    /// Takes over page `number` of `from`, whatever the lengths.
+    /// Copies page `number` from `from`, ignoring both lengths.
     pub(crate) fn copy_page(&mut self, number: u64, from: &Pages) {
         self.misplace_page(number, from, number);
     }
 
-    /// Takes over page `number` of `from` as page `onto`, whatever the lengths.
+    /// Copies page `number` of `from` to page `onto`, ignoring both lengths.
     pub(crate) fn misplace_page(&mut self, number: u64, from: &Pages, onto: u64) {
         let pages = Arc::make_mut(&mut self.pages);
         match from.pages.get(&number) {
@@ -137,7 +138,7 @@ impl Pages {
         }
     }
 
-    /// Takes over one sector, counted from the start of the file, of `from`.
+    /// Copies one sector from `from`. Sectors are numbered from the start of the file.
     pub(crate) fn copy_sector(&mut self, sector: u64, from: &Pages) {
         let (number, within) = (sector * SECTOR / PAGE, (sector * SECTOR % PAGE) as usize);
         let range = within..within + SECTOR as usize;
@@ -149,13 +150,13 @@ impl Pages {
         }
     }
 
-    /// Turns one bit over.
+    /// Flips one bit.
     pub(crate) fn flip(&mut self, offset: u64, bit: u8) {
         let byte = self.read(offset, 1)[0] ^ (1 << (bit % 8));
         self.write(offset, &[byte]);
     }
 
-    /// The pages that a range of bytes touches.
+    /// Returns the pages that overlap a byte range.
     pub(crate) fn touched(offset: u64, len: u64) -> std::ops::Range<u64> {
         offset / PAGE..(offset + len).div_ceil(PAGE)
     }
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cut_took_reads_as_zeros_when_it_grows_again() {
+    fn truncated_bytes_read_as_zeros_after_growing() {
         let mut pages = Pages::zeros(3 * PAGE);
         pages.write(0, &[7; 3 * PAGE as usize]);
         pages.resize(10);
@@ -190,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sector_is_taken_over_alone() {
+    fn copy_sector_copies_only_one_sector() {
         let (mut old, mut new) = (Pages::zeros(PAGE), Pages::zeros(PAGE));
         old.write(0, &[1; PAGE as usize]);
         new.write(0, &[2; PAGE as usize]);

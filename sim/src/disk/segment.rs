@@ -1,4 +1,4 @@
-//! A segment of one incarnation: the mapping of a file.
+//! The simulated implementation of `SegmentBackend`, a memory-mapped file.
 
 use std::io;
 use std::ops::Range;
@@ -14,14 +14,14 @@ use super::machine::NodeDisk;
 use super::{sync, writeback};
 use crate::incident::IncidentKind;
 
-/// A mapped file, as the process that opened it sees it.
+/// A mapped file that belongs to the process that opened it.
 pub(crate) struct SimSegment {
     pub(crate) disk: NodeDisk,
     pub(crate) epoch: u64,
     pub(crate) file: Arc<Inode>,
     pub(crate) path: String,
     pub(crate) len: u64,
-    /// Up to where this process knows of blocks.
+    /// The number of bytes that this process knows to be allocated.
     pub(crate) allocated: AtomicU64,
 }
 
@@ -30,7 +30,7 @@ impl SimSegment {
         if self.disk.epoch() == self.epoch { Ok(()) } else { Err(error::fenced(&self.path)) }
     }
 
-    /// Fails unless the range lies within the segment and the file is still as long.
+    /// Fails unless the range is within both the segment and the file's current length.
     fn within(&self, offset: u64, len: u64) -> io::Result<()> {
         let size = self.len.min(self.file.content().len());
         match offset.checked_add(len) {
@@ -61,8 +61,8 @@ impl SegmentBackend for SimSegment {
         self.guard()?;
         let len: u64 = parts.iter().map(|part| part.len() as u64).sum();
         self.within(offset, len)?;
-        let chance = self.disk.state().knobs.write_error;
-        if self.disk.goes_wrong(chance) {
+        let chance = self.disk.state().settings.write_error;
+        if self.disk.fails_with_chance(chance) {
             return Err(self.disk.shared().injected(IncidentKind::Write, &self.path));
         }
         let sparse = self.file.content().is_sparse();
@@ -79,7 +79,7 @@ impl SegmentBackend for SimSegment {
         }
         drop(content);
         self.disk.shared().record("write", [offset, fits], format_args!("{}", self.path));
-        self.disk.note_moment("write", &self.path);
+        self.disk.record_snapshot("write", &self.path);
         writeback::schedule(&self.disk);
         if fits < len {
             self.disk.shared().note(IncidentKind::NoSpace, &self.path);
@@ -91,10 +91,10 @@ impl SegmentBackend for SimSegment {
     fn slice(&self, offset: u64, len: u64) -> io::Result<Bytes> {
         self.guard()?;
         self.within(offset, len)?;
-        let chance = self.disk.state().knobs.read_error;
+        let chance = self.disk.state().settings.read_error;
         let mut content = self.file.content();
         content.load(&(offset..offset + len));
-        if !content.is_readable(offset, len) || self.disk.goes_wrong(chance) {
+        if !content.is_readable(offset, len) || self.disk.fails_with_chance(chance) {
             return Err(self.disk.shared().injected(IncidentKind::Read, &self.path));
         }
         Ok(content.read(offset, len).into())
@@ -124,10 +124,10 @@ impl SegmentBackend for SimSegment {
             self.guard()?;
             {
                 let state = self.disk.state();
-                let takes = self.file.content().takes();
-                self.disk.make_room(&state, &self.path, to.saturating_sub(takes))?;
-                self.file.content().set_blocks(to.max(takes));
-                self.file.charge(to.max(takes));
+                let space_used = self.file.content().space_used();
+                self.disk.check_space(&state, &self.path, to.saturating_sub(space_used))?;
+                self.file.content().set_blocks(to.max(space_used));
+                self.file.charge(to.max(space_used));
             }
             self.disk.shared().record("allocate", [to, 0], format_args!("{}", self.path));
             self.disk.wait(after).await;
@@ -141,7 +141,7 @@ impl SegmentBackend for SimSegment {
         Ok(self.file.content().data_end().min(self.len))
     }
 
-    // Of memory only this is modelled: what was released is gone until it is touched or loaded.
+    // Only residency is modelled: a released page is not resident until it is accessed or loaded.
 
     fn populate(&self, _range: Range<u64>) -> Boxed<'_, ()> {
         Box::pin(std::future::ready(()))
@@ -156,7 +156,7 @@ impl SegmentBackend for SimSegment {
     }
 
     fn is_loaded(&self, range: Range<u64>) -> bool {
-        // The kernel lets go of pages by itself, too.
+        // The kernel can also evict pages on its own.
         self.file.content().is_loaded(&range) && !runtime::buggify!("disk.cold")
     }
 

@@ -1,4 +1,4 @@
-//! Syncing a file: when its pages reach the device, and what a failure leaves.
+//! Simulates fsync: when pages reach the device, and what remains after a failure.
 
 use std::io;
 use std::ops::Range;
@@ -9,14 +9,17 @@ use super::machine::NodeDisk;
 use super::page::PAGE;
 use crate::incident::IncidentKind;
 
-/// Makes everything written to `range` of the file before the call durable.
+/// Makes all earlier writes to `range` of the file durable.
 ///
-/// Scenario that each step is for: 1. some of the pages go to the device at once and some at the
-/// end, so a crash in between leaves a part durable that nobody acknowledged; 2. what was written
-/// after the call to a page that went at once is dirty again and not covered; 3. a failure leaves
-/// each page that was still under way either written or not, and *clean* either way, so that the
-/// next sync succeeds without a word about it; 4. a failure of the kernel's own writeback is told
-/// by the next sync, once, whatever that sync itself does.
+/// This models four behaviors:
+/// - Some pages are written at the start and the rest at the end, so a crash in between leaves
+///   unacknowledged data partly durable.
+/// - A write after the call to a page that was already flushed makes the page dirty again and is
+///   not covered.
+/// - After a failure, each pending page may or may not be written but is *clean* either way, so the
+///   next fsync succeeds silently.
+/// - The next fsync reports an earlier background writeback error once, even if its own writes
+///   succeed.
 pub(crate) async fn sync(
     disk: &NodeDisk,
     file: &Arc<Inode>,
@@ -27,7 +30,7 @@ pub(crate) async fn sync(
     let id = file.id;
     disk.shared().record("sync", [id, pages.len() as u64], format_args!("{path}"));
     let fails = disk.sync_fails();
-    let told = file.content().tell_failure();
+    let writeback_failed = file.content().take_writeback_error();
     let (before, after) = disk.draw_latency(path);
     if !fails && !pages.is_empty() && disk.misdirects(path) {
         misdirect(disk, file, path, &pages);
@@ -55,38 +58,44 @@ pub(crate) async fn sync(
             }
         }
     }
-    disk.note_moment("sync", path);
-    // What failed while this sync waited is told by it, too.
-    let told = file.content().tell_failure() || told;
-    // Noted when the pages are gone: the program may die before it hears of it.
-    let error = (fails || told).then(|| disk.shared().injected(IncidentKind::Sync, path));
+    disk.record_snapshot("sync", path);
+    // Also report a writeback error that occurred during this fsync.
+    let writeback_failed = file.content().take_writeback_error() || writeback_failed;
+    // Record the incident as soon as the pages are lost, because the process may die before it sees
+    // the error.
+    let error =
+        (fails || writeback_failed).then(|| disk.shared().injected(IncidentKind::Sync, path));
     disk.wait(after).await;
-    disk.shared().record("synced", [id, u64::from(fails || told)], format_args!("{path}"));
+    disk.shared().record(
+        "synced",
+        [id, u64::from(fails || writeback_failed)],
+        format_args!("{path}"),
+    );
     error.map_or(Ok(()), Err)
 }
 
-/// Makes everything written or named before the call durable. A failure leaves every page that was
-/// under way written or not, and clean either way. A failure of the kernel's own writeback is told
-/// here also when its file was closed since, which is when a sync of the file says no more of it.
+/// Makes all earlier writes and directory changes durable. After a failure, each pending page may
+/// or may not be written but is clean either way. Unlike an fsync of one file, this also reports
+/// writeback errors of files that have since been closed.
 pub(crate) async fn sync_all(disk: &NodeDisk) -> io::Result<()> {
     let files: Vec<_> = disk.state().tree.files().into_values().collect();
-    let under_way: Vec<(Arc<Inode>, Vec<u64>)> = files
+    let in_flight: Vec<(Arc<Inode>, Vec<u64>)> = files
         .into_iter()
         .map(|file| {
             let dirty = file.content().dirty().collect();
             (file, dirty)
         })
         .collect();
-    let pages = under_way.iter().map(|(_, dirty)| dirty.len() as u64).sum();
-    disk.shared().record("sync-all", [under_way.len() as u64, pages], format_args!(""));
+    let pages = in_flight.iter().map(|(_, dirty)| dirty.len() as u64).sum();
+    disk.shared().record("sync-all", [in_flight.len() as u64, pages], format_args!(""));
     let mut fails = disk.sync_fails();
-    fails |= std::mem::take(&mut disk.state().failed_unseen);
-    for (file, _) in &under_way {
-        fails |= file.content().tell_failure();
+    fails |= std::mem::take(&mut disk.state().has_writeback_error);
+    for (file, _) in &in_flight {
+        fails |= file.content().take_writeback_error();
     }
     let (before, after) = disk.draw_latency("");
     disk.wait(before).await;
-    for (file, dirty) in under_way {
+    for (file, dirty) in in_flight {
         let mut content = file.content();
         for page in dirty {
             if !fails || disk.coin() {
@@ -101,14 +110,15 @@ pub(crate) async fn sync_all(disk: &NodeDisk) -> io::Result<()> {
     if !fails {
         disk.state().tree.commit();
     }
-    disk.note_moment("sync-all", "");
+    disk.record_snapshot("sync-all", "");
     disk.wait(after).await;
     error.map_or(Ok(()), Err)
 }
 
-/// One of the pages goes over another place of the file; a file of one page has none.
+/// Writes one of `pages` over another page of the same file. Does nothing if the file has only one
+/// page.
 fn misdirect(disk: &NodeDisk, file: &Arc<Inode>, path: &str, pages: &[u64]) {
-    let evicts = disk.state().knobs.misdirections_evict;
+    let evicts = disk.state().settings.misdirections_evict;
     let mut content = file.content();
     let page = pages[disk.pick(pages.len() as u64) as usize];
     let count = content.len().div_ceil(PAGE);

@@ -1,8 +1,8 @@
-//! Names: what the process sees, and what the device holds of them.
+//! The directory tree, with separate cached and durable entries.
 //!
-//! Creating, renaming and removing change the cached names at once and stand as pending changes
-//! until their directory is synced. At a power failure some of the pending changes reached the
-//! device and some did not; a rename is one change, so it happens whole or not at all.
+//! Creations, renames and removals change the cached entries immediately and stay pending until
+//! their directory is fsynced. A power failure applies some pending changes and loses the others. A
+//! rename is a single change, so it is atomic.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,17 +13,17 @@ use runtime::Rng;
 use super::error;
 use super::file::Inode;
 
-/// What a name leads to.
+/// The target of a directory entry.
 #[derive(Clone)]
 pub(crate) enum Target {
     File(Arc<Inode>),
     Directory,
 }
 
-/// Names and where they lead.
+/// Directory entries, keyed by path.
 pub(crate) type Names = BTreeMap<String, Target>;
 
-/// A change of names that the device may not have yet.
+/// A directory change that may not be durable yet.
 #[derive(Clone)]
 pub(crate) enum Change {
     Link { path: String, file: Arc<Inode> },
@@ -47,7 +47,7 @@ impl Change {
     }
 }
 
-/// Makes the change.
+/// Applies `change` to `names`.
 pub(crate) fn apply(change: Change, names: &mut Names) {
     match change {
         Change::Link { path, file } => drop(names.insert(path, Target::File(file))),
@@ -60,22 +60,22 @@ pub(crate) fn apply(change: Change, names: &mut Names) {
     }
 }
 
-/// Removes the name if it still leads to that file.
+/// Removes the entry at `path` if it still refers to `file`.
 fn remove_if(names: &mut Names, path: &str, file: &Arc<Inode>) {
     if matches!(names.get(path), Some(Target::File(at)) if Arc::ptr_eq(at, file)) {
         names.remove(path);
     }
 }
 
-/// The directory that holds `path`; the empty string for the root.
+/// Returns the parent directory of `path`. The root is the empty string.
 pub(crate) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
-/// The path in its one spelling: no empty parts, no `.`.
+/// Normalizes a path by removing empty and `.` components.
 ///
 /// # Errors
-/// `InvalidInput` for a path that is not below the root.
+/// Returns `InvalidInput` if the path is not below the root.
 pub(crate) fn clean(path: &str) -> io::Result<String> {
     if path.starts_with('/') || path.split('/').any(|part| part == "..") {
         return Err(error::not_below_the_root(path));
@@ -84,14 +84,14 @@ pub(crate) fn clean(path: &str) -> io::Result<String> {
     Ok(parts.join("/"))
 }
 
-/// The names of a disk.
+/// The directory tree of a disk.
 #[derive(Default)]
 pub(crate) struct Tree {
     cached: Names,
     durable: Names,
-    /// With their numbers, oldest first.
+    /// The changes that are not yet durable, with their sequence numbers, oldest first.
     pending: Vec<(u64, Change)>,
-    /// How many changes there have been.
+    /// The total number of changes so far.
     changes: u64,
 }
 
@@ -112,22 +112,22 @@ impl Tree {
         &self.durable
     }
 
-    /// The changes that the device may not have, with their numbers, oldest first.
+    /// Returns the changes that are not yet durable, with their sequence numbers, oldest first.
     pub(crate) fn pending(&self) -> &[(u64, Change)] {
         &self.pending
     }
 
-    /// How many changes there have been.
+    /// Returns the total number of changes so far.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Takes these names in place of all there are, durably.
-    pub(crate) fn lay(&mut self, names: Names) {
+    /// Replaces both the cached and the durable entries with `names`.
+    pub(crate) fn install(&mut self, names: Names) {
         *self = Self { cached: names.clone(), durable: names, ..Self::default() };
     }
 
-    /// The name leads to that file, durably, and its directories are there.
+    /// Durably links `file` at `path`, creating its parent directories.
     pub(crate) fn lay_file(&mut self, path: &str, file: Arc<Inode>) {
         self.make_directories(parent(path));
         for names in [&mut self.cached, &mut self.durable] {
@@ -140,7 +140,7 @@ impl Tree {
         self.changes += 1;
     }
 
-    /// The names right below a directory, with what they lead to.
+    /// Returns the direct children of `directory`.
     pub(crate) fn below<'a>(
         &'a self,
         directory: &'a str,
@@ -148,7 +148,7 @@ impl Tree {
         self.under(directory).filter(|(name, _)| !name.contains('/'))
     }
 
-    /// Everything below a directory, with its path from there.
+    /// Returns all descendants of `directory`, with paths relative to it.
     pub(crate) fn under<'a>(
         &'a self,
         directory: &'a str,
@@ -160,8 +160,7 @@ impl Tree {
             .map_while(move |(path, target)| Some((path.strip_prefix(&prefix)?, target)))
     }
 
-    /// Every file that a name leads to, cached or durable or on its way, once and in the order of
-    /// their numbers.
+    /// Returns every file that a cached, durable or pending entry refers to, keyed by inode number.
     pub(crate) fn files(&self) -> BTreeMap<u64, Arc<Inode>> {
         let named = self.cached.values().chain(self.durable.values());
         let named = named.filter_map(|target| match target {
@@ -177,7 +176,7 @@ impl Tree {
         named.chain(pending).map(|file| (file.id, file.clone())).collect()
     }
 
-    /// The name of a file that the process sees; empty when it has none any more.
+    /// Returns the cached path of `file`, or an empty string if it has been unlinked.
     pub(crate) fn name_of(&self, file: &Arc<Inode>) -> String {
         let leads = |target: &Target| matches!(target, Target::File(at) if Arc::ptr_eq(at, file));
         let named = self.cached.iter().find(|(_, target)| leads(target));
@@ -203,7 +202,7 @@ impl Tree {
         }
     }
 
-    /// Creates the directory and all above it, durably.
+    /// Durably creates a directory and its ancestors.
     pub(crate) fn make_directories(&mut self, path: &str) {
         let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
         for end in ends.filter(|&end| end > 0) {
@@ -219,12 +218,12 @@ impl Tree {
         self.push(Change::RemoveDirectory { path: path.to_owned() });
     }
 
-    /// Whether the device does not know a file by that name yet.
+    /// Returns true if the entry at `path` is cached but not durable.
     pub(crate) fn is_unnamed(&self, path: &str) -> bool {
         self.cached.contains_key(path) && !self.durable.contains_key(path)
     }
 
-    /// The device takes every pending change of the names in that directory.
+    /// Makes the pending changes in `directory` durable.
     pub(crate) fn sync(&mut self, directory: &str) {
         let (here, elsewhere) = std::mem::take(&mut self.pending)
             .into_iter()
@@ -235,20 +234,20 @@ impl Tree {
         }
     }
 
-    /// Whether the device misses a change.
+    /// Returns true if any change is not yet durable.
     pub(crate) fn is_pending(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// The device takes every pending change, as a journal's commit does.
+    /// Makes all pending changes durable, like a journal commit.
     pub(crate) fn commit(&mut self) {
         for (_, change) in std::mem::take(&mut self.pending) {
             apply(change, &mut self.durable);
         }
     }
 
-    /// The power goes: a prefix of the pending changes reached the device (a journal), or any of
-    /// them (no journal). Returns how many did not.
+    /// Simulates a power failure. Either a prefix of the pending changes survives (with a journal)
+    /// or a random subset (without one). Returns the number of lost changes.
     pub(crate) fn power_fail(&mut self, rng: &Rng, lost: f64) -> u64 {
         let pending = std::mem::take(&mut self.pending);
         let journal = rng.chance(0.5);
@@ -261,14 +260,14 @@ impl Tree {
                 apply(change, &mut self.durable);
             }
         }
-        mend_directories(&mut self.durable);
+        restore_directories(&mut self.durable);
         self.cached = self.durable.clone();
         undone
     }
 }
 
-/// A directory that still holds a name was not removed after all.
-pub(crate) fn mend_directories(names: &mut Names) {
+/// Restores any removed directory that still has entries.
+pub(crate) fn restore_directories(names: &mut Names) {
     let mut missing = Vec::new();
     for path in names.keys() {
         let mut above = parent(path);

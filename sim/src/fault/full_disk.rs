@@ -1,11 +1,11 @@
-//! Disks without space.
+//! Limits the capacity of a disk.
 
 use crate::control::Control;
 use crate::node::Node;
 
-/// The node's disk holds so many bytes from now on. What it holds already stays, also when that is
-/// more.
+/// Sets the capacity of the node's disk to `bytes`. Existing data is kept even if it exceeds the
+/// capacity.
 pub fn capacity(control: &Control, node: &Node, bytes: u64) {
-    control.disk(node).turn(|knobs| knobs.capacity = bytes);
-    control.ground().record(node, "disk-capacity", [bytes, 0], format_args!("bytes"));
+    control.disk(node).configure(|settings| settings.capacity = bytes);
+    control.env().record(node, "disk-capacity", [bytes, 0], format_args!("bytes"));
 }

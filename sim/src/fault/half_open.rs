@@ -1,10 +1,10 @@
-//! Connections whose other end is gone and nobody says so, as when a middlebox forgets them.
+//! Half-open connections, as when a middlebox silently drops its connection state.
 
 use crate::control::Control;
 use crate::node::Node;
 
-/// Every connection between the two is dead from now on, and neither end is told: what it sends
-/// vanishes. New connections are not touched. How many there were.
+/// Silently drops all further traffic on the existing connections between two nodes. Neither end is
+/// notified, and new connections are unaffected. Returns the number of affected connections.
 pub fn between(control: &Control, one: &Node, other: &Node) -> u64 {
     control.hub().lose_between(one, other)
 }

@@ -1,5 +1,5 @@
-//! What can go wrong, one file for each class. Every function takes the [`crate::Control`] of the
-//! world and acts at once; when and how often is for the fault plan to say.
+//! Fault injection, with one module per fault class. Every function takes the world's
+//! [`crate::Control`] and acts immediately; the caller decides when and how often.
 
 pub mod accept_error;
 pub mod bad_sector;

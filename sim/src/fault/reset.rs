@@ -1,9 +1,10 @@
-//! Connections that are reset although nobody died, as a middlebox does.
+//! Resets connections between live processes, as a middlebox can.
 
 use crate::control::Control;
 use crate::node::Node;
 
-/// Resets every connection between the two nodes; what was under way is lost. How many there were.
+/// Resets every connection between two nodes and drops the data in flight. Returns the number of
+/// connections.
 pub fn between(control: &Control, one: &Node, other: &Node) -> u64 {
     control.hub().reset_between(one, other)
 }

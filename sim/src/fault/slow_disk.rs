@@ -1,4 +1,4 @@
-//! Disks that are slow, or do not answer at all.
+//! Slow and stalled disks.
 
 use std::time::Duration;
 
@@ -6,37 +6,37 @@ use crate::control::Control;
 use crate::latency::Latency;
 use crate::node::Node;
 
-/// Every awaited operation on the node's disk takes so many times as long from now on; 1 is as
-/// usual.
+/// Multiplies the latency of every asynchronous operation on the node's disk by `times`. 1 restores
+/// the normal speed.
 pub fn factor(control: &Control, node: &Node, times: u32) {
-    control.disk(node).turn(|knobs| knobs.slow = times);
-    control.ground().record(node, "disk-slow", [u64::from(times), 0], format_args!("times"));
+    control.disk(node).configure(|settings| settings.slow = times);
+    control.env().record(node, "disk-slow", [u64::from(times), 0], format_args!("times"));
 }
 
-/// Operations on files of the node whose path contains `part` take so much longer from now on; zero
-/// is as usual. What lasts for microseconds otherwise can be met then.
+/// Adds `delay` to operations on the node's files whose path contains `part`. Zero removes the
+/// delay. This widens race windows that normally last microseconds.
 pub fn files(control: &Control, node: &Node, part: &str, delay: Duration) {
-    control.disk(node).turn(|knobs| knobs.slow_files = (part.to_owned(), delay));
+    control.disk(node).configure(|settings| settings.slow_files = (part.to_owned(), delay));
     let ms = delay.as_millis() as u64;
-    control.ground().record(node, "disk-slow-files", [ms, 0], format_args!("ms more: {part}"));
+    control.env().record(node, "disk-slow-files", [ms, 0], format_args!("ms more: {part}"));
 }
 
-/// How long an awaited operation on the node's disk takes from now on.
+/// Sets the latency of asynchronous operations on the node's disk.
 pub fn latency(control: &Control, node: &Node, latency: Latency) {
-    control.disk(node).turn(|knobs| knobs.latency = latency);
+    control.disk(node).configure(|settings| settings.latency = latency);
     let least = latency.least.as_nanos() as u64;
-    control.ground().record(node, "disk-latency", [least, 0], format_args!("ns at least"));
+    control.env().record(node, "disk-latency", [least, 0], format_args!("ns at least"));
 }
 
-/// Nothing that is awaited on the node's disk ends until [`release`]. Writes to a mapping go on:
-/// they only touch memory.
+/// Blocks all asynchronous operations on the node's disk until [`release`]. Writes to a mapping
+/// still succeed, because they only touch memory.
 pub fn stall(control: &Control, node: &Node) {
-    control.disk(node).turn(|knobs| knobs.stalled = true);
-    control.ground().record(node, "disk-stall", [0, 0], format_args!(""));
+    control.disk(node).configure(|settings| settings.stalled = true);
+    control.env().record(node, "disk-stall", [0, 0], format_args!(""));
 }
 
 /// Ends a [`stall`].
 pub fn release(control: &Control, node: &Node) {
-    control.disk(node).turn(|knobs| knobs.stalled = false);
-    control.ground().record(node, "disk-release", [0, 0], format_args!(""));
+    control.disk(node).configure(|settings| settings.stalled = false);
+    control.env().record(node, "disk-release", [0, 0], format_args!(""));
 }

@@ -1,4 +1,4 @@
-//! Processes that read slowly, so that the windows of those who send to them are full.
+//! Makes a process read slowly, so that its peers' send windows fill up.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use crate::control::Control;
 use crate::net::SlowReader;
 use crate::node::Node;
 
-/// From now on each connection of the node's process is read at most `most` bytes (at least 1) at a
-/// time, with so long a pause behind each read.
+/// Limits each read on the node's connections to `most` bytes (at least 1), and waits for `pause`
+/// after each read.
 pub fn slow(control: &Control, node: &Node, most: usize, pause: Duration) {
     control.hub().slow_reader(node, Some(SlowReader { most: most.max(1), pause }));
     let numbers = [most as u64, pause.as_micros() as u64];
-    control.ground().record(node, "slow-reader", numbers, format_args!("bytes, us"));
+    control.env().record(node, "slow-reader", numbers, format_args!("bytes, us"));
 }
 
-/// The node's process reads as usual.
+/// Restores the node's normal read speed.
 pub fn usual(control: &Control, node: &Node) {
     control.hub().slow_reader(node, None);
-    control.ground().record(node, "usual-reader", [0, 0], format_args!(""));
+    control.env().record(node, "usual-reader", [0, 0], format_args!(""));
 }

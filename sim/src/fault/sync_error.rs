@@ -1,33 +1,33 @@
-//! Syncs that fail, with the semantics of Linux: the pages are clean afterwards although nothing,
-//! or only a part, was written. The next sync succeeds, and a power failure shows what is missing.
+//! Fsync failures with Linux semantics: the pages become clean although some or all were not
+//! written. The next fsync succeeds, and a power failure exposes the loss.
 
 use crate::control::Control;
 use crate::node::Node;
 
-/// From now on a sync on the node's disk fails with that chance (0 to 1).
+/// Sets the probability (0 to 1) that an fsync on the node's disk fails.
 pub fn chance(control: &Control, node: &Node, chance: f64) {
-    control.disk(node).turn(|knobs| knobs.sync_error = chance);
+    control.disk(node).configure(|settings| settings.sync_error = chance);
     let percent = (chance * 100.0) as u64;
-    control.ground().record(node, "sync-error-chance", [percent, 0], format_args!("%"));
+    control.env().record(node, "sync-error-chance", [percent, 0], format_args!("%"));
 }
 
-/// The next `count` syncs on the node's disk fail.
+/// Makes the next `count` fsyncs on the node's disk fail.
 pub fn next(control: &Control, node: &Node, count: u32) {
-    control.disk(node).turn(|knobs| knobs.sync_errors_due += count);
-    control.ground().record(node, "sync-errors-due", [u64::from(count), 0], format_args!(""));
+    control.disk(node).configure(|settings| settings.sync_errors_due += count);
+    control.env().record(node, "sync-errors-due", [u64::from(count), 0], format_args!(""));
 }
 
-/// From now on the kernel's own writeback of a file on the node's disk fails with that chance
-/// (0 to 1): what it took is lost, and the next sync of the file fails, once, whatever it writes.
+/// Sets the probability (0 to 1) that background writeback of a file fails. The affected pages are
+/// lost, and the file's next fsync reports the error once.
 pub fn in_background(control: &Control, node: &Node, chance: f64) {
-    control.disk(node).turn(|knobs| knobs.writeback_error = chance);
+    control.disk(node).configure(|settings| settings.writeback_error = chance);
     let percent = (chance * 100.0) as u64;
-    control.ground().record(node, "writeback-error-chance", [percent, 0], format_args!("%"));
+    control.env().record(node, "writeback-error-chance", [percent, 0], format_args!("%"));
 }
 
-/// Memory grows tight: the kernel drops every page from the node's cache that it takes for clean,
-/// so that what a failed sync left unwritten can no longer be read either.
+/// Simulates memory pressure by evicting all clean pages from the node's cache. Data that a failed
+/// fsync left unwritten can then no longer be read.
 pub fn evict_clean_pages(control: &Control, node: &Node) {
     control.disk(node).evict();
-    control.ground().record(node, "evict", [0, 0], format_args!(""));
+    control.env().record(node, "evict", [0, 0], format_args!(""));
 }

@@ -1,12 +1,12 @@
-//! A machine that comes back with another, empty disk.
+//! Replaces a machine's disk with an empty disk.
 
 use crate::control::{Control, Life};
 use crate::node::Node;
 
-/// Everything on the node's disk is gone. The node must be dead or dark.
+/// Erases the node's disk. The node must be dead or powered off.
 ///
 /// # Panics
-/// When the node's process is alive: no disk is swapped under a running process.
+/// Panics if the node's process is alive.
 pub fn wipe(control: &Control, node: &Node) {
     let life = control.life(node);
     assert!(matches!(life, Life::Dead | Life::Dark), "{node} is {life:?}: kill it before the wipe");

@@ -1,4 +1,4 @@
-//! The network as a whole: who is where, which ways are open, who listens, who is connected.
+//! The network of a world: its hosts, links, listeners and connections.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -13,24 +13,24 @@ use tokio::sync::Notify;
 use super::link::Link;
 use super::shape::NetShape;
 use super::wire::Wire;
-use crate::ground::Ground;
+use crate::env::SimEnv;
 use crate::node::Node;
 
-/// The network of a world. Clones are the same network.
+/// The network of a world. Clones share the network.
 #[derive(Clone)]
 pub(crate) struct Hub(pub(super) Arc<Shared>);
 
 pub(super) struct Shared {
-    pub(super) ground: Ground,
+    pub(super) env: SimEnv,
     state: Mutex<State>,
-    /// Rung when a way opens, a machine comes back or a backlog has room again.
+    /// Notified when a link heals, a machine regains power or a backlog has space again.
     pub(super) opened: Notify,
 }
 
 #[derive(Default)]
 pub(super) struct State {
     pub(super) shape: NetShape,
-    /// By index.
+    /// The hosts, keyed by node index.
     pub(super) hosts: BTreeMap<u32, Host>,
     pub(super) links: BTreeMap<(u32, u32), Link>,
     pub(super) listeners: BTreeMap<(u32, u16), Backlog>,
@@ -40,27 +40,27 @@ pub(super) struct State {
 
 pub(super) struct Host {
     pub(super) node: Node,
-    /// The machine has no power: nothing answers.
+    /// Whether the machine has no power, so that it responds to nothing.
     pub(super) dark: bool,
-    /// Counts the lives of the process.
+    /// Identifies the current process. It increases when the process dies.
     pub(super) epoch: u64,
     port: u16,
-    /// The chance that an accept fails, and where it is drawn.
+    /// The probability that an accept fails, and the random stream that decides it.
     pub(super) accept_error: (f64, Rng),
-    /// How slowly its process reads, if it does.
+    /// The limits of the slow-reader fault, if it is active.
     pub(super) slow_reader: Option<SlowReader>,
 }
 
-/// A process that reads its connections slowly, so that windows fill up.
+/// The limits that make a process read slowly, so that its peers' send windows fill up.
 #[derive(Clone, Copy)]
 pub(crate) struct SlowReader {
-    /// The most bytes of one read, at least 1.
+    /// The maximum bytes per read, at least 1.
     pub(crate) most: usize,
-    /// Until the next read of the same connection.
+    /// The delay between reads of the same connection.
     pub(crate) pause: Duration,
 }
 
-/// Connections that wait to be accepted.
+/// The connections that are waiting to be accepted by a listener.
 pub(super) struct Backlog {
     number: u64,
     ip: IpAddr,
@@ -68,7 +68,7 @@ pub(super) struct Backlog {
     acceptors: Vec<Waker>,
 }
 
-/// A connection and where its ends are. End 0 connected, end 1 accepted.
+/// A connection and its endpoints. End 0 is the client and end 1 is the server.
 pub(crate) struct Connection {
     pub(crate) number: u64,
     pub(crate) nodes: [Node; 2],
@@ -82,25 +82,25 @@ impl Connection {
     }
 }
 
-/// What became of an attempt to connect.
-pub(crate) enum Answer {
+/// The result of a connection attempt.
+pub(crate) enum ConnectResult {
     Accepted(Arc<Connection>),
     Refused,
-    /// Nobody answers, or nobody can be heard.
+    /// No response arrives: the host is unreachable or its backlog is full.
     Silence,
 }
 
-/// The ephemeral ports, as on Linux.
+/// The ephemeral port range, as on Linux.
 const PORTS: std::ops::RangeInclusive<u16> = 32768..=60999;
 
 impl State {
-    pub(super) fn link(&mut self, ground: &Ground, from: &Node, to: &Node) -> &mut Link {
+    pub(super) fn link(&mut self, env: &SimEnv, from: &Node, to: &Node) -> &mut Link {
         self.links
             .entry((from.index(), to.index()))
-            .or_insert_with(|| Link::new(ground.stream(&format!("net/{from}>{to}")), from == to))
+            .or_insert_with(|| Link::new(env.stream(&format!("net/{from}>{to}")), from == to))
     }
 
-    /// The node that has the address, as `from` sees it.
+    /// Returns the node that `ip` refers to when used on `from`.
     fn host_at(&self, from: &Node, ip: IpAddr) -> Option<Node> {
         if ip.is_loopback() || ip.is_unspecified() {
             return Some(from.clone());
@@ -108,21 +108,21 @@ impl State {
         self.hosts.values().map(|host| &host.node).find(|node| node.ip() == ip).cloned()
     }
 
-    pub(super) fn is_dark(&self, node: &Node) -> bool {
+    pub(super) fn is_powered_off(&self, node: &Node) -> bool {
         self.hosts.get(&node.index()).is_none_or(|host| host.dark)
     }
 
-    /// Whether both ways between the nodes are open and both machines have power.
-    pub(super) fn is_open(&mut self, ground: &Ground, one: &Node, other: &Node) -> bool {
-        !self.is_dark(one)
-            && !self.is_dark(other)
-            && !self.link(ground, one, other).cut
-            && !self.link(ground, other, one).cut
+    /// Returns true if both directions between the nodes are open and both machines have power.
+    pub(super) fn is_open(&mut self, env: &SimEnv, one: &Node, other: &Node) -> bool {
+        !self.is_powered_off(one)
+            && !self.is_powered_off(other)
+            && !self.link(env, one, other).cut
+            && !self.link(env, other, one).cut
     }
 
-    pub(super) fn latency(&mut self, ground: &Ground, from: &Node, to: &Node) -> Duration {
+    pub(super) fn latency(&mut self, env: &SimEnv, from: &Node, to: &Node) -> Duration {
         let shape = self.shape.clone();
-        self.link(ground, from, to).latency(&shape)
+        self.link(env, from, to).latency(&shape)
     }
 
     pub(super) fn number(&mut self) -> u64 {
@@ -151,12 +151,12 @@ impl State {
 }
 
 impl Hub {
-    pub(crate) fn new(ground: Ground) -> Self {
-        Self(Arc::new(Shared { ground, state: Mutex::default(), opened: Notify::new() }))
+    pub(crate) fn new(env: SimEnv) -> Self {
+        Self(Arc::new(Shared { env, state: Mutex::default(), opened: Notify::new() }))
     }
 
-    pub(crate) fn ground(&self) -> &Ground {
-        &self.0.ground
+    pub(crate) fn env(&self) -> &SimEnv {
+        &self.0.env
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -164,7 +164,7 @@ impl Hub {
     }
 
     pub(crate) fn add(&self, node: &Node) {
-        let accept_error = (0.0, self.0.ground.stream(&format!("net/{node}/accept")));
+        let accept_error = (0.0, self.0.env.stream(&format!("net/{node}/accept")));
         let port = *PORTS.start();
         let slow_reader = None;
         let node_is = node.clone();
@@ -176,21 +176,21 @@ impl Hub {
         self.state().shape.clone()
     }
 
-    pub(crate) fn reshape(&self, turn: impl FnOnce(&mut NetShape)) {
-        turn(&mut self.state().shape);
+    pub(crate) fn reshape(&self, configure: impl FnOnce(&mut NetShape)) {
+        configure(&mut self.state().shape);
     }
 
-    /// Which life of the node's process may use the network.
+    /// Returns the epoch of the node's current process.
     pub(crate) fn epoch(&self, node: &Node) -> u64 {
         self.state().hosts.get(&node.index()).map_or(0, |host| host.epoch)
     }
 
-    /// Rung when a way opens.
+    /// Returns the notifier that fires when a blocked connection attempt may succeed.
     pub(crate) fn opened(&self) -> &Notify {
         &self.0.opened
     }
 
-    /// The address that `HOST:PORT` means on `node`.
+    /// Resolves `HOST:PORT` on `node`.
     pub(crate) fn resolve(&self, node: &Node, address: &str) -> io::Result<SocketAddr> {
         if let Ok(address) = address.parse() {
             return Ok(address);
@@ -211,7 +211,7 @@ impl Hub {
         Ok(SocketAddr::new(ip, port))
     }
 
-    /// Opens a listener. Its number, and the address it really has.
+    /// Opens a listener and returns its id and its bound address.
     pub(crate) fn listen(&self, node: &Node, at: SocketAddr) -> io::Result<(u64, SocketAddr)> {
         let ip = at.ip();
         if !(ip.is_unspecified() || ip.is_loopback() || ip == node.ip()) {
@@ -231,11 +231,11 @@ impl Hub {
         let backlog = Backlog { number, ip, queue: VecDeque::new(), acceptors: Vec::new() };
         state.listeners.insert((node.index(), port), backlog);
         drop(state);
-        self.0.ground.record(node, "listen", [u64::from(port), 0], format_args!(""));
+        self.0.env.record(node, "listen", [u64::from(port), 0], format_args!(""));
         Ok((number, SocketAddr::new(ip, port)))
     }
 
-    /// Closes a listener; who waits to be accepted is reset.
+    /// Closes a listener and resets the connections in its backlog.
     pub(crate) fn unlisten(&self, node: &Node, port: u16, number: u64) {
         let mut state = self.state();
         let key = (node.index(), port);
@@ -246,7 +246,8 @@ impl Hub {
         }
     }
 
-    /// The next connection that waits at a listener. `None`: stand in line with `waker`.
+    /// Returns the next connection in a listener's backlog. If there is none, registers `waker` and
+    /// returns `None`.
     pub(crate) fn accept(
         &self,
         node: &Node,
@@ -276,63 +277,63 @@ impl Hub {
         drop(guard);
         if let Some(connection) = &next {
             let numbers = [connection.number, u64::from(port)];
-            self.0.ground.record(node, "accept", numbers, format_args!("{}", connection.nodes[0]));
+            self.0.env.record(node, "accept", numbers, format_args!("{}", connection.nodes[0]));
         }
         Ok(next)
     }
 
-    /// The node that an address leads to from `from`; `from` itself when it leads nowhere.
+    /// Returns the node that has the address `to`, or `from` if no node has it.
     pub(crate) fn peer(&self, from: &Node, to: SocketAddr) -> Node {
         self.state().host_at(from, to.ip()).unwrap_or_else(|| from.clone())
     }
 
-    /// From now on an accept on the node fails with that chance.
+    /// Sets the probability that an accept on the node fails.
     pub(crate) fn fail_accepts(&self, node: &Node, chance: f64) {
         if let Some(host) = self.state().hosts.get_mut(&node.index()) {
             host.accept_error.0 = chance;
         }
     }
 
-    /// From now on the process of the node reads slowly, or as usual.
+    /// Enables or disables the slow-reader fault on the node.
     pub(crate) fn slow_reader(&self, node: &Node, slow: Option<SlowReader>) {
         if let Some(host) = self.state().hosts.get_mut(&node.index()) {
             host.slow_reader = slow;
         }
     }
 
-    /// How slowly the process of the node reads, if it does.
+    /// Returns the node's slow-reader limits, if the fault is active.
     pub(crate) fn reads_slowly(&self, node: &Node) -> Option<SlowReader> {
         self.state().hosts.get(&node.index()).and_then(|host| host.slow_reader)
     }
 
-    /// How the network behaves on the way from one node to another.
+    /// Returns the effective network parameters of the link from `from` to `to`.
     pub(crate) fn shape_between(&self, from: &Node, to: &Node) -> NetShape {
         let mut state = self.state();
         let mut shape = state.shape.clone();
-        let link = state.link(&self.0.ground, from, to);
+        let link = state.link(&self.0.env, from, to);
         shape.bandwidth = link.bandwidth.unwrap_or(shape.bandwidth);
         shape.split_one_in = link.split_one_in.unwrap_or(shape.split_one_in);
         shape
     }
 
-    /// One attempt of `from` to connect, at the moment it reaches the other side.
-    pub(crate) fn knock(&self, from: &Node, to: SocketAddr) -> io::Result<Answer> {
-        let ground = &self.0.ground;
+    /// Handles one connection attempt by `from` at the moment it reaches the destination.
+    pub(crate) fn try_connect(&self, from: &Node, to: SocketAddr) -> io::Result<ConnectResult> {
+        let env = &self.0.env;
         let mut state = self.state();
         let target = state.host_at(from, to.ip());
-        let Some(target) = target else { return Ok(Answer::Silence) };
-        if !state.is_open(ground, from, &target) {
-            return Ok(Answer::Silence);
+        let Some(target) = target else { return Ok(ConnectResult::Silence) };
+        if !state.is_open(env, from, &target) {
+            return Ok(ConnectResult::Silence);
         }
-        let link = state.link(ground, from, &target);
+        let link = state.link(env, from, &target);
         let refused = link.refuse > 0.0 && link.rng.chance(link.refuse);
         let (full, key) = (state.shape.backlog, (target.index(), to.port()));
         let waiting = match state.listeners.get(&key) {
             Some(backlog) if !refused && reaches(backlog.ip, to.ip()) => backlog.queue.len(),
-            _ => return Ok(Answer::Refused),
+            _ => return Ok(ConnectResult::Refused),
         };
         if waiting >= full {
-            return Ok(Answer::Silence);
+            return Ok(ConnectResult::Silence);
         }
         let Some(port) = state.ephemeral_port(from) else {
             return Err(io::Error::new(ErrorKind::AddrNotAvailable, "no ephemeral port is free"));
@@ -350,22 +351,23 @@ impl Hub {
         let acceptors = std::mem::take(&mut backlog.acceptors);
         drop(state);
         acceptors.into_iter().for_each(Waker::wake);
-        Ok(Answer::Accepted(connection))
+        Ok(ConnectResult::Accepted(connection))
     }
 
-    /// How long the next piece from one node to another takes.
+    /// Samples the latency of the next packet from `from` to `to`.
     pub(crate) fn latency(&self, from: &Node, to: &Node) -> Duration {
-        self.state().latency(&self.0.ground, from, to)
+        self.state().latency(&self.0.env, from, to)
     }
 
-    /// A number below `bound` from the stream of the way between the nodes.
+    /// Returns a random number below `bound` from the stream of the link from `from` to `to`.
     pub(crate) fn below(&self, from: &Node, to: &Node, bound: u64) -> u64 {
-        self.state().link(&self.0.ground, from, to).rng.below(bound)
+        self.state().link(&self.0.env, from, to).rng.below(bound)
     }
 }
 
 impl State {
-    /// The connections of a node, each with the end that is there; one to itself comes twice.
+    /// Returns the connections of `node`, each with the node's end. A loopback connection appears
+    /// twice.
     pub(super) fn connections_of(&self, node: &Node) -> Vec<(Arc<Connection>, usize)> {
         let ends = |connection: &Arc<Connection>| {
             let there = |end: &usize| connection.nodes[*end] == *node;
@@ -379,7 +381,7 @@ impl State {
     }
 }
 
-/// Whether a listener on `bound` hears what is sent to `to`.
+/// Returns true if a listener bound to `bound` accepts connections to `to`.
 fn reaches(bound: IpAddr, to: IpAddr) -> bool {
     bound.is_unspecified() || bound == to || (bound.is_loopback() && to.is_unspecified())
 }

@@ -1,4 +1,4 @@
-//! The way from one node to another: its randomness and what is wrong with it.
+//! A one-way link between two nodes, with its random stream and its active faults.
 
 use std::time::Duration;
 
@@ -11,23 +11,23 @@ use crate::latency::Latency;
 pub(crate) struct Link {
     pub(crate) rng: Rng,
     pub(crate) loopback: bool,
-    /// Nothing gets through.
+    /// Whether the link is partitioned.
     pub(crate) cut: bool,
-    /// Everything takes so much longer.
+    /// A delay added to all traffic.
     pub(crate) extra: Duration,
-    /// The chance that a connection is refused although somebody listens.
+    /// The probability that a connection is refused even though the port has a listener.
     pub(crate) refuse: f64,
-    /// In place of the shape's latency.
+    /// Overrides the default latency.
     pub(crate) latency: Option<Latency>,
-    /// In place of the shape's bandwidth, in bytes a second.
+    /// Overrides the default bandwidth, in bytes per second.
     pub(crate) bandwidth: Option<u64>,
-    /// In place of the shape's loss: one in so many pieces.
+    /// Overrides the default loss rate: one in this many packets is lost.
     pub(crate) loss_one_in: Option<u64>,
-    /// In place of the shape's splitting: one in so many writes.
+    /// Overrides the default split rate: one in this many writes is split.
     pub(crate) split_one_in: Option<u64>,
 }
 
-/// The longest wait for a retransmission after the way is open again.
+/// The maximum delay before a retransmission after a link heals.
 const RETRANSMIT_MAX: Duration = Duration::from_millis(3000);
 
 impl Link {
@@ -45,7 +45,7 @@ impl Link {
         }
     }
 
-    /// How long the next piece takes.
+    /// Samples the latency of the next packet.
     pub(crate) fn latency(&self, shape: &NetShape) -> Duration {
         let usual = if self.loopback { shape.loopback } else { shape.latency };
         let mut latency = self.latency.unwrap_or(usual).draw(&self.rng) + self.extra;
@@ -56,7 +56,7 @@ impl Link {
         latency
     }
 
-    /// How long it takes until a sender tries again.
+    /// Samples the delay before the sender retransmits.
     pub(crate) fn retransmission(&self) -> Duration {
         Duration::from_micros(self.rng.below(RETRANSMIT_MAX.as_micros() as u64))
     }

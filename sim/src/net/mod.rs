@@ -1,30 +1,31 @@
-//! A network of byte streams that stall, split, break and fall silent.
+//! A simulated network of TCP-like byte streams.
 //!
-//! Faults played here:
-//! - latency with a long tail, pieces split and merged at any boundary, short writes, loss that
-//!   shows as a stall ([`NetShape`]);
-//! - [`crate::fault::partition`]: nothing gets through, both ways or one; what was sent arrives
-//!   after the heal, or the connection gives up;
-//! - [`crate::fault::clog`]: everything takes longer;
-//! - [`crate::fault::reset`]: connections are reset although nobody died;
-//! - [`crate::fault::refuse`]: connections are refused although somebody listens;
-//! - [`crate::fault::accept_error`]: an accept fails for want of file descriptors;
-//! - a kill ([`crate::Control::kill`]): peers are reset or read to the end, then are reset;
-//! - a power failure ([`crate::Control::power_fail`]): peers see silence until the machine is back
-//!   and answers what it does not know with a reset.
+//! Modelled faults:
+//! - Long-tailed latency, data split and merged at any boundary, short writes, and packet loss that
+//!   appears as a delay ([`NetShape`]).
+//! - [`crate::fault::partition`]: no traffic passes in one or both directions. Sent data arrives
+//!   after the heal, unless the connection times out first.
+//! - [`crate::fault::clog`]: all traffic is delayed.
+//! - [`crate::fault::reset`]: connections between live processes are reset.
+//! - [`crate::fault::refuse`]: connections are refused even though the port has a listener.
+//! - [`crate::fault::accept_error`]: an accept fails as if file descriptors were exhausted.
+//! - Process kill ([`crate::Control::kill`]): peers are either reset immediately, or read to the
+//!   end of the stream and are reset on their next write.
+//! - Power failure ([`crate::Control::power_fail`]): peers receive nothing until the machine
+//!   restarts and resets their stale connections.
 //!
-//! Never played: bytes lost, doubled, changed or out of order within a stream.
+//! Not modelled: lost, duplicated, corrupted or reordered bytes within a stream.
 
+mod backend;
 mod close;
-mod door;
 mod hub;
 mod link;
+mod partition;
 mod shape;
 mod stream;
-mod ways;
 mod wire;
 
 pub use shape::NetShape;
 
-pub(crate) use door::SimNet;
+pub(crate) use backend::SimNet;
 pub(crate) use hub::{Hub, SlowReader};

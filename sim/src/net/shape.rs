@@ -1,31 +1,31 @@
-//! How the network behaves when nothing is wrong with it.
+//! The parameters of the network when no fault is active.
 
 use std::time::Duration;
 
 use crate::latency::Latency;
 
-/// How the network behaves on every link; what is wrong with one link stands in [`crate::fault`].
+/// The default parameters of every link. The functions in [`crate::fault`] override them per link.
 #[derive(Clone, Debug)]
 pub struct NetShape {
-    /// From one node to another, one way.
+    /// The one-way latency between two nodes.
     pub latency: Latency,
-    /// From a node to itself, one way.
+    /// The one-way latency from a node to itself.
     pub loopback: Latency,
-    /// What may be under way or unread in one direction of a connection, in bytes, at least 1.
+    /// The maximum bytes that can be in flight or unread in one direction of a connection, at least 1.
     pub window: usize,
-    /// How many bytes one direction of a connection carries in a second; 0 for any number.
+    /// The bytes per second in one direction of a connection, or 0 for no limit.
     pub bandwidth: u64,
-    /// One in so many writes is accepted in part only or arrives in two pieces; 0 for none.
+    /// One in this many writes is short or arrives in two parts. 0 disables splitting.
     pub split_one_in: u64,
-    /// A read takes no more bytes than this, at least 1.
+    /// The maximum bytes per read, at least 1.
     pub read_max: usize,
-    /// One in so many pieces is lost and arrives after a retransmission; 0 for none.
+    /// One in this many packets is lost and arrives after a retransmission. 0 disables loss.
     pub loss_one_in: u64,
-    /// How long a connection survives without an acknowledgement for what it sent.
+    /// How long a connection survives while its sent data is unacknowledged.
     pub give_up: Duration,
-    /// How long an idle connection to a machine that was away survives its return.
+    /// How long a stale idle connection survives after its peer becomes reachable again.
     pub keepalive: Duration,
-    /// How many connections may wait to be accepted at one listener.
+    /// The maximum number of connections waiting to be accepted by one listener.
     pub backlog: usize,
 }
 
@@ -39,7 +39,7 @@ impl Default for NetShape {
             split_one_in: 3,
             read_max: usize::MAX,
             loss_one_in: 0,
-            // Linux: tcp_retries2 = 15 gives up after some 924 seconds.
+            // Linux gives up after about 924 seconds with its default of tcp_retries2 = 15.
             give_up: Duration::from_secs(924),
             keepalive: Duration::from_secs(7200),
             backlog: 128,

@@ -1,4 +1,4 @@
-//! One end of a connection, as the process that holds it sees it.
+//! The simulated implementation of `StreamBackend`: one end of a connection.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
@@ -13,35 +13,35 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::hub::{Connection, Hub};
 use super::shape::NetShape;
-use super::wire::{Read, Room, Trip};
-use crate::timer::Alarm;
+use super::wire::{Read, Transit, WriteSpace};
+use crate::timer::Timer;
 use crate::trace::Passage;
 
-/// A stream; closed when dropped.
+/// One end of a connection. Dropping it closes that end.
 pub(crate) struct SimStream {
     hub: Hub,
     connection: Arc<Connection>,
     end: usize,
-    read_alarm: Option<Alarm>,
-    write_alarm: Option<Alarm>,
-    /// A slow reader takes nothing before that.
+    read_timer: Option<Timer>,
+    write_timer: Option<Timer>,
+    /// The earliest time of the next read while the slow-reader fault is active.
     reads_from: Duration,
 }
 
 impl SimStream {
     pub(crate) fn new(hub: Hub, connection: Arc<Connection>, end: usize) -> Self {
         let reads_from = Duration::ZERO;
-        Self { hub, connection, end, read_alarm: None, write_alarm: None, reads_from }
+        Self { hub, connection, end, read_timer: None, write_timer: None, reads_from }
     }
 
     fn now(&self) -> Duration {
-        self.hub.ground().now()
+        self.hub.env().now()
     }
 
     fn record(&self, what: &'static str, bytes: &[u8]) {
         let (me, peer) = self.nodes();
         let (connection, end) = (self.connection.number, self.end);
-        self.hub.ground().record_passage(me, what, Passage { connection, end, peer, bytes });
+        self.hub.env().record_passage(me, what, Passage { connection, end, peer, bytes });
     }
 
     fn nodes(&self) -> (&crate::node::Node, &crate::node::Node) {
@@ -53,7 +53,8 @@ impl SimStream {
         io::Error::new(kind, format!("connection of {me} with {peer}: {kind}"))
     }
 
-    /// Cuts a write short now and then, and tells where to split it in two.
+    /// Randomly shortens or splits a write. Returns the number of bytes to accept and the offset at
+    /// which to split them.
     fn shorten(&self, shape: &NetShape, len: usize) -> (usize, usize) {
         if shape.split_one_in == 0 || len < 2 {
             return (len, len);
@@ -73,14 +74,14 @@ impl SimStream {
         let (me, peer) = self.nodes();
         let nanos = (piece.len() as u64 * 1_000_000_000).checked_div(shape.bandwidth);
         let passage = Duration::from_nanos(nanos.unwrap_or(0));
-        let trip = Trip { latency: self.hub.latency(me, peer), passage };
-        let heard = self.connection.wire().send(self.end, self.now(), trip, piece);
+        let transit = Transit { latency: self.hub.latency(me, peer), passage };
+        let heard = self.connection.wire().send(self.end, self.now(), transit, piece);
         if !heard {
-            self.hub.answer_dead_letter(&self.connection, self.end);
+            self.hub.reset_sender(&self.connection, self.end);
         }
     }
 
-    /// Waits for room, then writes the first bytes of `parts`.
+    /// Waits for space in the send window, then writes a prefix of `parts`.
     fn write(
         &mut self,
         context: &mut Context<'_>,
@@ -95,12 +96,12 @@ impl SimStream {
             let now = self.now();
             let mut wire = self.connection.wire();
             match wire.room(self.end, now, shape.give_up, shape.window) {
-                Room::Bytes(room) => break room,
-                Room::Failed(kind) => return Poll::Ready(Err(self.error(kind))),
-                Room::Wait(until) => {
+                WriteSpace::Bytes(room) => break room,
+                WriteSpace::Failed(kind) => return Poll::Ready(Err(self.error(kind))),
+                WriteSpace::Wait(until) => {
                     wire.await_write(self.end, context.waker());
                     drop(wire);
-                    if !arm(&self.hub, &mut self.write_alarm, until, context) {
+                    if !arm(&self.hub, &mut self.write_timer, until, context) {
                         return Poll::Pending;
                     }
                 }
@@ -126,21 +127,22 @@ impl SimStream {
     }
 }
 
-/// Arms an alarm to look again at `until`, if there is a time for that. Whether it rings already.
+/// Sets `timer` to wake the task at `until`, or clears it for `None`. Returns true if that time has
+/// already passed.
 fn arm(
     hub: &Hub,
-    alarm: &mut Option<Alarm>,
+    timer: &mut Option<Timer>,
     until: Option<Duration>,
     context: &mut Context<'_>,
 ) -> bool {
     let Some(until) = until else {
-        *alarm = None;
+        *timer = None;
         return false;
     };
-    if alarm.as_ref().is_none_or(|armed| armed.deadline() != until) {
-        *alarm = Some(hub.ground().timers.at(until));
+    if timer.as_ref().is_none_or(|armed| armed.deadline() != until) {
+        *timer = Some(hub.env().timers.at(until));
     }
-    let armed = alarm.as_mut().expect("it is armed: seen above");
+    let armed = timer.as_mut().expect("it is armed: seen above");
     Pin::new(armed).poll(context).is_ready()
 }
 
@@ -156,14 +158,14 @@ impl AsyncRead for SimStream {
             let now = this.now();
             let slow = this.hub.reads_slowly(this.nodes().0);
             if slow.is_some() && now < this.reads_from {
-                if !arm(&this.hub, &mut this.read_alarm, Some(this.reads_from), context) {
+                if !arm(&this.hub, &mut this.read_timer, Some(this.reads_from), context) {
                     return Poll::Pending;
                 }
                 continue;
             }
             let mut wire = this.connection.wire();
             let read_max = slow.map_or(shape.read_max, |slow| slow.most.min(shape.read_max));
-            // A buffer that nobody fills is not cleared for it either.
+            // Initialize only the part of the buffer that can be filled.
             let most = into.remaining().min(read_max).min(wire.unread_bytes(this.end).0);
             let buffer = into.initialize_unfilled_to(most);
             match wire.read(this.end, now, shape.give_up, buffer) {
@@ -178,7 +180,7 @@ impl AsyncRead for SimStream {
                 Read::Wait(until) => {
                     wire.await_read(this.end, context.waker());
                     drop(wire);
-                    if !arm(&this.hub, &mut this.read_alarm, until, context) {
+                    if !arm(&this.hub, &mut this.read_timer, until, context) {
                         return Poll::Pending;
                     }
                 }

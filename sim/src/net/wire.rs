@@ -1,5 +1,5 @@
-//! One connection: two pipes and two ends, as a pure state. It knows no node and no link; whoever
-//! calls says what time it is and how long things take.
+//! The state machine of one connection: two pipes and two ends. It has no access to nodes or links;
+//! the caller supplies the current time and all latencies.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -8,31 +8,32 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-/// What is under way from one end to the other.
+/// The data in flight from one end to the other.
 #[derive(Default)]
 pub(crate) struct Pipe {
-    /// Pieces by their time of arrival, which never falls.
+    /// The packets with their arrival times, which never decrease.
     queue: VecDeque<(Duration, Bytes)>,
-    /// When the end of the stream arrives, once the sender has shut it down.
+    /// The arrival time of the FIN, once the sender has shut down the stream.
     fin: Option<Duration>,
     last_arrival: Duration,
-    /// Since when nothing arrives. What had arrived before can still be read.
+    /// When the pipe was partitioned. Data that arrived earlier can still be read.
     cut_at: Option<Duration>,
-    /// Sent and, for all the sender knows, not read.
+    /// The bytes that were sent and that the sender does not know to have been read.
     held: usize,
-    /// Read, but the sender cannot hear of it.
+    /// The bytes that were read while the reverse direction was partitioned, so that the sender was
+    /// not notified.
     unreported: usize,
-    /// Since when the sender has been sending into the void.
+    /// Since when the sender has had data that cannot be acknowledged.
     stuck_since: Option<Duration>,
 }
 
 impl Pipe {
-    /// Whether what arrives at `at` is there at `now`.
+    /// Returns true if a packet due at `at` has arrived by `now`.
     fn arrived(&self, at: Duration, now: Duration) -> bool {
         at <= now && self.cut_at.is_none_or(|cut| at <= cut)
     }
 
-    /// When the next piece, or the end, arrives; `None` when nothing is on its way.
+    /// Returns the arrival time of the next packet or the FIN, or `None` if nothing can arrive.
     fn next_arrival(&self) -> Option<Duration> {
         let next = self.queue.front().map(|(at, _)| *at).or(self.fin)?;
         self.cut_at.is_none_or(|cut| next <= cut).then_some(next)
@@ -44,9 +45,9 @@ impl Pipe {
 pub(crate) struct End {
     reader: Option<Waker>,
     writer: Option<Waker>,
-    /// No process holds this end any more.
+    /// Whether this end is closed or its process is dead.
     gone: bool,
-    /// From when on this end sees an error, and which.
+    /// The time from which operations on this end fail, and the error.
     fails: Option<(Duration, ErrorKind)>,
 }
 
@@ -56,30 +57,30 @@ impl End {
     }
 }
 
-/// What a read found.
+/// The result of a read attempt.
 pub(crate) enum Read {
-    /// So many bytes; 0 at the end of the stream.
+    /// The number of bytes read, or 0 at the end of the stream.
     Bytes(usize),
     Failed(ErrorKind),
-    /// Nothing yet; worth another look at that time, or when woken.
+    /// No data is available. Retry at the given time or when woken.
     Wait(Option<Duration>),
 }
 
-/// Whether a write may go on.
-pub(crate) enum Room {
-    /// So many bytes, at least 1.
+/// The space available for a write.
+pub(crate) enum WriteSpace {
+    /// This many bytes can be written, at least 1.
     Bytes(usize),
     Failed(ErrorKind),
-    /// None; worth another look at that time, or when woken.
+    /// The window is full. Retry at the given time or when woken.
     Wait(Option<Duration>),
 }
 
-/// How long a piece is under way.
+/// The transit time of a packet.
 #[derive(Clone, Copy)]
-pub(crate) struct Trip {
-    /// Until it arrives on an idle connection.
+pub(crate) struct Transit {
+    /// The latency on an idle connection.
     pub(crate) latency: Duration,
-    /// That it keeps the connection busy.
+    /// The transmission time, during which the packet occupies the connection.
     pub(crate) passage: Duration,
 }
 
@@ -88,13 +89,13 @@ pub(crate) struct Trip {
 pub(crate) struct Wire {
     pipes: [Pipe; 2],
     ends: [End; 2],
-    /// Somebody between the ends has forgotten the connection: nothing gets through any more, and
-    /// nobody is told.
+    /// Whether a middlebox dropped the connection. No data passes, and neither end is notified.
     lost: bool,
 }
 
 impl Wire {
-    /// The error that `end` sees at `now`, and otherwise when the next one comes.
+    /// Returns the error of `end` at `now`, or otherwise the time of its next scheduled error, if
+    /// any.
     fn failure(
         &self,
         end: usize,
@@ -108,7 +109,7 @@ impl Wire {
         }
     }
 
-    /// Takes what has arrived at `end`, up to `into.len()` bytes.
+    /// Reads up to `into.len()` bytes that have arrived at `end`.
     pub(crate) fn read(
         &mut self,
         end: usize,
@@ -145,11 +146,12 @@ impl Wire {
         Read::Wait(failure.into_iter().chain(pipe.next_arrival()).min())
     }
 
-    /// Lets the sender know that `end` has read, if the news gets through.
+    /// Frees `count` bytes of the sender's window after `end` has read them, unless the reverse
+    /// direction is partitioned.
     fn report(&mut self, end: usize, count: usize) {
-        let news_get_through = self.pipes[end].cut_at.is_none();
+        let is_ack_delivered = self.pipes[end].cut_at.is_none();
         let pipe = &mut self.pipes[1 - end];
-        if !news_get_through {
+        if !is_ack_delivered {
             pipe.unreported += count;
             return;
         }
@@ -159,31 +161,43 @@ impl Wire {
         }
     }
 
-    /// How much `end` may write now.
-    pub(crate) fn room(&self, end: usize, now: Duration, give_up: Duration, window: usize) -> Room {
+    /// Returns how many bytes `end` can write now.
+    pub(crate) fn room(
+        &self,
+        end: usize,
+        now: Duration,
+        give_up: Duration,
+        window: usize,
+    ) -> WriteSpace {
         match self.failure(end, now, give_up) {
-            Err(kind) => Room::Failed(kind),
-            Ok(_) if self.pipes[end].fin.is_some() => Room::Failed(ErrorKind::BrokenPipe),
+            Err(kind) => WriteSpace::Failed(kind),
+            Ok(_) if self.pipes[end].fin.is_some() => WriteSpace::Failed(ErrorKind::BrokenPipe),
             Ok(later) => match window.saturating_sub(self.pipes[end].held) {
-                0 => Room::Wait(later),
-                room => Room::Bytes(room),
+                0 => WriteSpace::Wait(later),
+                room => WriteSpace::Bytes(room),
             },
         }
     }
 
-    /// Sends a piece. Whether anybody is there to read it.
-    pub(crate) fn send(&mut self, end: usize, now: Duration, trip: Trip, piece: Bytes) -> bool {
-        let deaf = self.pipes[1 - end].cut_at.is_some();
+    /// Sends a packet from `end`. Returns false if the other end is closed.
+    pub(crate) fn send(
+        &mut self,
+        end: usize,
+        now: Duration,
+        transit: Transit,
+        piece: Bytes,
+    ) -> bool {
+        let is_ack_blocked = self.pipes[1 - end].cut_at.is_some();
         let pipe = &mut self.pipes[end];
         pipe.held += piece.len();
-        if pipe.cut_at.is_some() || deaf {
+        if pipe.cut_at.is_some() || is_ack_blocked {
             pipe.stuck_since.get_or_insert(now);
         }
         if self.ends[1 - end].gone {
             return false;
         }
-        // A piece stands behind the one before it, and takes its time to pass.
-        let at = (now + trip.latency).max(pipe.last_arrival + trip.passage);
+        // A packet arrives after the previous packet, plus its own transmission time.
+        let at = (now + transit.latency).max(pipe.last_arrival + transit.passage);
         pipe.last_arrival = at;
         pipe.queue.push_back((at, piece));
         if let Some(reader) = self.ends[1 - end].reader.take() {
@@ -192,7 +206,7 @@ impl Wire {
         true
     }
 
-    /// Ends the stream of `end`; the other one reads to the end. Again is harmless.
+    /// Shuts down writing on `end`, so that the peer reads to the end of the stream. Idempotent.
     pub(crate) fn shutdown(&mut self, end: usize, now: Duration, latency: Duration) {
         let pipe = &mut self.pipes[end];
         if pipe.fin.is_none() {
@@ -204,42 +218,44 @@ impl Wire {
         }
     }
 
-    /// Whether bytes for `end` are unread or on their way.
+    /// Returns true if data for `end` is unread or in flight.
     pub(crate) fn unread(&self, end: usize) -> bool {
         !self.pipes[1 - end].queue.is_empty()
     }
 
-    /// How many bytes for `end` are unread or on their way, and whether they cannot arrive.
+    /// Returns the number of bytes for `end` that are unread or in flight, and whether their pipe
+    /// is partitioned.
     pub(crate) fn unread_bytes(&self, end: usize) -> (usize, bool) {
         let pipe = &self.pipes[1 - end];
         (pipe.queue.iter().map(|(_, piece)| piece.len()).sum(), pipe.cut_at.is_some())
     }
 
-    /// Nobody holds `end` any more. Bytes for it vanish from here on.
+    /// Closes `end`. Pending and future data for it is discarded.
     pub(crate) fn leave(&mut self, end: usize) {
         self.ends[end].gone = true;
         self.ends[end].wake();
         self.pipes[1 - end].queue.clear();
     }
 
-    /// Whether nobody holds `end`.
+    /// Returns true if `end` is closed.
     pub(crate) fn is_gone(&self, end: usize) -> bool {
         self.ends[end].gone
     }
 
-    /// Whether `end` has sent what the other one has not read.
-    pub(crate) fn owes_answer(&self, end: usize) -> bool {
+    /// Returns true if `end` has sent data that is not known to have been read.
+    pub(crate) fn has_unacknowledged_data(&self, end: usize) -> bool {
         self.pipes[end].held > 0
     }
 
-    /// From `now` on nothing gets through, and neither end is ever told.
+    /// Drops all traffic from `now` on, without ever notifying either end.
     pub(crate) fn lose(&mut self, now: Duration) {
         self.lost = true;
         self.cut(0, now);
         self.cut(1, now);
     }
 
-    /// `end` will see `kind` from `at` on, unless it sees something earlier, or nobody can tell it.
+    /// Makes `end` fail with `kind` from time `at`, unless it has an earlier error or the
+    /// connection was silently dropped.
     pub(crate) fn fail(&mut self, end: usize, at: Duration, kind: ErrorKind) {
         if self.lost {
             return;
@@ -251,14 +267,14 @@ impl Wire {
         self.ends[end].wake();
     }
 
-    /// What has not arrived by `now` never will: a reset tore the connection down.
-    pub(crate) fn drop_under_way(&mut self, now: Duration) {
+    /// Discards the data that has not arrived by `now`, after a reset.
+    pub(crate) fn drop_in_flight(&mut self, now: Duration) {
         for pipe in &mut self.pipes {
             pipe.queue.retain(|(at, _)| *at <= now);
         }
     }
 
-    /// From `now` on nothing that `end` sends arrives.
+    /// Blocks the delivery of data sent by `end` from `now` on.
     pub(crate) fn cut(&mut self, end: usize, now: Duration) {
         self.pipes[end].cut_at.get_or_insert(now);
         for pipe in &mut self.pipes {
@@ -269,7 +285,7 @@ impl Wire {
         self.ends.iter_mut().for_each(End::wake);
     }
 
-    /// What `end` sends arrives again; what was held up does after `retransmission`.
+    /// Resumes the delivery of data sent by `end`. Delayed data arrives after `retransmission`.
     pub(crate) fn heal(&mut self, end: usize, now: Duration, retransmission: Duration) {
         if self.lost {
             return;
@@ -277,8 +293,8 @@ impl Wire {
         let Some(cut) = self.pipes[end].cut_at.take() else { return };
         let again = now + retransmission;
         let pipe = &mut self.pipes[end];
-        let under_way = pipe.queue.iter_mut().map(|(at, _)| at).chain(&mut pipe.fin);
-        for at in under_way.filter(|at| **at > cut) {
+        let in_flight = pipe.queue.iter_mut().map(|(at, _)| at).chain(&mut pipe.fin);
+        for at in in_flight.filter(|at| **at > cut) {
             *at = again.max(*at);
             pipe.last_arrival = pipe.last_arrival.max(*at);
         }
@@ -290,12 +306,12 @@ impl Wire {
         self.ends.iter_mut().for_each(End::wake);
     }
 
-    /// Who to wake when `end` can read again.
+    /// Registers the waker to call when `end` becomes readable.
     pub(crate) fn await_read(&mut self, end: usize, waker: &Waker) {
         self.ends[end].reader = Some(waker.clone());
     }
 
-    /// Who to wake when `end` can write again.
+    /// Registers the waker to call when `end` becomes writable.
     pub(crate) fn await_write(&mut self, end: usize, waker: &Waker) {
         self.ends[end].writer = Some(waker.clone());
     }

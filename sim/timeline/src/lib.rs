@@ -1,12 +1,12 @@
-//! A run as one page of HTML: lanes, arrows, bands, marks and what each process was like at any
-//! moment.
+//! Renders a run as a single HTML page, with a lane per process, arrows for network messages, bands
+//! for faults, and each process's state over time.
 //!
-//! A [`Record`] goes in, a page comes out: [`page()`]. The page holds its data, its style and its
-//! script, fetches nothing and opens from a file. Its parts are the files of `web/`.
+//! [`page()`] converts a [`Record`] into the page. The page embeds its data, style and script, so
+//! it works from a local file without network access. Its sources are in `web/`.
 //!
-//! *Invariant:* this package is pure and knows neither the simulator nor the product: no node that
-//! it did not get as a lane, no request code that it did not get as a word. Whoever has a history
-//! of processes and messages can draw it.
+//! *Invariant:* this package is pure and depends on neither the simulator nor the product. Nodes
+//! and request codes are only labels in the record, so it can render any history of processes and
+//! messages.
 
 mod page;
 mod record;

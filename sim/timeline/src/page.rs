@@ -1,11 +1,11 @@
-//! The page: the files of `web/` put together around a record.
+//! Assembles the page from a record and the files in `web/`.
 
 use crate::record::Record;
 
-/// The frame: its comments name the parts that go into it.
-const FRAME: &str = include_str!("../web/page.html");
+/// The HTML template. Its comments are placeholders for the other parts.
+const TEMPLATE: &str = include_str!("../web/page.html");
 const STYLE: &str = include_str!("../web/style.css");
-/// The scripts, in the order in which they build on each other.
+/// The scripts, in dependency order.
 const SCRIPTS: [&str; 8] = [
     include_str!("../web/data.js"),
     include_str!("../web/axis.js"),
@@ -17,17 +17,18 @@ const SCRIPTS: [&str; 8] = [
     include_str!("../web/main.js"),
 ];
 
-/// The page that shows `record`: one file that needs no other.
+/// Returns a self-contained HTML page that displays `record`.
 pub fn page(record: &Record) -> String {
     let json = serde_json::to_string(record).expect("a record is plain data");
     let parts = [
         ("<!--title-->", text(&record.title)),
         ("/*style*/", STYLE.to_owned()),
-        ("<!--data-->", inert(&json)),
+        ("<!--data-->", escape_json(&json)),
         ("/*script*/", SCRIPTS.join("\n")),
     ];
-    // Each part goes behind the last one, so that no part is searched for the mark of another.
-    let (mut page, mut rest) = (String::with_capacity(json.len() + (1 << 17)), FRAME);
+    // Fill the placeholders in order, so that inserted content is never searched for another
+    // placeholder.
+    let (mut page, mut rest) = (String::with_capacity(json.len() + (1 << 17)), TEMPLATE);
     for (mark, part) in parts {
         let (before, after) = rest.split_once(mark).expect("the frame has the mark, in this order");
         page.push_str(before);
@@ -38,13 +39,13 @@ pub fn page(record: &Record) -> String {
     page
 }
 
-/// JSON that can stand within a `script` element: nothing in it ends the element or begins a
-/// comment. Only strings hold such characters, and there the escape means the same.
-fn inert(json: &str) -> String {
+/// Escapes JSON for a `script` element, so that it cannot close the element or open a comment.
+/// These characters occur only inside strings, where the escapes are equivalent.
+fn escape_json(json: &str) -> String {
     json.replace('<', "\\u003c").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
 }
 
-/// Text that can stand between tags.
+/// Escapes a string for use as HTML text.
 fn text(words: &str) -> String {
     words.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

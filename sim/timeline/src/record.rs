@@ -1,97 +1,97 @@
-//! What a page shows, as plain data. Times are microseconds from the start of the run; lanes,
-//! kinds, events and subjects are named by their index.
+//! The data that a timeline displays. Times are in microseconds since the start of the run. Lanes,
+//! kinds, events and subjects are referenced by index.
 
 use serde::{Deserialize, Serialize};
 
-/// A whole run.
+/// The complete record of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// What ran.
+    /// The page title.
     pub title: String,
-    /// Whether nothing was broken.
+    /// Whether the run had no violations.
     pub passed: bool,
-    /// What came of it, in one line.
+    /// A one-line summary of the result.
     pub verdict: String,
-    /// Names and values for the head of the page, such as the seed and the hash.
+    /// Names and values for the page header, such as the seed and the hash.
     pub facts: Vec<(String, String)>,
-    /// When the run ended.
+    /// The end time of the run.
     pub end: u64,
-    /// The parts of the run: when each began, and its name.
+    /// The start time and name of each phase.
     pub phases: Vec<(u64, String)>,
     /// One lane per process, from top to bottom.
     pub lanes: Vec<Lane>,
     /// The kinds of events.
     pub kinds: Vec<Kind>,
-    /// Everything that happened, oldest first.
+    /// All events, oldest first.
     pub events: Vec<Event>,
-    /// Messages from lane to lane, by the time they left.
+    /// The network messages between lanes, sorted by departure time.
     pub arrows: Vec<Arrow>,
-    /// What lasted.
+    /// The conditions that lasted for a period, such as downtime and faults.
     pub bands: Vec<Band>,
-    /// What each process was like, by time.
+    /// The state changes of the processes, sorted by time.
     pub states: Vec<State>,
-    /// What can be followed through the run, such as the names of messages.
+    /// The items that the user can follow through the run, such as message identities.
     pub subjects: Vec<String>,
-    /// What was broken.
+    /// The invariant violations.
     pub violations: Vec<Violation>,
 }
 
-/// A process, or a machine.
+/// A row of the timeline, which represents a process or a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lane {
-    /// Its name.
+    /// The lane's name.
     pub name: String,
-    /// What it is, such as `server` or `client`.
+    /// The lane's role, such as `server` or `client`.
     pub role: String,
 }
 
 /// A kind of event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kind {
-    /// Its name.
+    /// The kind's name.
     pub name: String,
-    /// What sort of thing it is.
+    /// The class that the kind belongs to.
     pub class: Class,
 }
 
-/// The sorts of events; each has a mark of its own and can be hidden.
+/// A category of events. Each class has its own marker and can be hidden.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Class {
-    /// Bytes and connections.
+    /// Network traffic and connections.
     Net,
-    /// Files.
+    /// File operations.
     Disk,
-    /// What clients did and saw.
+    /// Client operations and their results.
     Client,
-    /// What was done to the world.
+    /// Injected faults.
     Fault,
-    /// What the product wrote to its own log.
+    /// The product's log lines.
     Log,
-    /// Processes that begin and end.
+    /// Process starts and stops.
     Life,
-    /// Something that must never happen.
+    /// Invariant violations.
     Violation,
 }
 
-/// One thing that happened.
+/// One event in the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Row", into = "Row")]
 pub struct Event {
-    /// When.
+    /// The time of the event.
     pub at: u64,
-    /// Where; `None` is the world itself.
+    /// The event's lane, or `None` for an event of the whole simulation.
     pub lane: Option<u32>,
-    /// What kind.
+    /// The index of the event's kind.
     pub kind: u32,
-    /// In words.
+    /// A readable description.
     pub text: String,
-    /// The subjects it is about.
+    /// The subjects that the event involves.
     pub about: Vec<u32>,
 }
 
-/// An [`Event`] as it stands in a page: a run has very many, so they are arrays without names.
-/// Time, lane (-1 is the world), kind, words, subjects.
+/// The serialized form of an [`Event`]: an array of time, lane (-1 for none), kind, text and
+/// subjects. Field names are omitted because a run has very many events.
 #[derive(Serialize, Deserialize)]
 pub struct Row(u64, i64, u32, String, Vec<u32>);
 
@@ -107,85 +107,86 @@ impl From<Event> for Row {
     }
 }
 
-/// One message on its way.
+/// A network message from one lane to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrow {
-    /// The lane it left.
+    /// The source lane.
     pub from: u32,
-    /// The lane it went to.
+    /// The destination lane.
     pub to: u32,
-    /// When its first byte left.
+    /// When the first byte was sent.
     pub left: u64,
-    /// When its last byte was read; `None` if that never happened.
+    /// When the last byte was read, or `None` if it was never read.
     pub arrived: Option<u64>,
-    /// A few letters for the arrow itself.
+    /// A short label for the arrow.
     pub label: String,
-    /// The event with which it left.
+    /// The event that sent the first byte.
     pub event: u32,
-    /// The arrow that this one answers.
+    /// For a response, the arrow of its request.
     pub answers: Option<u32>,
-    /// Whether it says that something did not work.
+    /// Whether the message is an error response.
     pub refusal: bool,
-    /// The subjects it carries.
+    /// The subjects that the message carries.
     pub about: Vec<u32>,
 }
 
-/// Something that lasted on a lane.
+/// A condition that lasted for a period on one lane.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Band {
-    /// The lane.
+    /// The band's lane.
     pub lane: u32,
-    /// Which strip of the lane.
+    /// The strip of the lane in which the band is drawn.
     pub strip: Strip,
-    /// Its look: `dead`, `dark`, `paused`, `starting`, `cut`, `slow`, `full`, `failing`, `clock`.
+    /// The band's style: `dead`, `dark`, `paused`, `starting`, `cut`, `slow`, `full`, `failing` or
+    /// `clock`.
     pub look: String,
-    /// When it began.
+    /// The start time.
     pub begin: u64,
-    /// When it ended.
+    /// The end time.
     pub end: u64,
-    /// In words.
+    /// A readable description.
     pub text: String,
 }
 
-/// The strips of a lane, each for bands that exclude each other.
+/// The horizontal strips of a lane. Each shows one category of bands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Strip {
-    /// The process lives or does not.
+    /// The process's lifecycle state.
     Life,
-    /// Its ways to others.
+    /// Network faults.
     Net,
-    /// Its disk.
+    /// Disk faults.
     Disk,
-    /// Its clock.
+    /// Clock faults.
     Clock,
 }
 
-/// From a moment on a process has this value, until it has another.
+/// A change to one property of a process. The value applies until the next change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// The moment.
+    /// The time of the change.
     pub at: u64,
-    /// The process.
+    /// The process's lane.
     pub lane: u32,
-    /// What of it.
+    /// The property's name.
     pub key: String,
-    /// The value; empty is nothing worth showing.
+    /// The new value. An empty value is not displayed.
     pub value: String,
 }
 
-/// Something that must never happen and did.
+/// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// When it was found.
+    /// When the violation was detected.
     pub at: u64,
-    /// The property's id.
+    /// The invariant's id.
     pub id: String,
-    /// What the property claims.
+    /// The statement of the invariant.
     pub sentence: String,
     /// What happened instead.
     pub details: String,
-    /// The events that show it.
+    /// The events that demonstrate the violation.
     pub events: Vec<u32>,
     /// The subjects to follow.
     pub about: Vec<u32>,

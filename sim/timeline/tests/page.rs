@@ -1,9 +1,8 @@
-//! The page holds what it was given, needs no other file, and nothing in a record can break out of
-//! its place.
+//! Tests that the page embeds its record, is self-contained, and escapes all record data.
 
 use timeline::{Arrow, Band, Class, Event, Kind, Lane, Record, State, Strip, Violation, page};
 
-/// Names that would end a script or begin something else, if they were not made harmless.
+/// A string that would close a script element or inject markup if it were not escaped.
 const NASTY: &str = "</script><script>alert(1)</script><!-- & \" ' \u{2028} \\u003c <b> ]]> ü";
 
 fn record() -> Record {
@@ -49,7 +48,7 @@ fn record() -> Record {
     }
 }
 
-/// What stands within the element that holds the data.
+/// Returns the contents of the element that embeds the record.
 fn data(page: &str) -> &str {
     let (_, rest) =
         page.split_once(r#"<script type="application/json" id="record">"#).expect("it is there");
@@ -57,14 +56,14 @@ fn data(page: &str) -> &str {
 }
 
 #[test]
-fn the_data_parses_back_to_the_very_record() {
+fn the_embedded_data_round_trips() {
     let page = page(&record());
     let parsed: Record = serde_json::from_str(data(&page)).expect("the data is JSON");
     assert_eq!(parsed, record());
 }
 
 #[test]
-fn nothing_in_a_record_breaks_out_of_its_place() {
+fn record_data_is_escaped() {
     let page = page(&record());
     assert!(!data(&page).contains('<'), "a tag could begin in the data");
     assert_eq!(page.matches("<script").count(), 2, "the data and the script, and no others");
@@ -73,23 +72,23 @@ fn nothing_in_a_record_breaks_out_of_its_place() {
 }
 
 #[test]
-fn the_page_needs_nothing_else() {
-    // Whatever a record says is a word and no address, so the page is looked at without it.
+fn the_page_is_self_contained() {
+    // Use an empty record, because record data may legitimately contain these strings as text.
     let page = page(&Record { title: "a run".to_owned(), ..Record::default() });
     for foreign in ["http:", "https:", "src=", "href", "@import", "url(", "fetch(", "import("] {
         assert!(!page.contains(foreign), "{foreign}");
     }
-    // Words of a record become text, never markup or code.
+    // Record data must be inserted as text, never as markup or code.
     for unsafe_way in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
         assert!(!page.contains(unsafe_way), "{unsafe_way}");
     }
 }
 
-/// Elements that have no end.
+/// The HTML elements that have no closing tag.
 const VOID: [&str; 2] = ["meta", "input"];
 
 #[test]
-fn every_element_ends_where_it_should() {
+fn every_element_is_closed_in_order() {
     let page = page(&record());
     let mut open: Vec<String> = Vec::new();
     let mut rest = page.strip_prefix("<!DOCTYPE html>").expect("it is HTML");
@@ -101,7 +100,7 @@ fn every_element_ends_where_it_should() {
         if tag.starts_with('/') {
             assert_eq!(open.pop().as_deref(), Some(name.as_str()), "</{name}> ends another");
         } else if name == "script" || name == "style" {
-            // What stands within is no markup.
+            // The contents of these elements are not markup.
             let end = format!("</{name}>");
             rest = rest.split_once(end.as_str()).expect("it ends").1;
         } else if !VOID.contains(&name.as_str()) {

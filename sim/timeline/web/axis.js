@@ -1,6 +1,6 @@
-// From time to place: as it passes, or with idle time left out. Places are in microseconds, too,
-// but idle stretches of the second kind take next to nothing.
-const FREE = 2000; // a pause up to this is never shortened, in microseconds
+// Maps simulated time to a position ("place") on the axis, either linearly or with idle time
+// compressed. Positions are also in microseconds, but a compressed gap grows only logarithmically.
+const FREE = 2000; // gaps up to this many microseconds are never compressed
 let knotTime = [], knotPlace = [];
 
 function buildAxis() {
@@ -40,7 +40,7 @@ function fit() { look(-1e18, 1e18); }
 function zoom(factor, around) {
   const at = around ?? placeOf(S.time), width = (S.to - S.from) * factor;
   let part = (at - S.from) / (S.to - S.from);
-  // Without a mouse, closer is closer to the cursor, which comes in from the edge.
+  // Keyboard zoom centers on the cursor and moves it away from the edge of the view.
   if (around === undefined && factor < 1) part = clamp(part, 0.25, 0.75);
   look(at - part * width, at + (1 - part) * width);
 }
@@ -58,7 +58,7 @@ function setWarp(on) {
   if (whole) fit(); else look(placeOf(from), placeOf(to));
 }
 
-// Where ticks go: times and their words, so that words do not touch.
+// Returns the positions and labels of the axis ticks, spaced so that labels do not overlap.
 function ticks(pixels) {
   const width = S.to - S.from, want = Math.max(2, Math.floor(pixels / 120));
   const found = [];

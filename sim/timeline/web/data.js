@@ -1,4 +1,4 @@
-// The record, the arrays that everything is drawn from, and small helpers.
+// Loads the record and builds the arrays and indexes used for drawing.
 const $ = (id) => document.getElementById(id);
 const R = JSON.parse($("record").textContent);
 const N = R.events.length;
@@ -17,7 +17,7 @@ const LOOKS = [
 ];
 const END = Math.max(R.end, N ? T[N - 1] : 0, 1);
 
-// What is looked at. Everything that is drawn follows from the record and from this.
+// The view state. Everything that is drawn is derived from it and from the record.
 const S = {
   time: 0, event: -1, lane: -1, hidden: new Set(), follow: new Set(), terms: [], hits: [], hit: -1,
   from: 0, to: 1, warp: false, hover: null,
@@ -31,7 +31,7 @@ const laneName = (lane) => (lane < 0 ? "world" : R.lanes[lane].name);
 const clamp = (value, low, high) => Math.min(Math.max(value, low), high);
 const followed = (about) => S.follow.size > 0 && about.some((subject) => S.follow.has(subject));
 
-// The index of the first of `length` places whose value, by `get`, is above `limit`.
+// Binary search: returns the first index below `length` for which `get` exceeds `limit`.
 function above(length, get, limit) {
   let low = 0, high = length;
   while (low < high) {
@@ -59,7 +59,7 @@ function element(name, className, text) {
   return made;
 }
 
-// The arrows by the event they left with, and answers by what they answer.
+// Indexes arrows by their send event, and responses by their request.
 const arrowsOf = new Map(), answerTo = new Map();
 let longestArrow = 0;
 R.arrows.forEach((arrow, index) => {
@@ -69,7 +69,7 @@ R.arrows.forEach((arrow, index) => {
   if (arrow.arrived !== null) longestArrow = Math.max(longestArrow, arrow.arrived - arrow.left);
 });
 
-// What each process is like, by lane and key, as lists of changes in order of time.
+// The state changes of each process, by lane and key, sorted by time.
 const states = R.lanes.map(() => new Map());
 for (const state of R.states) {
   const of = states[state.lane];
@@ -84,7 +84,7 @@ function stateAt(lane, key, time) {
   return index < 0 ? "" : changes[index].value;
 }
 
-// The events that steps and the list go through.
+// The events that pass the filters. Stepping and the event list use only these.
 let shown = new Int32Array(0);
 function refilter() {
   const all = [];

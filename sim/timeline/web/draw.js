@@ -1,8 +1,8 @@
-// The lanes: bands, arrows, marks, labels and the cursor, as far as they are in view.
+// Draws the visible part of the lanes: bands, arrows, marks, labels and the cursor.
 const AXIS = 34; // height of the axis, in pixels
 const FONT = '11px system-ui, "Segoe UI", "DejaVu Sans", sans-serif';
 const MARKS_MAX = 3000; // with more events in view, marks are ticks
-const WORDS_MAX = 220; // with more events in view, bytes and files go without a word
+const WORDS_MAX = 220; // with more events in view, network and disk events have no label
 const ARROWS_MAX = 800; // with more arrows in view, they are faint and share pixels
 const canvas = $("lanes"), scroll = $("scroll");
 let gutter = 150, laneHeight = 64, wide = 0, high = 0, ink = {}, hatches = {};
@@ -56,7 +56,7 @@ const baseOf = (lane) => topOf(lane) + Math.round(laneHeight * 0.66);
 const firstTime = () => timeOf(clamp(S.from, 0, lastPlace()));
 const lastTime = () => timeOf(clamp(S.to, 0, lastPlace()));
 
-// Keeps words apart: gives a place to those that touch nobody who has one already.
+// Returns a function that reserves a rectangle for a label, unless it overlaps an earlier label.
 function Places() {
   const taken = [];
   return (x, y, width, height) => {
@@ -84,7 +84,7 @@ function draw() {
   const spoken = drawArrows(to);
   const marks = drawMarks(to);
   drawMoments(to);
-  // Words last, so that no line runs through them.
+  // Draw labels last, so that no line crosses them.
   words.forEach((said) => bandWords(to, place, ...said));
   marks.forEach((mark) => label(to, place, ...mark));
   spoken.forEach((arrow) => arrowLabel(to, place, arrow));
@@ -106,7 +106,7 @@ function drawGround(to) {
 }
 
 const STRIPS = { net: 0, disk: 1, clock: 2 };
-// Draws the bands and gives those that have room for words.
+// Draws the bands and returns the bands that are wide enough for a label.
 function drawBands(to, place) {
   const strip = laneHeight >= 54 ? 11 : 5, words = [];
   const [from, till] = [firstTime(), lastTime()];
@@ -139,12 +139,12 @@ function bandWords(to, place, band, x, bottom, room) {
   to.font = FONT;
 }
 
-// Draws the marks and gives those that may have a word, what matters most first.
+// Draws the marks and returns the candidates for labels, most important first.
 function drawMarks(to) {
   const first = above(N, (at) => T[at], firstTime() - 1);
   const last = above(N, (at) => T[at], lastTime());
   const many = last - first > MARKS_MAX, few = last - first < WORDS_MAX;
-  // By lane and class: the last pixel that has a mark. By class: the marks to draw at once.
+  // `taken` has the last marked pixel per lane and class. `ticks` batches the marks per class.
   const taken = new Int32Array(R.lanes.length * CLASSES.length).fill(-1);
   const ticks = CLASSES.map(() => []), spoken = [];
   for (let event = first; event < last; event++) {
@@ -224,13 +224,13 @@ function label(to, place, event, x, y, kind, special) {
   to.fillText(words, left, middle);
 }
 
-// What keeps words readable on any ground.
+// Outlines a label so that it is readable on any background.
 function halo(to, words, x, y) {
   to.strokeStyle = ink.ground; to.lineWidth = 3;
   to.globalAlpha = 0.85; to.strokeText(words, x, y); to.globalAlpha = 1;
 }
 
-// Draws the arrows and gives those that may have a word.
+// Draws the arrows and returns the candidates for labels.
 function drawArrows(to) {
   const [from, till] = [firstTime(), lastTime()];
   const arrows = R.arrows;
@@ -261,7 +261,7 @@ function drawArrows(to) {
   }
   return labels.slice(0, 120);
 }
-// Very many arrows at once, without heads.
+// Draws many arrows in one batch, without arrowheads.
 function drawLines(to, arrows, colour) {
   to.globalAlpha = 0.3; to.strokeStyle = colour; to.lineWidth = 1;
   to.beginPath();
@@ -317,7 +317,7 @@ function arrowLabel(to, place, arrow) {
   }
 }
 
-// What goes through all lanes: violations and the cursor.
+// Draws the vertical lines across all lanes: violations and the cursor.
 function drawMoments(to) {
   to.setLineDash([5, 3]); to.lineWidth = 1.5; to.strokeStyle = ink.violation;
   for (const found of R.violations) vertical(to, xOf(found.at), AXIS);
@@ -350,7 +350,7 @@ function drawAxis(to) {
   }
   drawPhases(to);
 }
-// A phase that began before the view is named at its edge; the one that takes most room first.
+// Labels the phases, widest first. A phase that starts before the view is labelled at the edge.
 function drawPhases(to) {
   const phase = Places(), named = [];
   R.phases.forEach(([at, name], index) => {
@@ -389,7 +389,7 @@ function drawGutter(to) {
   to.fillStyle = ink.line; to.fillRect(gutter - 1, AXIS, 1, high - AXIS);
   to.restore();
 }
-// Words that fit: what is left out goes from their end, or from where `kept` of them are behind.
+// Shortens `words` to `width` with an ellipsis. `kept` is the fraction taken from the end.
 function shorten(to, words, width, kept = 0) {
   if (to.measureText(words).width <= width) return words;
   for (let length = words.length - 1; length > 1; length--) {

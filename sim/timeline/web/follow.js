@@ -1,4 +1,4 @@
-// Going from event to event, searching, and following a message through the run.
+// Navigation: stepping through events, searching, and following a message through the run.
 function goTo(event, quiet) {
   if (event < 0 || event >= N) return;
   S.event = event; S.time = T[event];
@@ -11,7 +11,7 @@ function goToTime(time) {
   reveal(S.time);
   showPanel();
 }
-// The next shown event in a direction, some steps away.
+// Moves the cursor by `by` visible events.
 function step(by) {
   if (!shown.length) return;
   let at = above(shown.length, (index) => shown[index], S.event) - 1;
@@ -53,7 +53,7 @@ function follow(subjects) {
   S.follow = new Set(subjects);
   refilter(); showPanel(); redraw();
 }
-// Follows what is at hand: the subjects of the event, or nothing when they are followed already.
+// Follows `subjects`, or stops following them if they are already followed.
 function toggleFollow(subjects) {
   const same = subjects.length === S.follow.size && subjects.every((one) => S.follow.has(one));
   follow(same ? [] : subjects);

@@ -1,4 +1,4 @@
-// Everything can be done from the keyboard.
+// Keyboard shortcuts and their help dialog.
 const KEYS = [
   [["ArrowRight"], "\u2192", "the next event (with Shift: ten further)",
     (key) => step(key.shiftKey ? 10 : 1)],

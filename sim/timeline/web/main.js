@@ -1,4 +1,4 @@
-// Mouse, sizes, and the first look.
+// Mouse handling, resizing and initialization.
 function pick(x, y) {
   const lane = Math.floor((y - AXIS + scroll.scrollTop) / laneHeight);
   if (x < gutter || y < AXIS || lane < 0 || lane >= R.lanes.length) return -1;
@@ -75,12 +75,12 @@ $("b-fit").addEventListener("click", fit);
 $("b-warp").addEventListener("click", () => setWarp(!S.warp));
 $("b-theme").addEventListener("click", () => setTheme(!S.dark));
 $("b-help").addEventListener("click", toggleHelp);
-// At once and not with the next frame, or that frame shows the old picture stretched.
+// Redraw immediately, because otherwise one frame shows the old image stretched.
 const sized = new ResizeObserver(() => { draw(); drawOverview(); showList(); });
 sized.observe($("stage"));
 
-// Looks and steps can be asked for in the address, so that a picture can be made of any of them:
-// run.html#dark&keys=vn+ presses keys once the page stands.
+// The URL fragment can set the theme, a search and key presses, for links and screenshots.
+// For example, run.html#dark&keys=v,n,+ presses three keys after the page loads.
 const asked = new URLSearchParams(location.hash.slice(1));
 setTheme(asked.has("dark") || (!asked.has("light")
   && matchMedia("(prefers-color-scheme: dark)").matches));

@@ -1,8 +1,8 @@
-// The whole run in a strip: how much happened when, what was wrong, and which part is in view.
+// The overview strip: event density, faults and the visible range across the whole run.
 const overview = $("overview");
 const DEPTH = ["dead", "dark", "paused", "starting", "cut", "slow", "full", "failing", "clock"];
 
-// How many events fall on each pixel; counted anew only when the pixels mean something else.
+// The number of events per pixel, recomputed only when the width or the time scale changes.
 let counted = { key: "", counts: null };
 function density(width, x) {
   const key = width + (S.warp ? "w" : "");

@@ -1,4 +1,4 @@
-// Beside the lanes: the moment, what each process is like, and all events as a list.
+// The side panel: the selected event, the state of each process, and the event list.
 const ROW = 20;
 const list = $("list"), rows = $("rows");
 
@@ -39,7 +39,7 @@ function showHead() {
 
 function showPanel() { showNow(); showStates(); showList(true); }
 
-// Only the violation at hand is shown whole.
+// Expands only the selected violation.
 function showViolation() {
   [...$("violations").children].forEach((line, index) => {
     line.classList.toggle("on", index === violation);
@@ -103,7 +103,7 @@ function showStates() {
   });
 }
 
-// Only the rows in view exist.
+// Renders only the rows that are in view.
 function showList(scrollTo) {
   rows.style.height = shown.length * ROW + "px";
   const at = above(shown.length, (index) => shown[index], S.event) - 1;

@@ -1,4 +1,4 @@
-//! What a plan can do without, one kind of it at a time.
+//! The axes along which a plan can be shrunk, such as faults, clients and operations.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,15 +9,15 @@ use workloads::traffic::Traffic;
 
 use crate::plan::Plan;
 
-/// A list of things in a plan that may go, or become less.
+/// A list of items in a plan that can be removed or reduced.
 pub struct Axis {
-    /// How many there are.
+    /// Returns the number of items in the plan.
     pub count: fn(&Plan) -> usize,
-    /// The plan without some of them.
+    /// Returns the plan with a range of the items removed or reduced.
     pub without: fn(&Plan, Range<usize>) -> Plan,
 }
 
-/// All of them, those first that take the most away.
+/// All axes, starting with those that shrink a plan the most.
 pub const AXES: &[Axis] = &[
     Axis { count: |plan| plan.strikes.len(), without: without_strikes },
     Axis { count: |plan| plan.clients().len(), without: without_clients },
@@ -25,10 +25,10 @@ pub const AXES: &[Axis] = &[
     Axis { count: |plan| plan.namesrvs.len(), without: without_namesrvs },
     Axis { count: |plan| plan.brokers.len(), without: without_brokers },
     Axis { count: Plan::operations, without: without_operations },
-    Axis { count: |plan| plan.stay_dead.len() + TRAITS, without: without_traits },
+    Axis { count: |plan| plan.stay_dead.len() + FLAGS, without: without_flags },
     Axis { count: |plan| plan.cut_off.len(), without: without_cuts },
     Axis { count: |plan| plan.clocks_off.len(), without: without_clocks },
-    Axis { count: number_count, without: at_their_least },
+    Axis { count: number_count, without: set_to_minimum },
     Axis { count: number_count, without: halved },
 ];
 
@@ -44,10 +44,10 @@ fn without_clients(plan: &Plan, range: Range<usize>) -> Plan {
     for traffic in &mut smaller.traffic {
         traffic.retain_clients(|name| !gone.iter().any(|other| other == name));
     }
-    // Where nobody sends any more there may still be topics to read back.
+    // A workload without clients is kept if it still has topics to read back.
     let matters = |traffic: &Traffic| !traffic.clients().is_empty() || traffic.has_topics();
     smaller.traffic.retain(matters);
-    without_strangers(smaller)
+    drop_references_to_removed_nodes(smaller)
 }
 
 fn topics(plan: &Plan) -> Vec<String> {
@@ -67,17 +67,17 @@ fn without_topics(plan: &Plan, range: Range<usize>) -> Plan {
 fn without_namesrvs(plan: &Plan, range: Range<usize>) -> Plan {
     let mut smaller = plan.clone();
     smaller.namesrvs.drain(range);
-    without_strangers(smaller)
+    drop_references_to_removed_nodes(smaller)
 }
 
 fn without_brokers(plan: &Plan, range: Range<usize>) -> Plan {
     let mut smaller = plan.clone();
     smaller.brokers.drain(range);
-    without_strangers(smaller)
+    drop_references_to_removed_nodes(smaller)
 }
 
-/// Nobody strikes, and nobody mourns, who is not there.
-fn without_strangers(mut plan: Plan) -> Plan {
+/// Removes the faults, permanent deaths and partitions of nodes that are no longer in the plan.
+fn drop_references_to_removed_nodes(mut plan: Plan) -> Plan {
     let nodes = plan.nodes();
     plan.strikes.retain(|strike| nodes.contains(&strike.node));
     plan.stay_dead.retain(|node| nodes.contains(node));
@@ -97,23 +97,24 @@ fn without_operations(plan: &Plan, range: Range<usize>) -> Plan {
     smaller
 }
 
-/// `buggify`, `probes` and that each client has a node of its own.
-const TRAITS: usize = 3;
+/// The number of run-wide flags that can be simplified: `buggify`, `probes` and `together`.
+const FLAGS: usize = 3;
 
-/// The dead live, and then what the whole run has or has not goes.
-fn without_traits(plan: &Plan, range: Range<usize>) -> Plan {
+/// Simplifies a range of items from this list: the nodes in `stay_dead`, followed by the run-wide
+/// flags.
+fn without_flags(plan: &Plan, range: Range<usize>) -> Plan {
     let mut smaller = plan.clone();
     let dead = plan.stay_dead.len();
     smaller.buggify &= !range.contains(&dead);
     smaller.probes &= !range.contains(&(dead + 1));
     smaller.stay_dead.drain(range.start.min(dead)..range.end.min(dead));
-    smaller.together |= range.contains(&(dead + 2)) && are_spared(&smaller);
+    smaller.together |= range.contains(&(dead + 2)) && can_clients_share_a_node(&smaller);
     smaller
 }
 
-/// Whether nothing strikes a client: the ledger knows nodes, and what excuses one client would
-/// excuse none or all of those that share one.
-fn are_spared(plan: &Plan) -> bool {
+/// Returns true if there are several clients and no fault targets any of them. Only then can they
+/// share a node, because the fault log records faults per node and would excuse all of its clients.
+fn can_clients_share_a_node(plan: &Plan) -> bool {
     let clients = plan.clients();
     let mut struck = plan.strikes.iter().map(|strike| &strike.node).chain(&plan.stay_dead);
     clients.len() > 1 && !struck.any(|node| clients.contains(node))
@@ -137,7 +138,7 @@ fn number_count(plan: &Plan) -> usize {
     count
 }
 
-fn at_their_least(plan: &Plan, range: Range<usize>) -> Plan {
+fn set_to_minimum(plan: &Plan, range: Range<usize>) -> Plan {
     let mut smaller = plan.clone();
     with_numbers(&mut smaller, |at, number| {
         if range.contains(&at) {
@@ -157,8 +158,8 @@ fn halved(plan: &Plan, range: Range<usize>) -> Plan {
     smaller
 }
 
-/// Shows every number that may become smaller, with its place in an order that stays. Not the bound
-/// of the settling: a healthy product needs it.
+/// Calls `show` with every number that can be reduced and its index in a stable order. The settle
+/// time limit is excluded, because a correct product needs that time.
 fn with_numbers(plan: &mut Plan, mut show: impl FnMut(usize, Number<'_>)) {
     let mut at = 0;
     let mut next = |number: Number<'_>| {

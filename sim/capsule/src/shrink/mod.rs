@@ -1,8 +1,8 @@
-//! Delta debugging: the least of a plan that still fails in the same way.
+//! Delta debugging: finds a minimal plan that still fails in the same way.
 //!
-//! Each [`Axis`] is a list of things that may go: faults, clients, servers, operations, times. All
-//! of them at once, then halves, quarters and so on down to each alone, until a whole round over
-//! all axes takes nothing more away.
+//! Each [`Axis`] is a list of removable items: faults, clients, servers, operations or times. The
+//! shrinker tries to remove the whole list, then halves, then quarters, down to single items. It
+//! stops when a full pass over all axes removes nothing.
 
 mod axis;
 
@@ -10,37 +10,37 @@ pub use axis::{AXES, Axis};
 
 use crate::plan::Plan;
 
-/// A plan that was tried and failed as the first one did.
+/// A plan that was run and failed in the same way as the original.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Trial {
     /// The plan.
     pub plan: Plan,
-    /// Events of its run.
+    /// The number of events in the run.
     pub events: u64,
-    /// When the first violation was seen, in ms of simulated time, if one was; a stall is none.
+    /// When the first violation was seen, in ms of simulated time. `None` if the run only stalled.
     pub failed_at_ms: Option<u64>,
     /// When the run ended, in ms of simulated time.
     pub ended_ms: u64,
 }
 
-/// Tries plans.
+/// Runs candidate plans for the shrinker.
 pub trait Oracle {
-    /// The first of the candidates that still fails in the same way; later ones need not be tried.
-    /// None, too, when no more tries are left.
+    /// Returns the first candidate that still fails in the same way; later candidates need not be
+    /// run. Returns `None` if no candidate fails that way or the budget is exhausted.
     fn first(
         &mut self,
         candidates: &mut dyn Iterator<Item = (usize, Plan)>,
     ) -> Option<(usize, Trial)>;
 
-    /// Whether no more tries are left.
+    /// Returns true if the budget for running candidates is exhausted.
     fn is_spent(&self) -> bool;
 }
 
-/// The bound of the settling while a stall is made smaller, in ms: three times what a healthy run
-/// takes, and a sixth of what it may take.
+/// The settle time limit while a stall is being shrunk, in ms. It is three times what a healthy run
+/// needs and a sixth of the normal limit.
 const SETTLE_MS: u64 = 200_000;
 
-/// The least of a trial that the oracle lets through.
+/// Returns the smallest variant of `first` that `oracle` confirms to fail in the same way.
 pub fn shrink(first: Trial, oracle: &mut dyn Oracle) -> Trial {
     let mut best = settle(first, oracle);
     let mut grain = COARSE;
@@ -58,14 +58,15 @@ pub fn shrink(first: Trial, oracle: &mut dyn Oracle) -> Trial {
     }
 }
 
-/// The first round takes no more than so many pieces of a list: to look at each of many operations
-/// is for runs that have become short.
+/// The first pass splits a list into at most this many chunks. Trying single operations is
+/// affordable only once the run is short.
 const COARSE: usize = 8;
 
-/// Each piece alone.
+/// No limit on the number of chunks, so that single items are tried.
 const FINE: usize = usize::MAX;
 
-/// Waits less for those who do not come: nearly all events of a stall are spent with that.
+/// Lowers the settle time limit of a stalled run, because nearly all of its events occur while it
+/// waits to settle.
 fn settle(best: Trial, oracle: &mut dyn Oracle) -> Trial {
     let mut plan = best.plan.clone();
     if best.failed_at_ms.is_some() || plan.phases.settle_ms <= SETTLE_MS {
@@ -75,8 +76,8 @@ fn settle(best: Trial, oracle: &mut dyn Oracle) -> Trial {
     oracle.first(&mut std::iter::once((0, plan))).map_or(best, |(_, trial)| trial)
 }
 
-/// Ends the run where the violation was seen, if that is well before its end: what the last look
-/// finds would only be lost when the end comes a little later.
+/// Stops the run at the first violation, if that occurs well before the end. Violations found by
+/// the final checks are excluded, because they would be missed if the run took slightly longer.
 fn cut(best: Trial, oracle: &mut dyn Oracle) -> Trial {
     let Some(cut_ms) = best.failed_at_ms.map(|at_ms| at_ms + 1) else { return best };
     if cut_ms > best.ended_ms / 10 * 9 {
@@ -86,7 +87,8 @@ fn cut(best: Trial, oracle: &mut dyn Oracle) -> Trial {
     oracle.first(&mut std::iter::once((0, candidate))).map_or(best, |(_, trial)| trial)
 }
 
-/// Takes away along one axis what can be, in ever smaller pieces, down to `grain` of them.
+/// Removes as many items as possible along one axis, halving the chunk size until the list is split
+/// into `grain` chunks.
 fn along(axis: &Axis, grain: usize, mut best: Trial, oracle: &mut dyn Oracle) -> Trial {
     let mut size = (axis.count)(&best.plan);
     let mut from = 0;
@@ -99,8 +101,8 @@ fn along(axis: &Axis, grain: usize, mut best: Trial, oracle: &mut dyn Oracle) ->
             (smaller != *plan && is_legal(&smaller)).then_some((start, smaller))
         });
         match oracle.first(&mut candidates) {
-            // What followed stands at this place now. Where it did not go but only became less,
-            // the next round comes back to it.
+            // After a removal, the following items have moved to `start`. If the items were only
+            // reduced, skip them; the next pass revisits them.
             Some((start, trial)) => {
                 let gone = count - (axis.count)(&trial.plan);
                 from = if gone == 0 { start + size } else { start };
@@ -113,14 +115,15 @@ fn along(axis: &Axis, grain: usize, mut best: Trial, oracle: &mut dyn Oracle) ->
     best
 }
 
-/// Whether a healthy product would pass: somebody must be left who can serve.
+/// Returns true if a correct product could pass the plan: one name server and one broker must stay
+/// alive and reachable.
 fn is_legal(plan: &Plan) -> bool {
     let is_cut = |name: &String| plan.cut_off.iter().any(|cut| cut.node == *name);
     let lives = |name: &String| !plan.stay_dead.contains(name) && !is_cut(name);
     plan.namesrvs.iter().any(lives) && plan.brokers.iter().any(|broker| lives(&broker.node))
 }
 
-/// The plans in which one of the faults that are left is missing, with its place.
+/// Returns one plan per fault in `plan`, each with that fault removed, in the order of the faults.
 pub fn neighbours(plan: &Plan) -> Vec<Plan> {
     let without = |at: usize| {
         let mut neighbour = plan.clone();
@@ -139,7 +142,8 @@ mod tests {
     use super::*;
     use crate::draw;
 
-    /// Fails whenever a condition holds.
+    /// An oracle for which a plan fails if it satisfies a predicate. The second field is the
+    /// remaining budget.
     struct When<F>(F, usize);
 
     impl<F: Fn(&Plan) -> bool> Oracle for When<F> {
@@ -169,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_queues_and_nodes_go() {
+    fn topics_queues_and_nodes_are_removed() {
         let fails = |plan: &Plan| sends(plan) >= 1 && plan.clients().len() >= 2;
         let small = shrink(large(), &mut When(fails, 5_000)).plan;
         assert!(small.together && small.nodes().len() == 3, "{:?}", small.nodes());
@@ -178,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_are_struck_keep_their_nodes() {
+    fn clients_with_faults_keep_their_own_nodes() {
         let first = large();
         let client = first.plan.clients()[0].clone();
         let plan = Plan { stay_dead: vec![client.clone()], ..first.plan.clone() };
@@ -193,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_failure_does_not_need_goes() {
+    fn items_that_the_failure_does_not_need_are_removed() {
         let first = large();
         let needed = first.plan.strikes[1].clone();
         let struck = |plan: &Plan| {
@@ -210,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_who_serves_is_left_and_a_bound_holds() {
+    fn one_server_of_each_kind_remains_and_the_budget_is_respected() {
         let small = shrink(large(), &mut When(|_: &Plan| true, 5_000)).plan;
         assert_eq!((small.namesrvs.len(), small.brokers.len()), (1, 1));
         assert_eq!((small.strikes.len(), sends(&small)), (0, 0));

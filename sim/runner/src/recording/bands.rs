@@ -1,19 +1,19 @@
-//! What lasts on a lane: lives, ways that are cut, disks and clocks that are not well. And what
-//! each process is like from then on.
+//! Tracks the timeline's bands (downtime, partitions, disk faults and clock faults) and the state
+//! of each process over time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use timeline::{Band, State, Strip};
 
-/// Bands that are drawn, and states, of all lanes.
+/// The bands and states of all lanes.
 #[derive(Default)]
 pub(super) struct Bands {
     open: BTreeMap<(u32, Strip, &'static str), (u64, String)>,
-    /// What each of them lasts for: it ends with the last.
+    /// The active causes of each open band. The band ends when its last cause ends.
     causes: BTreeMap<(u32, Strip, &'static str), BTreeSet<String>>,
-    /// To whom a lane cannot speak.
+    /// The peers that each lane cannot send to.
     cut: BTreeMap<u32, BTreeSet<String>>,
-    /// By how much the clock of a lane is off, in ms, and by how much it drifts, in ppm.
+    /// Each lane's clock skew in ms and drift in ppm.
     clocks: BTreeMap<u32, (i64, i64)>,
     starts: BTreeMap<u32, u64>,
     connections: BTreeMap<u32, BTreeSet<u64>>,
@@ -21,22 +21,23 @@ pub(super) struct Bands {
     pub(super) states: Vec<State>,
 }
 
-/// The look of each life that is none; a lane that lives has no band.
+/// The band styles for a process that is not running normally. A running process has no band.
 const LIVES: [&str; 4] = ["dead", "dark", "paused", "starting"];
 
-/// An event, as far as it matters here.
-pub(super) struct Turn<'a> {
+/// The fields of a trace event that affect bands.
+pub(super) struct LaneEvent<'a> {
     pub(super) lane: u32,
     pub(super) at: u64,
     pub(super) what: &'a str,
     pub(super) numbers: [u64; 2],
     pub(super) detail: &'a str,
-    /// Whether the lane is a server: it serves when it listens, not when it starts.
+    /// Whether the lane is a server, which counts as starting until it listens.
     pub(super) server: bool,
 }
 
-impl Turn<'_> {
-    /// What began or ends: two things that look alike may last for times of their own.
+impl LaneEvent<'_> {
+    /// Returns a key for the condition that this event starts or ends. Conditions with the same
+    /// band style can overlap and end at different times.
     fn cause(&self) -> String {
         let what = match self.what {
             "disk-release" => "disk-stall",
@@ -47,7 +48,7 @@ impl Turn<'_> {
             "node" | "kill" | "power-off" | "restart" | "listen" | "pause" | "resume" => "life",
             what => what,
         };
-        // One cause for each way to another node.
+        // A link fault is a separate cause for each peer.
         let peer = match what {
             "clog" | "refuse" | "loss" | "latency" | "bandwidth" => self.detail,
             _ => "",
@@ -57,57 +58,57 @@ impl Turn<'_> {
 }
 
 impl Bands {
-    /// Takes in an event.
-    pub(super) fn take(&mut self, turn: &Turn<'_>) {
-        let [first, second] = turn.numbers;
-        match turn.what {
+    /// Updates the bands and states for one event.
+    pub(super) fn take(&mut self, event: &LaneEvent<'_>) {
+        let [first, second] = event.numbers;
+        match event.what {
             "node" | "kill" | "power-off" | "restart" | "listen" | "pause" | "resume" => {
-                self.live(turn);
+                self.update_life(event);
             }
-            "cut" | "heal" => self.way(turn),
-            "clog" => self.set(turn, Strip::Net, "slow", (first > 0, "slow ways")),
-            "refuse" => self.set(turn, Strip::Net, "failing", (first > 0, "refuses")),
-            "loss" => self.set(turn, Strip::Net, "failing", (first > 0, "loses packets")),
+            "cut" | "heal" => self.update_partition(event),
+            "clog" => self.set(event, Strip::Net, "slow", (first > 0, "slow ways")),
+            "refuse" => self.set(event, Strip::Net, "failing", (first > 0, "refuses")),
+            "loss" => self.set(event, Strip::Net, "failing", (first > 0, "loses packets")),
             "latency" | "bandwidth" => {
-                self.set(turn, Strip::Net, "slow", (first > 0, "slow ways"));
+                self.set(event, Strip::Net, "slow", (first > 0, "slow ways"));
             }
-            "slow-reader" => self.set(turn, Strip::Net, "slow", (true, "reads slowly")),
-            "usual-reader" => self.set(turn, Strip::Net, "slow", (false, "")),
+            "slow-reader" => self.set(event, Strip::Net, "slow", (true, "reads slowly")),
+            "usual-reader" => self.set(event, Strip::Net, "slow", (false, "")),
             "accept-error-chance" => {
-                self.set(turn, Strip::Net, "failing", (first > 0, "accepts fail"));
+                self.set(event, Strip::Net, "failing", (first > 0, "accepts fail"));
             }
             "disk-slow" => {
-                self.set(turn, Strip::Disk, "slow", (first > 1, &format!("disk slow ×{first}")));
+                self.set(event, Strip::Disk, "slow", (first > 1, &format!("disk slow ×{first}")));
             }
             "disk-slow-files" => {
-                let words = format!("{}, {first} ms", turn.detail);
-                self.set(turn, Strip::Disk, "slow", (first > 0, &words));
+                let words = format!("{}, {first} ms", event.detail);
+                self.set(event, Strip::Disk, "slow", (first > 0, &words));
             }
-            "disk-stall" => self.set(turn, Strip::Disk, "slow", (true, "disk stands still")),
-            "disk-release" => self.set(turn, Strip::Disk, "slow", (false, "")),
-            "disk-capacity" => self.set(turn, Strip::Disk, "full", (first == 0, "disk full")),
+            "disk-stall" => self.set(event, Strip::Disk, "slow", (true, "disk stands still")),
+            "disk-release" => self.set(event, Strip::Disk, "slow", (false, "")),
+            "disk-capacity" => self.set(event, Strip::Disk, "full", (first == 0, "disk full")),
             "read-error-chance"
             | "write-error-chance"
             | "writeback-error-chance"
             | "sync-error-chance" => {
-                let words = format!("{} {first} %", turn.what.trim_end_matches("-chance"));
-                self.set(turn, Strip::Disk, "failing", (first > 0, &words));
+                let words = format!("{} {first} %", event.what.trim_end_matches("-chance"));
+                self.set(event, Strip::Disk, "failing", (first > 0, &words));
             }
-            "bad-sector" => self.set(turn, Strip::Disk, "failing", (true, "bad sector")),
-            "bad-sectors-mended" => self.set(turn, Strip::Disk, "failing", (false, "")),
+            "bad-sector" => self.set(event, Strip::Disk, "failing", (true, "bad sector")),
+            "bad-sectors-mended" => self.set(event, Strip::Disk, "failing", (false, "")),
             "clock-jump" | "clock-drift" => {
                 let by = if second == 1 { -(first as i64) } else { first as i64 };
-                self.clock(turn, by);
+                self.clock(event, by);
             }
             "accept" => {
-                self.connection(turn.lane, turn.at, first, true);
+                self.connection(event.lane, event.at, first, true);
             }
-            "close" => self.connection(turn.lane, turn.at, first, false),
+            "close" => self.connection(event.lane, event.at, first, false),
             _ => {}
         }
     }
 
-    /// A connection of a lane begins or ends.
+    /// Records that a connection of `lane` opened or closed.
     pub(super) fn connection(&mut self, lane: u32, at: u64, number: u64, begins: bool) {
         let open = self.connections.entry(lane).or_default();
         if begins {
@@ -122,12 +123,12 @@ impl Bands {
         self.state(lane, at, "connections", value);
     }
 
-    /// From `at` on the lane has this value.
+    /// Records that the state `key` of `lane` has `value` from time `at`.
     pub(super) fn state(&mut self, lane: u32, at: u64, key: &str, value: String) {
         self.states.push(State { at, lane, key: key.to_owned(), value });
     }
 
-    /// Everything, with what lasts to the end.
+    /// Closes the open bands at `end` and returns all bands and states.
     pub(super) fn finish(mut self, end: u64) -> (Vec<Band>, Vec<State>) {
         for ((lane, strip, look), (begin, text)) in std::mem::take(&mut self.open) {
             self.close(lane, strip, look, (begin, end, text));
@@ -136,46 +137,46 @@ impl Bands {
         (self.bands, self.states)
     }
 
-    fn live(&mut self, turn: &Turn<'_>) {
-        let (look, words) = match turn.what {
+    fn update_life(&mut self, event: &LaneEvent<'_>) {
+        let (look, words) = match event.what {
             "kill" => ("dead", "dead"),
             "power-off" => ("dark", "no power"),
             "pause" => ("paused", "paused"),
-            "node" | "restart" if turn.server => ("starting", "starting"),
+            "node" | "restart" if event.server => ("starting", "starting"),
             "listen" => ("", "serving"),
-            "resume" if turn.server => ("", "serving"),
+            "resume" if event.server => ("", "serving"),
             _ => ("", "running"),
         };
-        if matches!(turn.what, "node" | "restart") {
-            let starts = self.starts.entry(turn.lane).or_default();
+        if matches!(event.what, "node" | "restart") {
+            let starts = self.starts.entry(event.lane).or_default();
             *starts += 1;
             let starts = starts.to_string();
-            self.state(turn.lane, turn.at, "start", starts);
+            self.state(event.lane, event.at, "start", starts);
         }
         for other in LIVES {
-            self.set(turn, Strip::Life, other, (other == look, words));
+            self.set(event, Strip::Life, other, (other == look, words));
         }
-        self.state(turn.lane, turn.at, "life", words.to_owned());
+        self.state(event.lane, event.at, "life", words.to_owned());
     }
 
-    fn way(&mut self, turn: &Turn<'_>) {
-        let peer = turn.detail.trim_start_matches("to ").to_owned();
-        let cut = self.cut.entry(turn.lane).or_default();
-        if turn.what == "cut" {
+    fn update_partition(&mut self, event: &LaneEvent<'_>) {
+        let peer = event.detail.trim_start_matches("to ").to_owned();
+        let cut = self.cut.entry(event.lane).or_default();
+        if event.what == "cut" {
             cut.insert(peer);
         } else {
             cut.remove(&peer);
         }
         let words: Vec<&str> = cut.iter().map(String::as_str).collect();
         let words = format!("no way to {}", words.join(", "));
-        let on = !self.cut[&turn.lane].is_empty();
-        self.set(turn, Strip::Net, "cut", (on, &words));
-        self.state(turn.lane, turn.at, "net", if on { words } else { String::new() });
+        let on = !self.cut[&event.lane].is_empty();
+        self.set(event, Strip::Net, "cut", (on, &words));
+        self.state(event.lane, event.at, "net", if on { words } else { String::new() });
     }
 
-    fn clock(&mut self, turn: &Turn<'_>, by: i64) {
-        let (off_ms, ppm) = self.clocks.entry(turn.lane).or_default();
-        if turn.what == "clock-jump" {
+    fn clock(&mut self, event: &LaneEvent<'_>, by: i64) {
+        let (off_ms, ppm) = self.clocks.entry(event.lane).or_default();
+        if event.what == "clock-jump" {
             *off_ms += by;
         } else {
             *ppm = by;
@@ -188,24 +189,24 @@ impl Bands {
             words.push(format!("drifts {ppm:+} ppm"));
         }
         let words = words.join(", ");
-        self.set(turn, Strip::Clock, "clock", (false, ""));
+        self.set(event, Strip::Clock, "clock", (false, ""));
         let text = format!("clock {words}");
-        self.set(turn, Strip::Clock, "clock", (!words.is_empty(), &text));
-        self.state(turn.lane, turn.at, "clock", words);
+        self.set(event, Strip::Clock, "clock", (!words.is_empty(), &text));
+        self.state(event.lane, event.at, "clock", words);
     }
 
-    /// Begins, goes on with or ends a band.
+    /// Starts, extends or ends a band.
     fn set(
         &mut self,
-        turn: &Turn<'_>,
+        event: &LaneEvent<'_>,
         strip: Strip,
         look: &'static str,
         (on, words): (bool, &str),
     ) {
-        let key = (turn.lane, strip, look);
+        let key = (event.lane, strip, look);
         let causes = self.causes.entry(key).or_default();
-        let cause = turn.cause();
-        let goes_on = if on {
+        let cause = event.cause();
+        let is_active = if on {
             causes.insert(cause);
             true
         } else {
@@ -213,21 +214,21 @@ impl Bands {
             !causes.is_empty()
         };
         if on {
-            let band = self.open.entry(key).or_insert_with(|| (turn.at, words.to_owned()));
-            // The longest list of peers says most.
+            let band = self.open.entry(key).or_insert_with(|| (event.at, words.to_owned()));
+            // Keep the longest label, which lists the most peers.
             if band.1.len() < words.len() {
                 band.1 = words.to_owned();
             }
-        } else if !goes_on && let Some((begin, text)) = self.open.remove(&key) {
-            self.close(turn.lane, strip, look, (begin, turn.at, text));
+        } else if !is_active && let Some((begin, text)) = self.open.remove(&key) {
+            self.close(event.lane, strip, look, (begin, event.at, text));
         }
         if strip == Strip::Disk {
             let ill = |((lane, strip, _), (_, text)): (&(u32, Strip, &str), &(u64, String))| {
-                let here = *lane == turn.lane && *strip == Strip::Disk;
+                let here = *lane == event.lane && *strip == Strip::Disk;
                 here.then(|| text.trim_start_matches("disk ").to_owned())
             };
             let words: Vec<String> = self.open.iter().filter_map(ill).collect();
-            self.state(turn.lane, turn.at, "disk", words.join(", "));
+            self.state(event.lane, event.at, "disk", words.join(", "));
         }
     }
 
@@ -250,24 +251,24 @@ impl Bands {
 mod tests {
     use super::*;
 
-    fn turn(at: u64, what: &'static str, first: u64, detail: &'static str) -> Turn<'static> {
-        Turn { lane: 0, at, what, numbers: [first, 0], detail, server: true }
+    fn event(at: u64, what: &'static str, first: u64, detail: &'static str) -> LaneEvent<'static> {
+        LaneEvent { lane: 0, at, what, numbers: [first, 0], detail, server: true }
     }
 
-    fn bands(turns: &[Turn<'_>]) -> Vec<(String, u64, u64)> {
+    fn bands(turns: &[LaneEvent<'_>]) -> Vec<(String, u64, u64)> {
         let mut bands = Bands::default();
-        turns.iter().for_each(|turn| bands.take(turn));
+        turns.iter().for_each(|event| bands.take(event));
         let bands = bands.finish(100).0.into_iter();
         bands.map(|band| (band.look, band.begin, band.end)).collect()
     }
 
     #[test]
-    fn a_server_starts_until_it_listens_and_is_dead_until_it_starts() {
+    fn a_server_is_starting_until_it_listens_and_dead_until_it_restarts() {
         let found = bands(&[
-            turn(0, "node", 0, ""),
-            turn(5, "listen", 9876, ""),
-            turn(20, "kill", 0, ""),
-            turn(30, "restart", 0, ""),
+            event(0, "node", 0, ""),
+            event(5, "listen", 9876, ""),
+            event(20, "kill", 0, ""),
+            event(30, "restart", 0, ""),
         ]);
         let look = |look: &str, begin, end| (look.to_owned(), begin, end);
         assert_eq!(
@@ -279,14 +280,14 @@ mod tests {
     #[test]
     fn a_band_lasts_as_long_as_one_of_its_causes() {
         let found = bands(&[
-            turn(1, "cut", 0, "to a"),
-            turn(2, "cut", 0, "to b"),
-            turn(3, "heal", 0, "to a"),
-            turn(9, "heal", 0, "to b"),
-            turn(10, "disk-slow", 4, "times"),
-            turn(11, "disk-stall", 0, ""),
-            turn(12, "disk-slow", 1, "times"),
-            turn(15, "disk-release", 0, ""),
+            event(1, "cut", 0, "to a"),
+            event(2, "cut", 0, "to b"),
+            event(3, "heal", 0, "to a"),
+            event(9, "heal", 0, "to b"),
+            event(10, "disk-slow", 4, "times"),
+            event(11, "disk-stall", 0, ""),
+            event(12, "disk-slow", 1, "times"),
+            event(15, "disk-release", 0, ""),
         ]);
         assert_eq!(found, [("cut".to_owned(), 1, 9), ("slow".to_owned(), 10, 15)]);
     }

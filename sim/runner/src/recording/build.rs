@@ -1,4 +1,4 @@
-//! Builds the record, event by event.
+//! Builds the timeline record from trace events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,49 +6,51 @@ use serde::Deserialize;
 use sim::{Aspect, Passage, TraceEvent};
 use timeline::{Event, Kind, Lane, Record, Violation};
 
-use super::bands::{Bands, Turn};
+use super::bands::{Bands, LaneEvent};
 use super::frames::{Frames, Piece};
 use super::words::{class, identities, words};
 use crate::outcome::SeedOutcome;
 
-/// An event with more messages than this is about none of them in particular.
+/// An event that involves more messages than this does not identify the message of a violation.
 const CULPRITS_MAX: usize = 3;
-/// Violations that are shown.
+/// The maximum number of violations shown.
 const VIOLATIONS_MAX: usize = 20;
-/// Writes before a place in the log that are looked at for the one that holds it.
+/// The number of preceding CommitLog writes that are searched for the write that contains an
+/// offset.
 const WRITES_MAX: usize = 8;
 
-/// A record that grows.
+/// A timeline record under construction.
 #[derive(Default)]
-pub(super) struct Build {
+pub(super) struct RecordBuilder {
     record: Record,
     lanes: BTreeMap<String, u32>,
     kinds: BTreeMap<&'static str, u32>,
     subjects: BTreeMap<String, u32>,
     frames: Frames,
     bands: Bands,
-    /// The event of each note in the history.
+    /// Maps the index of each history event to its timeline event.
     history: BTreeMap<u64, u32>,
-    /// Writes to logs by lane and first byte: where each ends, and its event.
+    /// CommitLog writes, keyed by lane and start offset. Each has its end offset and its timeline
+    /// event.
     writes: BTreeMap<(u32, u64), Vec<(u64, u32)>>,
-    /// Acknowledged and processed messages of each lane.
+    /// The number of acknowledged and processed messages of each lane.
     counts: BTreeMap<(u32, &'static str), u64>,
-    broken: Vec<(u64, Told)>,
+    broken: Vec<(u64, ReportedViolation)>,
 }
 
-/// A broken property, as the observer tells it: its events are indices of the history.
+/// A violation as the observer reports it. `events` are indices into the history.
 #[derive(Deserialize)]
-struct Told {
+struct ReportedViolation {
     id: String,
     sentence: String,
     events: Vec<usize>,
     details: String,
 }
 
-impl Build {
-    /// Takes in an event of the world or a note about it.
+impl RecordBuilder {
+    /// Adds a trace event or a note to the record.
     pub(super) fn take(&mut self, event: &TraceEvent<'_>) {
-        // Tasks are born by the thousand and say nothing by it.
+        // Runs spawn thousands of tasks, and these events are not informative.
         if event.what == "spawn" {
             return;
         }
@@ -76,7 +78,7 @@ impl Build {
         let text = event.detail.to_string();
         match event.what {
             "violation" => {
-                if let Ok(broken) = serde_json::from_str::<Told>(&text) {
+                if let Ok(broken) = serde_json::from_str::<ReportedViolation>(&text) {
                     let words = format!("{}: {}", broken.id, broken.details);
                     self.record.events[index as usize].text = words;
                     self.broken.push((at, broken));
@@ -117,7 +119,7 @@ impl Build {
         }
     }
 
-    /// The writes of a message are about it as soon as somebody says where it stands.
+    /// Links a message to the disk writes that stored it, once a note reveals its CommitLog offset.
     fn mark_append(&mut self, broker: u32, address: u64, note: u32) {
         let about = self.record.events[note as usize].about.clone();
         let before = self.writes.range((broker, 0)..=(broker, address)).rev().take(WRITES_MAX);
@@ -139,17 +141,18 @@ impl Build {
         if what == "send" {
             let lanes = (lane, self.lane(passage.peer.name()));
             let piece = Piece { connection, end, lanes, at, event: index, bytes };
-            for told in self.frames.sent(&piece) {
-                let mut about = self.subjects(&told.about);
-                // What was asked for one message is answered about it, without its name.
-                let asked = self.frames.arrows[told.arrow as usize].answers;
+            for reported in self.frames.sent(&piece) {
+                let mut about = self.subjects(&reported.about);
+                // The response to a request for a single message relates to that message, even if
+                // it does not name it.
+                let asked = self.frames.arrows[reported.arrow as usize].answers;
                 let asked = asked.map(|asked| &self.frames.arrows[asked as usize].about);
                 about.extend(asked.into_iter().filter(|asked| asked.len() == 1).flatten());
-                let event = &mut self.record.events[told.event as usize];
+                let event = &mut self.record.events[reported.event as usize];
                 event.text.push_str("; ");
-                event.text.push_str(&told.words);
+                event.text.push_str(&reported.words);
                 event.about.extend(&about);
-                self.frames.arrows[told.arrow as usize].about = about;
+                self.frames.arrows[reported.arrow as usize].about = about;
             }
         } else if what == "deliver" {
             for arrow in self.frames.read(connection, 1 - end, bytes.len() as u64, at) {
@@ -171,7 +174,7 @@ impl Build {
             let peer = self.lane(&detail);
             self.bands.connection(peer, at, numbers[0], true);
         }
-        self.bands.take(&Turn { lane, at, what, numbers, detail: &detail, server });
+        self.bands.take(&LaneEvent { lane, at, what, numbers, detail: &detail, server });
         let base = detail.rsplit('/').next().and_then(|name| name.parse::<u64>().ok());
         if what == "write"
             && let Some(base) = base
@@ -218,7 +221,7 @@ impl Build {
         found
     }
 
-    /// The record of a run with this outcome.
+    /// Completes the record with the run's outcome.
     pub(super) fn finish(mut self, outcome: &SeedOutcome) -> Record {
         let mut record = std::mem::take(&mut self.record);
         (record.bands, record.states) = std::mem::take(&mut self.bands).finish(record.end);
@@ -245,9 +248,9 @@ impl Build {
     }
 
     fn violations(&mut self, record: &Record, outcome: &SeedOutcome) -> Vec<Violation> {
-        let told = std::mem::take(&mut self.broken);
+        let reported = std::mem::take(&mut self.broken);
         let mut found: Vec<Violation> = Vec::new();
-        for (at, broken) in told.into_iter().take(VIOLATIONS_MAX) {
+        for (at, broken) in reported.into_iter().take(VIOLATIONS_MAX) {
             let known = |index: &usize| self.history.get(&(*index as u64)).copied();
             let events: Vec<u32> = broken.events.iter().filter_map(known).collect();
             let mut about: Vec<u32> = events
@@ -261,10 +264,10 @@ impl Build {
             about.extend(named.iter().filter_map(|name| self.subjects.get(name)));
             about.sort_unstable();
             about.dedup();
-            let Told { id, sentence, details, .. } = broken;
+            let ReportedViolation { id, sentence, details, .. } = broken;
             found.push(Violation { at, id, sentence, details, events, about });
         }
-        // What no property found, such as a run that does not come on.
+        // Add failures that no invariant check reported, such as a stalled run.
         for broken in &outcome.broken {
             if found.len() < VIOLATIONS_MAX && !found.iter().any(|known| known.id == broken.id) {
                 let (id, sentence) = (broken.id.clone(), broken.sentence.clone());
@@ -277,7 +280,7 @@ impl Build {
     }
 }
 
-/// The arrows by the time they left, with their answers still found.
+/// Sorts arrows by departure time and updates the links from responses to requests.
 fn by_departure(arrows: Vec<timeline::Arrow>) -> Vec<timeline::Arrow> {
     let mut order: Vec<u32> = (0..arrows.len() as u32).collect();
     order.sort_by_key(|at| arrows[*at as usize].left);
@@ -291,7 +294,7 @@ fn by_departure(arrows: Vec<timeline::Arrow>) -> Vec<timeline::Arrow> {
     order.iter().map(moved).collect()
 }
 
-/// Servers first, each role by its name.
+/// Sorts the lanes by role, servers first, and then by name.
 fn sort_lanes(record: &mut Record) {
     let rank = |lane: &Lane| match lane.role.as_str() {
         "namesrv" => 0,

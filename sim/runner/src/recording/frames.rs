@@ -1,5 +1,5 @@
-//! From bytes on connections to requests and answers: which left when, which arrived when, and
-//! which answers which.
+//! Decodes the bytes on connections into requests and responses, records when each was sent and
+//! received, and matches responses to requests.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,93 +10,93 @@ use timeline::Arrow;
 
 use super::words::identities;
 
-/// Header fields that are shown, in letters at the most.
+/// The maximum number of characters of header fields to show.
 const FIELDS_MAX: usize = 240;
 
 /// All frames of a run.
 #[derive(Default)]
 pub(super) struct Frames {
-    /// By connection and the end that sends.
-    ways: BTreeMap<(u64, usize), Way>,
-    /// Requests without an answer so far: connection, the end that asked, opaque.
+    /// The stream state, keyed by connection and sending end.
+    directions: BTreeMap<(u64, usize), Direction>,
+    /// Requests that await a response, keyed by connection, requesting end and `opaque`.
     asked: BTreeMap<(u64, usize, i32), u32>,
-    /// In the order in which they were whole.
+    /// One arrow per frame, in the order in which the frames were completed.
     pub(super) arrows: Vec<Arrow>,
 }
 
 /// One direction of a connection.
 #[derive(Default)]
-struct Way {
-    /// What was sent and is no whole frame yet.
+struct Direction {
+    /// Sent bytes that do not yet form a complete frame.
     buffer: BytesMut,
-    /// Bytes sent and bytes read so far.
+    /// The total bytes sent and read.
     sent: u64,
     read: u64,
-    /// The writes that hold what is in the buffer: where each began, when, and its event.
+    /// The writes whose bytes are in `buffer`: stream offset, time and event index.
     writes: VecDeque<(u64, u64, u32)>,
-    /// Frames not read whole yet: where each ends, and its arrow.
-    under_way: VecDeque<(u64, u32)>,
-    /// Not what a frame begins with: the rest cannot be told either.
+    /// Frames that the receiver has not fully read: end offset and arrow index.
+    in_flight: VecDeque<(u64, u32)>,
+    /// Whether the stream contained an invalid frame, after which it cannot be decoded.
     garbled: bool,
 }
 
-/// A piece that went into a connection.
+/// Bytes written to a connection in one call.
 pub(super) struct Piece<'a> {
-    /// The connection.
+    /// The connection's number.
     pub(super) connection: u64,
-    /// The end that sent it.
+    /// The sending end.
     pub(super) end: usize,
-    /// The lanes it goes from and to.
+    /// The source and destination lanes.
     pub(super) lanes: (u32, u32),
-    /// When.
+    /// The time of the write.
     pub(super) at: u64,
-    /// The event.
+    /// The index of the write's event.
     pub(super) event: u32,
-    /// Its bytes.
+    /// The bytes written.
     pub(super) bytes: &'a [u8],
 }
 
-/// A frame that is whole, for the words of the event it left with.
-pub(super) struct Told {
-    /// The event.
+/// A completed frame, used to annotate the event that sent its first byte.
+pub(super) struct CompletedFrame {
+    /// The index of that event.
     pub(super) event: u32,
-    /// What it is.
+    /// A description of the frame.
     pub(super) words: String,
-    /// The messages it names.
+    /// The identities of the messages in the frame.
     pub(super) about: Vec<String>,
-    /// Its arrow.
+    /// The index of the frame's arrow.
     pub(super) arrow: u32,
 }
 
 impl Frames {
-    /// Takes in a piece that was sent, and gives the frames that it completes.
-    pub(super) fn sent(&mut self, piece: &Piece<'_>) -> Vec<Told> {
-        let mut told = Vec::new();
-        let way = self.ways.entry((piece.connection, piece.end)).or_default();
-        way.writes.push_back((way.sent, piece.at, piece.event));
-        way.sent += piece.bytes.len() as u64;
-        if way.garbled {
-            return told;
+    /// Adds sent bytes and returns the frames that they complete.
+    pub(super) fn sent(&mut self, piece: &Piece<'_>) -> Vec<CompletedFrame> {
+        let mut completed = Vec::new();
+        let direction = self.directions.entry((piece.connection, piece.end)).or_default();
+        direction.writes.push_back((direction.sent, piece.at, piece.event));
+        direction.sent += piece.bytes.len() as u64;
+        if direction.garbled {
+            return completed;
         }
-        way.buffer.put_slice(piece.bytes);
+        direction.buffer.put_slice(piece.bytes);
         loop {
-            let begin = way.sent - way.buffer.len() as u64;
-            let frame = match next_frame(&mut way.buffer) {
+            let begin = direction.sent - direction.buffer.len() as u64;
+            let frame = match next_frame(&mut direction.buffer) {
                 Ok(Some(frame)) => frame,
-                Ok(None) => return told,
+                Ok(None) => return completed,
                 Err(_) => {
-                    way.garbled = true;
-                    return told;
+                    direction.garbled = true;
+                    return completed;
                 }
             };
-            let end = way.sent - way.buffer.len() as u64;
-            while way.writes.get(1).is_some_and(|(next, ..)| *next <= begin) {
-                way.writes.pop_front();
+            let end = direction.sent - direction.buffer.len() as u64;
+            while direction.writes.get(1).is_some_and(|(next, ..)| *next <= begin) {
+                direction.writes.pop_front();
             }
             let (_, left, event) =
-                way.writes.front().copied().unwrap_or((0, piece.at, piece.event));
+                direction.writes.front().copied().unwrap_or((0, piece.at, piece.event));
             let arrow = self.arrows.len() as u32;
-            way.under_way.push_back((end, arrow));
+            direction.in_flight.push_back((end, arrow));
             let command = frame.decode().ok();
             let about = command.as_ref().map(named).unwrap_or_default();
             let (label, words, answers, refusal) = describe(command, piece, &mut self.asked, arrow);
@@ -113,20 +113,20 @@ impl Frames {
                 refusal,
                 about: about_later,
             });
-            told.push(Told { event, words, about, arrow });
+            completed.push(CompletedFrame { event, words, about, arrow });
         }
     }
 
-    /// Notes that so many bytes were read that the end `from` had sent, and gives the arrows that
-    /// arrived with them.
+    /// Records that `count` bytes sent by the end `from` were read, and returns the arrows that
+    /// arrived as a result.
     pub(super) fn read(&mut self, connection: u64, from: usize, count: u64, at: u64) -> Vec<u32> {
         let mut arrived = Vec::new();
-        let Some(way) = self.ways.get_mut(&(connection, from)) else { return arrived };
-        way.read += count;
-        while let Some((end, arrow)) = way.under_way.front().copied()
-            && end <= way.read
+        let Some(direction) = self.directions.get_mut(&(connection, from)) else { return arrived };
+        direction.read += count;
+        while let Some((end, arrow)) = direction.in_flight.front().copied()
+            && end <= direction.read
         {
-            way.under_way.pop_front();
+            direction.in_flight.pop_front();
             self.arrows[arrow as usize].arrived = Some(at);
             arrived.push(arrow);
         }
@@ -134,19 +134,20 @@ impl Frames {
     }
 }
 
-/// The messages that a frame names, in its header or in its body.
+/// Returns the message identities in a frame's header and body.
 fn named(command: &RemotingCommand) -> Vec<String> {
     let in_fields = command.ext_fields.iter().flat_map(|(_, value)| identities(value.as_bytes()));
     in_fields.chain(identities(&command.body)).collect()
 }
 
-type Asked = BTreeMap<(u64, usize, i32), u32>;
+type PendingRequests = BTreeMap<(u64, usize, i32), u32>;
 
-/// Label, words, what it answers, and whether it refuses.
+/// Returns a frame's label, its description, the request that it responds to, and whether it is an
+/// error.
 fn describe(
     command: Option<RemotingCommand>,
     piece: &Piece<'_>,
-    asked: &mut Asked,
+    asked: &mut PendingRequests,
     arrow: u32,
 ) -> (String, String, Option<u32>, bool) {
     let Some(command) = command else {
@@ -159,7 +160,7 @@ fn describe(
         let fields = fields(&command);
         let words = format!("answer {name} ({code}) to request {opaque} {remark}{fields}");
         let answers = asked.remove(&(connection, 1 - end, opaque));
-        return (name.to_owned(), words, answers, refuses(command.response_code()));
+        return (name.to_owned(), words, answers, is_error(command.response_code()));
     }
     let name = command.request_code().name().unwrap_or("UNKNOWN");
     if !command.is_oneway() {
@@ -170,8 +171,8 @@ fn describe(
     (name.to_owned(), words, None, false)
 }
 
-/// Whether an answer says that something did not work; to find nothing is no such thing.
-fn refuses(code: ResponseCode) -> bool {
+/// Returns true if a response code is an error. An empty result is not an error.
+fn is_error(code: ResponseCode) -> bool {
     !matches!(
         code,
         ResponseCode::SUCCESS
@@ -181,7 +182,7 @@ fn refuses(code: ResponseCode) -> bool {
     )
 }
 
-/// The fields of the header, as far as there is room for them.
+/// Formats the header fields, truncated to `FIELDS_MAX` characters.
 fn fields(command: &RemotingCommand) -> String {
     let mut text = String::new();
     for (name, value) in command.ext_fields.iter() {
@@ -216,13 +217,17 @@ mod tests {
         let request = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
         let request = RemotingCommand { opaque: 3, ..request.with_body("1.2.0;") };
         let sent = bytes(&request);
-        // It goes in two pieces, and the second holds the next one, too.
+        // The frame is sent in two writes, and the second write also contains the next frame.
         assert!(frames.sent(&piece(0, 10, &sent[..9])).is_empty());
         let rest = [&sent[9..], &sent].concat();
-        let told = frames.sent(&piece(0, 20, &rest));
-        assert_eq!(told.iter().map(|told| told.event).collect::<Vec<_>>(), [10, 20]);
-        assert_eq!(told[0].about, ["1.2.0;"]);
-        assert!(told[0].words.starts_with("HEART_BEAT (34) request 3"), "{}", told[0].words);
+        let completed = frames.sent(&piece(0, 20, &rest));
+        assert_eq!(completed.iter().map(|completed| completed.event).collect::<Vec<_>>(), [10, 20]);
+        assert_eq!(completed[0].about, ["1.2.0;"]);
+        assert!(
+            completed[0].words.starts_with("HEART_BEAT (34) request 3"),
+            "{}",
+            completed[0].words
+        );
         assert!(frames.read(7, 0, sent.len() as u64 - 1, 30).is_empty());
         assert_eq!(frames.read(7, 0, 1, 40), [0]);
         let first = &frames.arrows[0];
@@ -231,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_finds_its_request_and_garbage_ends_the_way() {
+    fn a_response_is_matched_to_its_request_and_garbage_stops_decoding() {
         let mut frames = Frames::default();
         let request = RemotingCommand::request_without_header(RequestCode::PULL_MESSAGE);
         frames.sent(&piece(0, 1, &bytes(&request)));

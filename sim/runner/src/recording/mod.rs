@@ -1,7 +1,7 @@
-//! A run as a record for the timeline: what the trace says, made into lanes, arrows and bands.
+//! Converts the trace of a run into the lanes, arrows and bands of a timeline record.
 //!
-//! Here, and not in `sim`, somebody knows what the bytes on a connection mean; here, and not in
-//! `timeline`, somebody knows what the kinds of events mean.
+//! This module interprets the bytes on connections and the kinds of events, so that `sim` and
+//! `timeline` can stay independent of the product.
 
 mod bands;
 mod build;
@@ -10,27 +10,27 @@ mod words;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use self::build::Build;
+use self::build::RecordBuilder;
 use crate::outcome::SeedOutcome;
 
-/// Records a run while it goes on. Clones are the same recording.
+/// Records a run as it executes. Clones share the recording.
 #[derive(Clone, Default)]
-pub(crate) struct Recording(Arc<Mutex<Build>>);
+pub(crate) struct Recording(Arc<Mutex<RecordBuilder>>);
 
 impl Recording {
-    /// Takes in every event of a world from now on.
+    /// Starts recording every event of `world`.
     pub(crate) fn watch(&self, world: &sim::World) {
         let recording = self.clone();
         world.trace().watch(move |event| recording.build().take(event));
     }
 
-    /// The page that shows the run with this outcome.
+    /// Returns the HTML timeline of the recorded run.
     pub(crate) fn page(&self, outcome: &SeedOutcome) -> String {
         let build = std::mem::take(&mut *self.build());
         timeline::page(&build.finish(outcome))
     }
 
-    fn build(&self) -> MutexGuard<'_, Build> {
+    fn build(&self) -> MutexGuard<'_, RecordBuilder> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,9 +1,10 @@
-//! What the kinds of events are, and what they say in words.
+//! Classifies and describes trace events for the timeline.
 
 use sim::{Aspect, TraceEvent};
 use timeline::Class;
 
-/// What sort of thing an event is. What nobody knows here is taken for a fault: it shall be seen.
+/// Returns the class of an event kind. Unknown kinds are classified as faults, so that they are
+/// visible.
 pub(super) fn class(what: &str, is_note: bool) -> Class {
     match what {
         "violation" => Class::Violation,
@@ -20,7 +21,7 @@ pub(super) fn class(what: &str, is_note: bool) -> Class {
     }
 }
 
-/// What an event says.
+/// Returns a readable description of an event.
 pub(super) fn words(event: &TraceEvent<'_>) -> String {
     let ([first, second], detail) = (event.numbers, event.detail);
     if let Aspect::Note = event.aspect {
@@ -61,7 +62,7 @@ pub(super) fn words(event: &TraceEvent<'_>) -> String {
     }
 }
 
-/// Every message that a text names: `producer.operation.attempt;`, as identities are written.
+/// Returns the message identities in `text`, which have the form `producer.operation.attempt;`.
 pub(super) fn identities(text: &[u8]) -> Vec<String> {
     let mut found = Vec::new();
     let part = |byte: &u8| byte.is_ascii_digit() || *byte == b'.';
@@ -82,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_found_in_words_and_in_the_properties_of_frames() {
+    fn identities_are_found_in_text_and_in_message_properties() {
         assert_eq!(identities(b"1.2.0; to Traffic-0"), ["1.2.0;"]);
         let properties = b"KEYS\x01a 1.2;\x02hotfire-id\x011001.20.3;\x02";
         assert_eq!(identities(properties), ["1001.20.3;"]);

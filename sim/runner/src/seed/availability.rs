@@ -1,7 +1,7 @@
-//! Checks that a DLedger group serves whenever a quorum of its members is healthy.
+//! Checks that a replica group serves requests whenever a quorum of its replicas is healthy.
 //!
-//! The check after the heal misses an outage that ends with the heal, such as a group that waits for a
-//! member it does not need.
+//! The liveness check after the heal misses an outage that the heal ends, such as a group waiting
+//! for a replica that it does not need.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use invariants::ledger::{Entry, Fault, Ledger};
 use invariants::promise::{Broker, Flush, Replica};
 
-/// How long a group with a healthy quorum may be without a leader, in ms: several elections.
+/// How long a group with a healthy quorum may be without a leader, in ms. This allows for several
+/// elections.
 const OUTAGE_MS_MAX: u64 = 45_000;
-/// How long a new group must have served before every member is assumed to have caught up, in ms.
+/// How long a new group must have served before every replica is assumed to have caught up, in ms.
 const CATCH_UP_MS: u64 = 4_000;
 
-/// When a broker was last seen to lead with a quorum, in ms of true time; 0 if never.
+/// When a broker was last seen leading with a quorum, in ms of true time, or 0 if never.
 #[derive(Clone, Default)]
 pub(crate) struct LastServed(Arc<AtomicU64>);
 
@@ -35,8 +36,8 @@ pub(crate) struct Served {
     pub(crate) last_ms: u64,
 }
 
-/// Returns a description of the outage if `group` has not served for too long although a quorum of its
-/// members was healthy and no new fault was injected.
+/// Returns a description of the outage if `group` has been unavailable for too long, although a
+/// quorum of its replicas was healthy and no new fault was injected.
 pub(crate) fn outage(
     group: &Broker,
     served: Served,
@@ -57,9 +58,9 @@ pub(crate) fn outage(
             continue;
         }
         running += 1;
-        let was_struck_early =
+        let had_early_fault =
             ledger.entries().iter().any(|it| is_fault(it, ledger) && is_too_early(it));
-        if !was_struck_early && !faults().any(|entry| may_lose_data(entry, member)) {
+        if !had_early_fault && !faults().any(|entry| may_lose_data(entry, member)) {
             voters.push(member.node.as_str());
         }
     }
@@ -70,7 +71,7 @@ pub(crate) fn outage(
     })
 }
 
-/// Returns false for the entries that a startup or a role change leaves.
+/// Returns false for fault log entries that only record a startup, a role change or a deletion.
 fn is_fault(entry: &Entry, ledger: &Ledger) -> bool {
     let is_restart = |it: &Entry| it.fault == Fault::Started && it.at_ms == entry.at_ms;
     match entry.fault {
@@ -82,7 +83,8 @@ fn is_fault(entry: &Entry, ledger: &Ledger) -> bool {
     }
 }
 
-/// Returns true for a fault whose effect on the group after `from_ms` is not simply an absent member.
+/// Returns true for a fault whose effect on the group after `from_ms` is more complex than one
+/// absent replica.
 fn is_unpredictable(entry: &Entry, from_ms: u64) -> bool {
     match &entry.fault {
         Fault::Network { what, .. } if what.starts_with("Removed") => true,
@@ -92,7 +94,8 @@ fn is_unpredictable(entry: &Entry, from_ms: u64) -> bool {
     }
 }
 
-/// Returns true if the member may have lost messages that it confirmed, so that it cannot vote.
+/// Returns true if the fault may have made the replica lose messages that it confirmed, so that it
+/// cannot vote.
 fn may_lose_data(entry: &Entry, member: &Replica) -> bool {
     match entry.fault {
         Fault::DiskLost => true,

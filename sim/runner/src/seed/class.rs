@@ -1,12 +1,12 @@
-//! The classes of faults, as the coverage report counts them. `ci/coverage-floor.toml` has a floor
-//! for each; a class that strikes and has none there is a finding of `cargo sim coverage`.
+//! Maps faults to the classes that the coverage report counts. `ci/coverage-floor.toml` has a
+//! minimum for each class, and `cargo sim coverage` fails if a class occurs without one.
 
 use sim::IncidentKind;
 use sim_capsule::Strike;
 use workloads::scenario::NemesisKind;
 
-/// The class of a strike that is counted when it is applied: mostly what scenarios call it. `None`
-/// for those that only make the disk ready to fail, or wait for it: they count when it does.
+/// Returns the class of a fault that is counted when it is injected, usually its name in scenario
+/// files. Returns `None` for a fault that is only armed and is counted when it takes effect.
 pub(crate) fn of_strike(strike: &Strike) -> Option<String> {
     let client = !strike.node.starts_with("broker") && !strike.node.starts_with("namesrv");
     let class = match strike.kind {
@@ -44,8 +44,8 @@ pub(crate) fn of_strike(strike: &Strike) -> Option<String> {
 /// An hour, in ms.
 const HOUR_MS: i64 = 3_600_000;
 
-/// The class of something that went wrong on a disk; `None` for the second half of one that is told
-/// twice.
+/// Returns the class of a disk incident. Returns `None` for `Overwritten`, because the same write
+/// is also reported as `Misdirected`.
 pub(crate) fn of_incident(kind: IncidentKind) -> Option<&'static str> {
     Some(match kind {
         IncidentKind::Sync => "sync_error",

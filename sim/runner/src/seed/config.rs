@@ -11,18 +11,18 @@ pub(crate) const NAMESRV_PORT: u16 = 9876;
 /// The port of every broker.
 const BROKER_PORT: u16 = 10_911;
 
-/// The port where brokers of one name meet.
+/// The replication port of every broker.
 pub(crate) const SLAVES_PORT: u16 = 10_912;
 
-/// Longer than in production: each tick costs a run some messages.
+/// The election tick is longer than in production, because every tick adds messages to simulate.
 const ELECTION_TICK_MS: u64 = 300;
 
-/// The addresses of name servers.
+/// Returns the addresses of the name servers on `nodes`.
 pub(crate) fn namesrv_addresses(nodes: &[Node]) -> Vec<String> {
     nodes.iter().map(|node| format!("{}:{NAMESRV_PORT}", node.ip())).collect()
 }
 
-/// How long a broker keeps messages.
+/// Returns a broker's retention policy.
 pub(crate) fn retention(plan: &BrokerPlan) -> Retention {
     let usual = Retention::default();
     match plan.kept_ms {
@@ -31,7 +31,7 @@ pub(crate) fn retention(plan: &BrokerPlan) -> Retention {
     }
 }
 
-/// The off-heap pool of a broker that has one.
+/// Returns the configuration of a broker's off-heap buffer pool.
 fn pool(plan: &BrokerPlan) -> PoolConfig {
     if !plan.pool_scarce {
         return PoolConfig::default();
@@ -40,25 +40,27 @@ fn pool(plan: &BrokerPlan) -> PoolConfig {
         buffers: 2,
         commit_interval_ms: 3_000,
         commit_thorough_ms: 3_000,
-        // More than it holds.
+        // More pages than the pool can hold.
         commit_pages_least: 1_000,
     }
 }
 
-/// The file of the accounts, where a broker has some.
+/// The path of the ACL file on brokers that have access control enabled.
 pub(crate) const ACL_FILE: &str = "accounts.yml";
-/// What stands in it: all clients have the one account.
+/// The contents of the ACL file. All clients share one account.
 pub(crate) const ACCOUNTS: &str = "accounts:
 - {accessKey: everybody, secretKey: 12345678, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}
 ";
 
-/// With what a client signs. The first producer has a wrong key: what it sends must leave no trace.
+/// Returns a client's credentials. The first producer gets a wrong secret key, so none of its
+/// messages may be stored.
 pub(crate) fn credentials(client: &str) -> Credentials {
     let secret_key = if client == "producer-0" { "87654321" } else { "12345678" };
     Credentials { access_key: "everybody".to_owned(), secret_key: secret_key.to_owned() }
 }
 
-/// A broker's configuration; `master` is the node of the first of its name.
+/// Returns a broker's configuration. `master` is the node of the first broker with the same broker
+/// name.
 pub(crate) fn broker_config(
     (node, master): (&Node, &Node),
     namesrv: Vec<String>,
@@ -125,7 +127,8 @@ pub(crate) fn broker_config(
     }
 }
 
-/// Makes a broker one of those that elect their leader: `own` is its node, `all` are theirs.
+/// Configures a broker as a member of a replica group. `own` is the broker's node, and `all` are
+/// the nodes of the group.
 pub(crate) fn elect(config: &mut BrokerConfig, own: &Node, all: &[Node], preferred: Option<u64>) {
     let address = |node: &Node| format!("{}:{SLAVES_PORT}", node.ip());
     let number = all.iter().position(|node| node.name() == own.name()).unwrap_or_default();

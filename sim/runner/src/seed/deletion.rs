@@ -1,4 +1,4 @@
-//! What the ledger says of a file that a broker removed.
+//! Converts a broker's file removals into fault log entries for retention.
 
 use bytes::Bytes;
 use invariants::disk::{DiskImage, LogScan};
@@ -6,8 +6,8 @@ use invariants::ledger::Deletion;
 use sim::Removal;
 use store::Retention;
 
-/// The deletion that it is; `None` for other files, and for the cut of a recovery, which takes the
-/// newest file first.
+/// Returns the retention deletion that `removal` represents. Returns `None` for files outside the
+/// CommitLog and for truncation during recovery, which removes the newest file first.
 pub(crate) fn of(removal: &Removal, at_ms: u64, policy: &Retention) -> Option<Deletion> {
     let mut parts = removal.path.rsplit('/');
     let (name, directory) = (parts.next()?, parts.next()?);

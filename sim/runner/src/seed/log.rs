@@ -1,5 +1,5 @@
-//! The product's own log, from WARN up: each line goes into the trace, and the last ones of each node
-//! into the report of a failure.
+//! Captures the product's log at level WARN and above. Every line goes into the trace, and each
+//! node's last lines go into the failure report.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write};
@@ -10,11 +10,11 @@ use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-/// Lines of each node that are kept.
+/// The number of lines kept per node.
 const LAST_MAX: usize = 5;
 
-/// Takes the log lines of every node of a world. Clones are the same log. Silent: it draws nothing,
-/// and the trace takes notes without a change of its hash.
+/// Collects the log lines of all nodes. Clones share the log. It does not affect the run, because
+/// it uses no randomness and trace notes are not hashed.
 #[derive(Clone)]
 pub(crate) struct Log {
     control: Control,
@@ -22,17 +22,17 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// An empty log of a world.
+    /// Creates an empty log.
     pub(crate) fn new(control: Control) -> Self {
         Self { control, last: Arc::default() }
     }
 
-    /// Takes what the product logs while `run` goes on in this thread.
+    /// Captures everything that is logged on this thread while `run` executes.
     pub(crate) fn watch<T>(&self, run: impl FnOnce() -> T) -> T {
         tracing::subscriber::with_default(self.clone(), run)
     }
 
-    /// The last lines of each node, oldest first.
+    /// Returns the last lines of each node, oldest first.
     pub(crate) fn last(&self) -> Vec<String> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.values().flatten().cloned().collect()
@@ -49,9 +49,9 @@ impl Subscriber for Log {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut words = Words::default();
+        let mut words = LogLine::default();
         event.record(&mut words);
-        let Words { message, fields } = words;
+        let LogLine { message, fields } = words;
         let node = self.control.here();
         let name = node.as_ref().map_or("world", |node| node.name());
         let level = event.metadata().level();
@@ -69,7 +69,7 @@ impl Subscriber for Log {
         lines.push_back(line);
     }
 
-    // Spans say nothing here: the node is known without them.
+    // Spans are ignored, because the node is known without them.
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
         span::Id::from_u64(1)
     }
@@ -83,16 +83,16 @@ impl Subscriber for Log {
     fn exit(&self, _: &span::Id) {}
 }
 
-/// What a line says: its message, and its fields behind it.
+/// The formatted message and fields of a log event.
 #[derive(Default)]
-struct Words {
+struct LogLine {
     message: String,
     fields: String,
 }
 
-impl Visit for Words {
+impl Visit for LogLine {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        // To write into a string cannot fail.
+        // Writing to a `String` cannot fail.
         let _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),
             name => write!(self.fields, " {name}={value:?}"),
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_from_warn_up_are_kept_with_their_node_and_only_the_last() {
+    fn the_last_warnings_of_each_node_are_kept() {
         let lines = std::thread::spawn(|| {
             let world = sim::World::new(1);
             let (control, log) = (world.control(), Log::new(world.control()));

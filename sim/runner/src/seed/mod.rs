@@ -1,20 +1,21 @@
-//! One seed: its world, its plan, its phases, its verdict.
+//! Executes one seed: builds the simulated world, runs the phases of the plan, and evaluates the
+//! result.
 
 mod availability;
+mod bit_rot;
 mod class;
 mod config;
-mod culprit;
+mod delayed;
 mod deletion;
+mod diagnosis;
 mod director;
-mod disturb;
+mod inject;
 mod log;
+mod network_faults;
+mod notes;
 mod observer;
-mod patience;
 mod phases;
-mod rot;
 mod servers;
-mod strike;
-mod tell;
 mod verdict;
 
 use crate::cli::OneOptions;
@@ -24,7 +25,7 @@ use crate::meter;
 use crate::outcome::SeedOutcome;
 use crate::sink::Sink;
 
-/// The ids of all invariants.
+/// Returns the ids of all invariants.
 pub(crate) fn invariant_ids() -> Vec<&'static str> {
     invariants::all().iter().map(|invariant| invariant.claim().id).collect()
 }
@@ -32,21 +33,21 @@ pub(crate) fn invariant_ids() -> Vec<&'static str> {
 /// Runs one seed in this process and prints its outcome as one line of JSON.
 ///
 /// # Errors
-/// When the scenario is unknown or the trace cannot be written.
+/// Returns an error if the scenario is unknown or the trace cannot be written.
 pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
     let plan = entry::plan_of(&options.which.job())?;
     let (scenario, seed) = (plan.scenario.clone(), plan.seed);
     let from = options.trace_from;
     let sink = options.trace.as_deref().map(|path| Sink::open(path, from)).transpose()?;
     let listener = sink.clone();
-    // A fresh thread: madsim seeds the hash maps of a thread when they are first used there.
+    // Use a new thread, because madsim seeds a thread's hash maps on their first use.
     let run = std::thread::spawn(move || {
         let world = sim::World::new(plan.seed);
         if let Some(listener) = &listener {
             listener.watch(&world);
         }
         let outcome = phases::run(&world, &plan);
-        // The end of the world is no event of the run.
+        // Events from tearing down the world are not part of the run.
         world.trace().unwatch();
         SeedOutcome { cpu_ns: meter::cpu_ns_of_this_thread(), ..outcome }
     });
@@ -63,7 +64,8 @@ pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
         sink.close(&outcome)?;
     }
     if let Some(panic) = panic {
-        // It was printed by its thread, with the seed; the parent shows it.
+        // The run's thread has printed the panic and the seed, and the parent process displays
+        // them.
         std::panic::resume_unwind(panic);
     }
     let line = serde_json::to_string(&outcome).expect("an outcome is plain data");
@@ -77,9 +79,9 @@ mod tests {
     use crate::job;
     use crate::recording::Recording;
 
-    /// X2: who watches changes nothing.
+    /// X2: observing a run does not change it.
     #[test]
-    fn a_run_that_is_recorded_has_the_hash_of_one_that_is_not() {
+    fn recording_a_run_does_not_change_its_hash() {
         let run = |recording: Option<Recording>| {
             let run = std::thread::spawn(move || {
                 let plan = job::draw("kill", 3).expect("the scenario is there");

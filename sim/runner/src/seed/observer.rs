@@ -1,4 +1,5 @@
-//! Feeds the watch: notes of clients, incidents of disks and strikes, in order of true time.
+//! Feeds client events, disk incidents and injected faults to the invariant checker, ordered by
+//! true time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,28 +13,28 @@ use sim::{Control, Incident, IncidentKind, Node};
 use store::Retention;
 use workloads::Recorder;
 
-use super::{class, deletion, tell};
+use super::{class, deletion, notes};
 
-/// Incidents that are kept for a report.
+/// The maximum number of disk incidents kept for a report.
 const INCIDENTS_MAX: usize = 1_000;
 
-/// The one who watches a run. Silent: it draws nothing and waits for nothing.
+/// Observes a run without affecting it: it uses no randomness and never waits.
 pub(crate) struct Observer {
     control: Control,
     recorder: Recorder,
     watch: Watch,
-    /// How long brokers keep messages.
+    /// The brokers' retention policy.
     policy: Retention,
-    /// How often each class of fault struck.
+    /// The number of injected faults of each class.
     faults: BTreeMap<String, u64>,
-    /// What went wrong on disks, oldest first: the first ones.
+    /// The first `INCIDENTS_MAX` disk incidents, oldest first.
     incidents: Vec<Incident>,
-    /// When the first fault struck, and when all of them ended, in ms of true time.
-    struck_at_ms: Option<u64>,
+    /// When the first fault occurred and when the cluster was healed, in ms of true time.
+    first_fault_ms: Option<u64>,
     healed_at_ms: Option<u64>,
-    /// How many violations of each property the trace has been told.
-    told: BTreeMap<&'static str, usize>,
-    /// When the first violation was seen, in simulated time, and of which property.
+    /// The number of violations of each invariant that were already written to the trace.
+    reported: BTreeMap<&'static str, usize>,
+    /// The simulated time and invariant id of the first violation.
     failed: Option<(Duration, &'static str)>,
 }
 
@@ -44,7 +45,7 @@ impl Observer {
         watch: Watch,
         policy: Retention,
     ) -> Self {
-        let (faults, told) = (BTreeMap::new(), BTreeMap::new());
+        let (faults, reported) = (BTreeMap::new(), BTreeMap::new());
         Self {
             control,
             recorder,
@@ -52,17 +53,17 @@ impl Observer {
             policy,
             faults,
             incidents: Vec::new(),
-            struck_at_ms: None,
+            first_fault_ms: None,
             healed_at_ms: None,
-            told,
+            reported,
             failed: None,
         }
     }
 
-    /// Takes in what happened since the last time.
+    /// Processes all events since the previous call.
     pub(crate) fn catch_up(&mut self) {
         let epoch_ms = self.control.now_true_ms() - self.control.elapsed().as_millis() as u64;
-        let mut incidents = self.struck(epoch_ms).into_iter().peekable();
+        let mut incidents = self.disk_events(epoch_ms).into_iter().peekable();
         let mut notes = self.recorder.take().into_iter().peekable();
         loop {
             let incident_first = match (incidents.peek(), notes.peek()) {
@@ -72,8 +73,8 @@ impl Observer {
                 (Some((at_ms, ..)), Some((note_ms, _))) => at_ms <= note_ms,
             };
             if incident_first {
-                let (at_ms, node, struck) = incidents.next().expect("it was seen");
-                self.take_in(at_ms, &node, struck);
+                let (at_ms, node, disk_events) = incidents.next().expect("it was seen");
+                self.handle_disk_event(at_ms, &node, disk_events);
             } else {
                 let (at_ms, what) = notes.next().expect("it was seen");
                 self.watch.record(at_ms, what);
@@ -82,26 +83,26 @@ impl Observer {
         self.note_violations();
     }
 
-    /// The incidents and deletions since the last time, in order of true time.
-    fn struck(&self, epoch_ms: u64) -> Vec<(u64, Node, Struck)> {
+    /// Returns the disk incidents and deletions since the previous call, ordered by true time.
+    fn disk_events(&self, epoch_ms: u64) -> Vec<(u64, Node, DiskEvent)> {
         let at_ms = |at: Duration| epoch_ms + at.as_millis() as u64;
         let incidents = self.control.take_incidents().into_iter().map(|incident| {
-            (at_ms(incident.at), incident.node.clone(), Struck::Incident(incident))
+            (at_ms(incident.at), incident.node.clone(), DiskEvent::Incident(incident))
         });
         let removals = self.control.take_removals().into_iter();
         let deletions = removals.filter_map(|removal| {
             let at_ms = at_ms(removal.at);
             let deletion = deletion::of(&removal, at_ms, &self.policy)?;
-            Some((at_ms, removal.node, Struck::Deletion(deletion)))
+            Some((at_ms, removal.node, DiskEvent::Deletion(deletion)))
         });
-        let mut struck: Vec<_> = incidents.chain(deletions).collect();
-        struck.sort_by_key(|(at_ms, ..)| *at_ms);
-        struck
+        let mut disk_events: Vec<_> = incidents.chain(deletions).collect();
+        disk_events.sort_by_key(|(at_ms, ..)| *at_ms);
+        disk_events
     }
 
-    fn take_in(&mut self, at_ms: u64, node: &Node, struck: Struck) {
-        let fault = match struck {
-            Struck::Incident(incident) => {
+    fn handle_disk_event(&mut self, at_ms: u64, node: &Node, disk_events: DiskEvent) {
+        let fault = match disk_events {
+            DiskEvent::Incident(incident) => {
                 if self.incidents.len() < INCIDENTS_MAX {
                     self.incidents.push(incident.clone());
                 }
@@ -110,39 +111,39 @@ impl Observer {
                 }
                 fault_of(incident)
             }
-            Struck::Deletion(deletion) => Some(Fault::Deleted(deletion)),
+            DiskEvent::Deletion(deletion) => Some(Fault::Deleted(deletion)),
         };
         if let Some(fault) = fault {
             self.note_fault(at_ms, node.name(), fault);
         }
     }
 
-    /// Counts a fault of a class that strikes right now.
+    /// Counts a fault of `class` that occurs now.
     pub(crate) fn count(&mut self, class: &str) {
         self.count_at(self.control.now_true_ms(), class);
     }
 
     fn count_at(&mut self, at_ms: u64, class: &str) {
-        self.struck_at_ms.get_or_insert(at_ms);
+        self.first_fault_ms.get_or_insert(at_ms);
         *self.faults.entry(class.to_owned()).or_default() += 1;
     }
 
-    /// Notes a fault before what was said meanwhile is judged.
+    /// Adds a possible fault to the fault log without writing it to the trace.
     pub(crate) fn doubt(&mut self, node: &str, fault: Fault) {
         // Earlier disk incidents must enter the fault log first.
         self.catch_up();
         self.watch.fault(self.control.now_true_ms(), node, fault);
     }
 
-    /// Notes that all faults end right now.
+    /// Records that all faults end now.
     pub(crate) fn healed(&mut self) {
         self.healed_at_ms = Some(self.control.now_true_ms());
     }
 
-    /// Whether a message was acknowledged behind the first fault and before the heal: a run that is
-    /// too harsh for that shows little.
+    /// Returns true if a message was acknowledged between the first fault and the heal. A run whose
+    /// faults prevent all progress tests little.
     pub(crate) fn was_productive(&self) -> bool {
-        let Some(from_ms) = self.struck_at_ms else { return false };
+        let Some(from_ms) = self.first_fault_ms else { return false };
         let until_ms = self.healed_at_ms.unwrap_or(u64::MAX);
         self.watch.history().all_sent().any(|sent| {
             let ended_ms = sent.ended.as_ref().map(|ended| ended.at_ms);
@@ -151,7 +152,7 @@ impl Observer {
         })
     }
 
-    /// Notes a fault that is being applied right now.
+    /// Adds a fault that occurs now to the fault log and the trace.
     pub(crate) fn fault(&mut self, node: &str, fault: Fault) {
         self.catch_up();
         let now = self.control.now_true_ms();
@@ -159,26 +160,26 @@ impl Observer {
     }
 
     fn note_fault(&mut self, at_ms: u64, node: &str, fault: Fault) {
-        tell::fault(&self.control, node, &fault);
+        notes::fault(&self.control, node, &fault);
         self.watch.fault(at_ms, node, fault);
     }
 
-    /// Shows a recovery.
+    /// Checks the invariants against a broker's recovery.
     pub(crate) fn recovered(&mut self, recovery: &Recovery) {
         self.catch_up();
         self.watch.recovered(recovery);
         self.note_violations();
     }
 
-    /// Shows the end.
+    /// Runs the final invariant checks against the brokers' disks.
     pub(crate) fn quiet(&mut self, disks: &[NodeDisk]) {
         self.catch_up();
         self.watch.quiet(disks);
         self.note_violations();
     }
 
-    /// Notes when the first property broke. Tells the trace which properties were broken since the
-    /// last time, if anybody listens.
+    /// Records the time of the first violation. If the trace has a sink, writes new violations to
+    /// it.
     fn note_violations(&mut self) {
         if self.failed.is_none() {
             let broken = self.watch.found().find(|found| found.broken() > 0);
@@ -188,47 +189,48 @@ impl Observer {
             return;
         }
         for found in self.watch.found() {
-            let told = self.told.entry(found.claim().id).or_default();
-            for violation in found.violations().iter().skip(*told) {
-                tell::violation(&self.control, violation);
+            let reported = self.reported.entry(found.claim().id).or_default();
+            for violation in found.violations().iter().skip(*reported) {
+                notes::violation(&self.control, violation);
             }
-            *told = found.violations().len();
+            *reported = found.violations().len();
         }
     }
 
-    /// How long brokers keep messages.
+    /// Returns the brokers' retention policy.
     pub(crate) fn policy(&self) -> &Retention {
         &self.policy
     }
 
-    /// What was seen.
+    /// Returns the invariant checker, with the history and the fault log.
     pub(crate) fn watch(&self) -> &Watch {
         &self.watch
     }
 
-    /// When the first violation was seen, in simulated time, and of which property.
+    /// Returns the simulated time and invariant id of the first violation.
     pub(crate) fn failed(&self) -> Option<(Duration, &'static str)> {
         self.failed
     }
 
-    /// What went wrong on disks, oldest first.
+    /// Returns the disk incidents, oldest first.
     pub(crate) fn incidents(&self) -> &[Incident] {
         &self.incidents
     }
 
-    /// How often each class of fault struck.
+    /// Returns the number of injected faults of each class.
     pub(crate) fn faults(&self) -> &BTreeMap<String, u64> {
         &self.faults
     }
 }
 
-/// Something that a disk did since the last time.
-enum Struck {
+/// A disk event that has not been processed yet.
+enum DiskEvent {
     Incident(Incident),
     Deletion(Deletion),
 }
 
-/// What the ledger says of an incident; `None` for what a loss of power, which it knows, did.
+/// Returns the fault log entry for a disk incident. Returns `None` for the effects of a power
+/// failure, which already has an entry.
 fn fault_of(incident: Incident) -> Option<Fault> {
     let Incident { kind, path, range, .. } = incident;
     Some(match kind {
@@ -237,7 +239,7 @@ fn fault_of(incident: Incident) -> Option<Fault> {
             Fault::InputOutputError { path }
         }
         IncidentKind::NoSpace => Fault::NoSpace,
-        // A page that the device lost without a word is lost like one whose sync failed.
+        // A page lost by a silent writeback failure is treated like a page whose fsync failed.
         IncidentKind::Writeback => Fault::SyncError { path },
         IncidentKind::Misdirected | IncidentKind::Overwritten => {
             let range = range.unwrap_or(0..u64::MAX);

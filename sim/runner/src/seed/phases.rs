@@ -18,27 +18,28 @@ use store::{FlushMode, Retention};
 use workloads::traffic::Traffic;
 use workloads::{Recorder, Workload, probe, settle};
 
+use super::delayed;
 use super::director::{Client, Director};
 use super::log::Log;
 use super::observer::Observer;
-use super::patience;
 use super::servers::{Role, Server};
-use super::{tell, verdict};
-use crate::outcome::{Broken, SeedOutcome};
+use super::{notes, verdict};
+use crate::outcome::{BrokenInvariant, SeedOutcome};
 
-/// The node of the client that drains and reads back.
+/// The node of the client that waits for consumers to drain and reads all queues back.
 const SETTLER: &str = "settler";
-/// The most events of a run up to the heal: some hundred times what the longest takes. An event
-/// that passes it ends the run, so that a loop that never sleeps is a finding and no hang.
+/// The event limit up to the heal, a few hundred times what the longest run needs. Exceeding it
+/// fails the run, so that a loop that never sleeps is reported instead of hanging.
 const EVENTS_MAX: u64 = 100_000_000;
-/// The most events from the heal to the end: progress is bounded in steps, too.
+/// The event limit from the heal to the end of the run. It bounds progress in steps as well as in
+/// time.
 const SETTLE_EVENTS_MAX: u64 = 20_000_000;
-/// How long the servers may take to start when nothing strikes.
+/// The time limit for the servers to start without faults.
 const PREPARE_MAX: Duration = Duration::from_secs(120);
-/// How long clients may take to leave when nothing strikes.
+/// The time limit for the clients to shut down without faults.
 const LEAVE_MAX: Duration = Duration::from_secs(120);
 
-/// Runs a plan in a world, which has the plan's seed, and says what came of it.
+/// Runs `plan` in `world`, which must have the plan's seed, and returns the outcome.
 pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     world.probes().set_buggify(plan.buggify);
     world.trace().allow(EVENTS_MAX);
@@ -50,7 +51,7 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         let mut stalls = Vec::new();
         let played = play(&mut director, plan, &mut stalls);
         match plan.cut_ms {
-            // What is still going on when it is cut off is no stall.
+            // Work that is still in progress when the run is stopped early is not a stall.
             Some(cut_ms) => {
                 race(control.sleep(Duration::from_millis(cut_ms)), played).await;
             }
@@ -64,9 +65,9 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     verdict::outcome(world, plan, &director, (stalls, &log))
 }
 
-async fn play(director: &mut Director, plan: &Plan, stalls: &mut Vec<Broken>) {
-    tell::phase(&director.control, "prepare");
-    if !director.go_on(PREPARE_MAX, Director::all_up).await {
+async fn play(director: &mut Director, plan: &Plan, stalls: &mut Vec<BrokenInvariant>) {
+    notes::phase(&director.control, "prepare");
+    if !director.run_for(PREPARE_MAX, Director::all_up).await {
         stalls.push(verdict::stall("the servers did not start", director));
         return;
     }
@@ -81,15 +82,15 @@ async fn play(director: &mut Director, plan: &Plan, stalls: &mut Vec<Broken>) {
             director.add_client(Client { name, node, workload: workload.clone(), index });
         }
     }
-    tell::phase(&director.control, "calm");
-    director.go_on(Duration::from_millis(plan.phases.calm_ms), |_| false).await;
+    notes::phase(&director.control, "calm");
+    director.run_for(Duration::from_millis(plan.phases.calm_ms), |_| false).await;
     director.plan(&plan.strikes);
-    tell::phase(&director.control, "faults");
-    director.go_on(Duration::from_millis(plan.phases.fault_ms), |_| false).await;
+    notes::phase(&director.control, "faults");
+    director.run_for(Duration::from_millis(plan.phases.fault_ms), |_| false).await;
     let dead: Vec<Node> =
         plan.stay_dead.iter().filter_map(|name| director.control.find(name)).collect();
-    tell::phase(&director.control, "heal");
-    // Whoever comes later is cut off from them, too.
+    notes::phase(&director.control, "heal");
+    // Create the node before the heal, so that the permanent partitions also apply to it.
     director.control.node(SETTLER);
     director.heal(&dead, &plan.cut_off);
     director.control.trace().allow(SETTLE_EVENTS_MAX);
@@ -100,7 +101,7 @@ async fn play(director: &mut Director, plan: &Plan, stalls: &mut Vec<Broken>) {
     }
 }
 
-/// The servers, with what each promises.
+/// Starts the servers and sets up the invariant checker with each broker's durability guarantee.
 fn prepare(control: &Control, plan: &Plan) -> Director {
     let namesrvs: Vec<Node> = plan.namesrvs.iter().map(|name| control.node(name)).collect();
     let addresses = super::config::namesrv_addresses(&namesrvs);
@@ -135,9 +136,9 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
         brokers.push((node, config));
     }
     let truth = control.clone();
-    let recorder = Recorder::new(move || truth.now_true_ms()).overheard(tell::listener(control));
+    let recorder = Recorder::new(move || truth.now_true_ms()).overheard(notes::listener(control));
     let watch = Watch::new(cluster, invariants::all());
-    // All brokers of a run keep messages alike.
+    // All brokers of a run have the same retention policy.
     let policy = brokers.first().map(|(_, config)| config.store.retention.clone());
     let policy = policy.unwrap_or_default();
     let observer = Observer::new(control.clone(), recorder.clone(), watch, policy);
@@ -153,7 +154,8 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
     director
 }
 
-/// How many copies have a message that a synchronous master acknowledges: `inSyncReplicas`.
+/// `inSyncReplicas`: the number of replicas that must have a message before a synchronous master
+/// acknowledges it.
 const IN_SYNC: usize = 2;
 
 fn replication(of: sim_capsule::Replication) -> Replication {
@@ -165,7 +167,7 @@ fn replication(of: sim_capsule::Replication) -> Replication {
     }
 }
 
-/// What a broker's own disk promises.
+/// Returns the durability guarantee of a broker's local disk.
 fn promise(node: &Node, config: &BrokerConfig) -> Replica {
     let store = &config.store;
     let flush = match store.flush {
@@ -178,25 +180,26 @@ fn promise(node: &Node, config: &BrokerConfig) -> Replica {
     Replica { node: node.name().to_owned(), flush, horizon_ms, commit_ms }
 }
 
-/// Waits until everything that was sent is consumed. Says whether the run came so far.
+/// Waits until all sent messages are consumed. Returns false if the servers did not come up after
+/// the heal.
 async fn settle(
     director: &mut Director,
     (limit, plan): (Duration, &Plan),
     workloads: &[Arc<dyn Workload>],
-    stalls: &mut Vec<Broken>,
+    stalls: &mut Vec<BrokenInvariant>,
 ) -> bool {
-    if !director.go_on(limit, Director::all_up).await {
+    if !director.run_for(limit, Director::all_up).await {
         stalls.push(verdict::stall("the servers did not come up after the heal", director));
         return false;
     }
-    tell::phase(&director.control, "settle");
+    notes::phase(&director.control, "settle");
     director.quiet.stop();
     let sent =
         |director: &Director| !director.busy().iter().any(|name| name.starts_with("producer"));
-    if !director.go_on(limit, sent).await {
+    if !director.run_for(limit, sent).await {
         stalls.push(verdict::stall("producers did not come to an end", director));
     }
-    patience::wait(director, limit, plan.skips).await;
+    delayed::wait(director, limit, plan.skips).await;
     if plan.probes {
         probe(director, limit, workloads, stalls).await;
     }
@@ -211,12 +214,12 @@ async fn settle(
     true
 }
 
-/// Sends to every queue, whether or not anybody else does.
+/// Sends a probe message to every queue.
 async fn probe(
     director: &mut Director,
     limit: Duration,
     workloads: &[Arc<dyn Workload>],
-    stalls: &mut Vec<Broken>,
+    stalls: &mut Vec<BrokenInvariant>,
 ) {
     let (stage, topics) = (director.stage(&director.control.node(SETTLER)), topics_of(workloads));
     let probed = async move {
@@ -228,17 +231,17 @@ async fn probe(
     }
 }
 
-/// Lets clients leave, reads everything back and looks at the disks; lets the brokers come to rest
-/// before, where they store messages of their own.
+/// Shuts down the clients, reads all queues back and checks the disks. With `rests`, it waits
+/// before the disk check until the brokers stop appending messages of their own.
 async fn end(
     director: &mut Director,
     workloads: &[Arc<dyn Workload>],
     rests: bool,
-    stalls: &mut Vec<Broken>,
+    stalls: &mut Vec<BrokenInvariant>,
 ) {
-    tell::phase(&director.control, "end");
+    notes::phase(&director.control, "end");
     director.leave.stop();
-    if !director.go_on(LEAVE_MAX, |director| director.busy().is_empty()).await {
+    if !director.run_for(LEAVE_MAX, |director| director.busy().is_empty()).await {
         stalls.push(verdict::stall("clients did not leave", director));
     }
     let (stage, topics) = (director.stage(&director.control.node(SETTLER)), topics_of(workloads));
@@ -251,7 +254,7 @@ async fn end(
         stalls.push(verdict::stall(&what, director));
     }
     if rests {
-        patience::rest(director).await;
+        delayed::wait_until_idle(director).await;
     }
     let brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
     let disks: Vec<NodeDisk> = brokers
@@ -259,7 +262,7 @@ async fn end(
             let images = director.control.disk_image(&server.node);
             let disk = NodeDisk::new(server.node.name(), images.cache).on_device(images.durable);
             let policy = director.observer.policy();
-            let clock_ms = patience::clock_ms(&director.control, &server.node);
+            let clock_ms = delayed::clock_ms(&director.control, &server.node);
             let disk = disk.at_ms(clock_ms).looked_at(director.control.now_true_ms());
             NodeDisk { room: room(&director.control, &server.node, policy), ..disk }
         })
@@ -267,17 +270,17 @@ async fn end(
     director.observer.quiet(&disks);
 }
 
-/// The topics of all traffic, each once.
+/// Returns the distinct topics of all workloads.
 fn topics_of(workloads: &[Arc<dyn Workload>]) -> Vec<String> {
     let topics: BTreeSet<String> =
         workloads.iter().flat_map(|workload| workload.topics()).collect();
     topics.into_iter().collect()
 }
 
-/// How much room a broker has, if it lives.
+/// Returns a broker's disk usage and retention limits, or `None` if its disk cannot be queried.
 fn room(control: &Control, node: &Node, policy: &Retention) -> Option<Room> {
     let space = control.runtime(node).disk.space().ok()?;
-    // Where files go at some hour only, none is due by its age alone.
+    // If deletion is limited to certain hours, age alone does not make a file due for deletion.
     let any_hour = policy.hours == store::Hours::ALL;
     Some(Room {
         used: space.total - space.available,
@@ -287,7 +290,8 @@ fn room(control: &Control, node: &Node, policy: &Retention) -> Option<Room> {
     })
 }
 
-/// Runs a task of the settler while the run goes on, and says who is stuck, if somebody is.
+/// Runs `task` on the settler node while the run continues. Returns a description of whatever is
+/// stuck as the error.
 async fn watch_settler(
     director: &mut Director,
     limit: Duration,
@@ -295,9 +299,9 @@ async fn watch_settler(
 ) -> Result<(), String> {
     let (control, node) = (director.control.clone(), director.control.node(SETTLER));
     let task = async move { control.on(&node, task).await };
-    // The task bounds itself; this bound is for one that hangs in a single question.
+    // The task has its own time limit. This outer limit catches a hang inside a single request.
     let going_on = async {
-        director.go_on(limit * 2, |_| false).await;
+        director.run_for(limit * 2, |_| false).await;
     };
     match race(going_on, task).await {
         Either::Left(()) => Err("the settler itself hangs".to_owned()),

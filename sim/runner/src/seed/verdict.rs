@@ -1,4 +1,4 @@
-//! What came of a run, with everything a person needs to see it.
+//! Builds the outcome of a run, including the details needed to diagnose a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,35 +7,35 @@ use invariants::violation::Violation;
 use sim::World;
 use sim_capsule::{Flush, Plan};
 
-use super::culprit;
+use super::diagnosis;
 use super::director::Director;
 use super::log::Log;
 use super::servers::Role;
-use crate::outcome::{Broken, SeedOutcome};
+use crate::outcome::{BrokenInvariant, SeedOutcome};
 
-/// Events of a culprit's life that are kept.
+/// The maximum number of events kept per violation.
 const EVENTS_MAX: usize = 40;
-/// A goal that is reached in every run and never holds.
+/// A `sometimes!` probe that every run reaches with a false condition.
 const NEVER: &str = "runner: a goal that cannot hold";
 
-/// The outcome of a run that came to its end.
+/// Returns the outcome of a completed run.
 pub(crate) fn outcome(
     world: &World,
     plan: &Plan,
     director: &Director,
-    (stalls, log): (Vec<Broken>, &Log),
+    (stalls, log): (Vec<BrokenInvariant>, &Log),
 ) -> SeedOutcome {
     let watch = director.observer.watch();
     let failed = director.observer.failed();
     let mut violations = watch.violations();
-    // What was seen first leads: the others may only follow from it.
+    // List the earliest violation first, because the others may be its consequences.
     violations.sort_by_key(|violation| failed.is_none_or(|(_, first)| violation.id != first));
     let has_failed = !violations.is_empty() || !stalls.is_empty();
-    let culprit = has_failed.then(|| culprit::of(director, log, violations.first()));
-    let mut broken: Vec<Broken> =
-        violations.iter().map(|violation| broken_by(director, violation)).collect();
+    let culprit = has_failed.then(|| diagnosis::of(director, log, violations.first()));
+    let mut broken: Vec<BrokenInvariant> =
+        violations.iter().map(|violation| format_violation(director, violation)).collect();
     broken.extend(stalls);
-    broken.extend(counted_for_nothing(world));
+    broken.extend(check_probe_counter(world));
     let checks = watch.found().map(|found| (found.claim().id.to_owned(), found.checks())).collect();
     let goals = world.probes().goals().into_iter();
     let class = |sent: &invariants::history::Sent| sent.class() == invariants::outcome::Class::Ok;
@@ -60,7 +60,7 @@ pub(crate) fn outcome(
         harm: harm(watch),
         goals: goals.map(|(name, count)| (name.to_owned(), count.held)).collect(),
         broken,
-        world: picture(plan, director),
+        world: describe_run(plan, director),
         culprit,
         ..SeedOutcome::default()
     }
@@ -77,11 +77,12 @@ fn harm(watch: &invariants::Watch) -> BTreeMap<String, u64> {
     harm.into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect()
 }
 
-/// X5: the goal that phases.rs makes up never holds; who counts it counts anything.
-fn counted_for_nothing(world: &World) -> Option<Broken> {
+/// X5: checks the probe counter itself. The `NEVER` probe in `phases.rs` is always false, so it
+/// must not be counted.
+fn check_probe_counter(world: &World) -> Option<BrokenInvariant> {
     let goals = world.probes().goals();
     let (name, count) = goals.iter().find(|(name, _)| **name == NEVER)?;
-    (count.held > 0).then(|| Broken {
+    (count.held > 0).then(|| BrokenInvariant {
         id: "X5".to_owned(),
         sentence: "A goal counts when it holds, and only then.".to_owned(),
         details: format!("`{name}` was counted {} times", count.held),
@@ -89,9 +90,9 @@ fn counted_for_nothing(world: &World) -> Option<Broken> {
     })
 }
 
-/// A run that does not come on: what it waits for, who is at work, and for every node what its
-/// tasks, its disk and its connections wait for.
-pub(crate) fn stall(what: &str, director: &Director) -> Broken {
+/// Creates a liveness violation. It lists what the run is waiting for, the unfinished clients, and
+/// each node's tasks, pending disk operations and unread bytes.
+pub(crate) fn stall(what: &str, director: &Director) -> BrokenInvariant {
     let control = &director.control;
     let mut details = format!("{what}\nclients at work: {}", director.busy().join(", "));
     for line in sim::waits(control) {
@@ -106,7 +107,7 @@ pub(crate) fn stall(what: &str, director: &Director) -> Broken {
             server.node
         ));
     }
-    Broken {
+    BrokenInvariant {
         id: "LIVE".to_owned(),
         sentence: "After the heal everything drains within its bound.".to_owned(),
         details,
@@ -114,22 +115,22 @@ pub(crate) fn stall(what: &str, director: &Director) -> Broken {
     }
 }
 
-fn broken_by(director: &Director, violation: &Violation) -> Broken {
-    let epoch_ms = culprit::epoch_ms(director);
+fn format_violation(director: &Director, violation: &Violation) -> BrokenInvariant {
+    let epoch_ms = diagnosis::epoch_ms(director);
     let events = director.observer.watch().history().events();
     let shown = violation.events.iter().take(EVENTS_MAX).filter_map(|at| events.get(*at));
-    Broken {
+    BrokenInvariant {
         id: violation.id.to_owned(),
         sentence: violation.sentence.to_owned(),
         details: match &violation.node {
             Some(node) => format!("on {node}: {}", violation.details),
             None => violation.details.clone(),
         },
-        events: shown.map(|event| culprit::line(event, epoch_ms)).collect(),
+        events: shown.map(|event| diagnosis::line(event, epoch_ms)).collect(),
     }
 }
 
-fn picture(plan: &Plan, director: &Director) -> Vec<String> {
+fn describe_run(plan: &Plan, director: &Director) -> Vec<String> {
     let flushes: BTreeSet<&str> = plan
         .brokers
         .iter()

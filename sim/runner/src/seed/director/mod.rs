@@ -1,4 +1,5 @@
-//! Directs a run: starts servers and clients, strikes, undoes, heals.
+//! Orchestrates a run: starts servers and clients, injects and undoes faults, and heals the
+//! cluster.
 
 mod operations;
 
@@ -19,99 +20,102 @@ use workloads::scenario::NemesisKind;
 use workloads::{Recorder, Stage, Workload};
 
 use super::availability::{self, Served};
+use super::inject::CrashTrigger;
 use super::observer::Observer;
 use super::servers::{self, DOWN, News, Server};
-use super::strike::Ambush;
-use super::{class, strike};
+use super::{class, inject};
 
-/// How long a broker may take messages before its start returns, in ms.
+/// How long a broker may accept messages before its startup call returns, in ms.
 const START_MAX_MS: u64 = 3_000;
-/// Longer than any run, in ms.
-const FOR_EVER_MS: u64 = 1 << 40;
+/// A duration longer than any run, in ms.
+const FOREVER_MS: u64 = 1 << 40;
 
-/// A client of a workload and the node it lives on.
+/// A workload client and the node that it runs on.
 pub(crate) struct Client {
-    /// Its name.
+    /// The client's name.
     pub(crate) name: String,
-    /// The node.
+    /// The node that the client runs on.
     pub(crate) node: Node,
-    /// Its workload.
+    /// The workload that the client belongs to.
     pub(crate) workload: Arc<dyn Workload>,
-    /// Its index there.
+    /// The client's index within its workload.
     pub(crate) index: usize,
 }
 
-/// The state of the operations in progress.
+/// The state of multi-step faults that are in progress.
 #[derive(Default)]
 struct Operations {
     backups: BTreeMap<Node, DiskImages>,
-    /// The members of a group whose first member still runs as a single broker.
+    /// The replicas of a group whose first replica still runs as a single broker.
     unconverted: Vec<Server>,
     /// Whether the shutdown of that broker has been requested.
     is_converting: bool,
 }
 
-/// What comes next.
+/// A scheduled action.
 enum Step {
     Strike(Strike),
     Undo(Strike),
     Start(Node),
 }
 
-/// Everything that a run needs besides its phases.
+/// Controls the nodes and faults of a run. The phases drive it.
 pub(crate) struct Director {
     pub(crate) control: Control,
     pub(crate) observer: Observer,
     pub(crate) recorder: Recorder,
     pub(crate) namesrv: Vec<String>,
-    /// Whether brokers serve only whom they know.
+    /// Whether the brokers have access control enabled.
     pub(crate) has_accounts: bool,
-    /// Raised when nothing new shall be sent.
+    /// Signals producers to stop sending.
     pub(crate) quiet: Stop,
-    /// Raised when clients shall leave.
+    /// Signals clients to shut down.
     pub(crate) leave: Stop,
     servers: BTreeMap<Node, Server>,
-    /// By node: mostly one each.
+    /// The clients on each node, usually one.
     clients: BTreeMap<Node, Vec<Client>>,
-    /// Clients that have done their part, by name.
+    /// The names of the clients that have finished their workload.
     finished: Arc<std::sync::Mutex<BTreeSet<String>>>,
-    /// Servers that are up.
+    /// The servers that have completed startup.
     up: BTreeSet<Node>,
-    /// Brokers that stay cut off: they run, and owe nothing.
+    /// Brokers that stay partitioned after the heal. They are running but exempt from the final
+    /// checks.
     isolated: BTreeSet<Node>,
     agenda: BTreeMap<(Duration, u64), Step>,
-    /// How a server that runs is asked to stop.
+    /// The signal that requests a graceful shutdown of each running server.
     stops: BTreeMap<Node, Stop>,
-    /// Who is struck again while it recovers.
-    doomed: BTreeMap<Node, Ambush>,
-    /// Brokers that said that they lead, and not since that they follow; since when, in ms of true time.
+    /// Crashes to inject during a node's next recovery.
+    recovery_crashes: BTreeMap<Node, CrashTrigger>,
+    /// Brokers whose last reported role is leader, and since when, in ms of true time.
     leading: BTreeMap<Node, u64>,
-    /// Masters that were started and have not said yet that they lead; since when, in ms of true time.
-    beginning: BTreeMap<Node, u64>,
-    /// Masters that follow a promoted slave which has not said yet that it leads; since when they had led.
+    /// Masters that were started but have not yet reported that they lead, and since when, in ms of
+    /// true time.
+    starting_masters: BTreeMap<Node, u64>,
+    /// Former masters that follow a promoted slave which has not yet reported that it leads, and
+    /// when they had started to lead.
     yielded: BTreeMap<Node, u64>,
-    /// When a broker said last that it follows.
+    /// When each broker last reported that it is a follower.
     followed: BTreeMap<Node, u64>,
-    /// How many members an operator has taken out or is about to.
-    away: Arc<AtomicUsize>,
-    /// Raised when nothing strikes any more.
+    /// The number of replicas that an operator has removed or is about to remove.
+    removed_replicas: Arc<AtomicUsize>,
+    /// Signals that fault injection has ended.
     healed: Stop,
     operations: Operations,
-    /// When each DLedger group was first seen to serve, in ms of true time.
+    /// When each replica group was first seen to serve, in ms of true time.
     first_served: BTreeMap<String, u64>,
     /// The first outage of a group that had a healthy quorum.
     outage: Option<String>,
     steps: u64,
     news: (mpsc::UnboundedSender<News>, mpsc::UnboundedReceiver<News>),
-    /// The node on which starts are carried out.
+    /// The node that runs the director's background tasks, such as server startups.
     stagehand: Node,
     rng: Rng,
-    /// What was done, for the report.
+    /// The director's actions, for the failure report.
     pub(crate) log: Vec<String>,
 }
 
 impl Director {
-    /// A director with nobody to direct yet.
+    /// Creates a director without servers or clients.
     pub(crate) fn new(control: Control, observer: Observer, recorder: Recorder) -> Self {
         let stagehand = control.node("stagehand");
         let rng = control.stream("fault/director");
@@ -130,12 +134,12 @@ impl Director {
             isolated: BTreeSet::new(),
             agenda: BTreeMap::new(),
             stops: BTreeMap::new(),
-            doomed: BTreeMap::new(),
+            recovery_crashes: BTreeMap::new(),
             leading: BTreeMap::new(),
-            beginning: BTreeMap::new(),
+            starting_masters: BTreeMap::new(),
             yielded: BTreeMap::new(),
             followed: BTreeMap::new(),
-            away: Arc::default(),
+            removed_replicas: Arc::default(),
             healed: Stop::new(),
             operations: Operations::default(),
             first_served: BTreeMap::new(),
@@ -167,7 +171,7 @@ impl Director {
         }
     }
 
-    /// Lets a client do its part from the beginning.
+    /// Starts a client's workload on its node.
     fn drive(&self, client: &Client) {
         let (name, finished) = (client.name.clone(), self.finished.clone());
         let drive = client.workload.drive(client.index, self.stage(&client.node));
@@ -177,18 +181,18 @@ impl Director {
         });
     }
 
-    /// The servers, but for brokers that stay cut off.
+    /// Returns the servers, except brokers that stay partitioned.
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Server> {
         self.servers.values().filter(|server| !self.isolated.contains(&server.node))
     }
 
-    /// Whether all servers that live are up, and belong to their name.
+    /// Returns true if every remaining server is up and no replica is removed from its group.
     pub(crate) fn all_up(&self) -> bool {
-        self.away.load(Ordering::Relaxed) == 0
+        self.removed_replicas.load(Ordering::Relaxed) == 0
             && self.servers.keys().all(|node| self.up.contains(node))
     }
 
-    /// The living clients that have not done their part.
+    /// Returns the names of the running clients that have not finished their workload.
     pub(crate) fn busy(&self) -> Vec<String> {
         let finished = self.finished.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let living = self.clients.iter().filter(|(at, _)| self.control.life(at) == Life::Running);
@@ -196,7 +200,7 @@ impl Director {
         names.filter(|name| !finished.contains(*name)).cloned().collect()
     }
 
-    /// Puts the strikes of a fault phase that begins now on the agenda.
+    /// Schedules `strikes` relative to the current time, which is the start of the fault phase.
     pub(crate) fn plan(&mut self, strikes: &[Strike]) {
         let now = self.control.elapsed();
         for strike in strikes {
@@ -204,18 +208,23 @@ impl Director {
         }
     }
 
-    /// Lets the run go on for `duration`, doing what is on the agenda, or until `done`.
-    pub(crate) async fn go_on(&mut self, duration: Duration, done: impl Fn(&Self) -> bool) -> bool {
+    /// Executes scheduled actions until `done` returns true or `duration` has passed. Returns true
+    /// in the first case.
+    pub(crate) async fn run_for(
+        &mut self,
+        duration: Duration,
+        done: impl Fn(&Self) -> bool,
+    ) -> bool {
         let end = self.control.elapsed() + duration;
         loop {
-            self.note_doubts();
+            self.record_possible_split_brain();
             self.observer.catch_up();
             self.check_availability();
             if done(self) {
                 return true;
             }
             let now = self.control.elapsed();
-            // What is still due stays on the agenda: the heal undoes it, or a later phase does it.
+            // Actions that are not yet due stay scheduled, for the heal or a later phase.
             if self.agenda.first_key_value().is_some_and(|((at, _), _)| *at <= now) {
                 let (_, step) = self.agenda.pop_first().expect("it was seen");
                 self.take(step);
@@ -227,13 +236,13 @@ impl Director {
             let next = self.agenda.first_key_value().map_or(end, |((at, _), _)| (*at).min(end));
             let pause = next.saturating_sub(now).min(Duration::from_secs(1));
             match race(self.news.1.recv(), self.control.sleep(pause)).await {
-                Either::Left(Some(news)) => self.hear(news),
+                Either::Left(Some(news)) => self.handle_news(news),
                 Either::Left(None) | Either::Right(()) => {}
             }
         }
     }
 
-    /// Returns the first outage of a DLedger group that had a healthy quorum.
+    /// Returns the first outage of a replica group that had a healthy quorum.
     pub(crate) fn outage(&self) -> Option<String> {
         self.outage.clone()
     }
@@ -257,15 +266,15 @@ impl Director {
         }
     }
 
-    /// Ends all faults and starts whoever is dead, except those who stay dead for ever, and the
-    /// cuts that stay.
+    /// Ends all faults and restarts dead nodes. The nodes in `stay_dead` are killed permanently,
+    /// and the partitions in `cut_off` are applied permanently.
     pub(crate) fn heal(&mut self, stay_dead: &[Node], cut_off: &[CutOff]) {
         for (_, step) in std::mem::take(&mut self.agenda) {
             if let Step::Undo(strike) = step {
-                strike::undo(&self.control, &strike);
+                inject::undo(&self.control, &strike);
             }
         }
-        self.doomed.clear();
+        self.recovery_crashes.clear();
         self.healed.stop();
         sim::fault::partition::heal_all(&self.control);
         cut_off.iter().for_each(|cut| self.cut_off(cut));
@@ -275,18 +284,18 @@ impl Director {
         for node in nodes {
             self.control.resume(&node);
             if stay_dead.contains(&node) {
-                self.bury(&node);
+                self.kill_permanently(&node);
             } else if matches!(self.control.life(&node), Life::Dead | Life::Dark) {
                 self.start(&node);
             }
         }
     }
 
-    /// A node stays cut off from everybody for ever, in one direction.
+    /// Permanently partitions a node from all other nodes in one direction.
     fn cut_off(&mut self, cut: &CutOff) {
         let Some(node) = self.control.find(&cut.node) else { return };
         if self.broker_of(&node).is_some() {
-            let fault = Fault::Network { what: "OneWay for ever".into(), for_ms: FOR_EVER_MS };
+            let fault = Fault::Network { what: "OneWay for ever".into(), for_ms: FOREVER_MS };
             self.observer.fault(node.name(), fault);
             self.isolated.insert(node.clone());
         } else {
@@ -302,9 +311,9 @@ impl Director {
         }
     }
 
-    /// A node is dead for ever: its process alone, or the whole machine, so that its peers hear of
-    /// it or never do.
-    fn bury(&mut self, node: &Node) {
+    /// Kills a node permanently. It randomly uses a process kill, which peers notice, or a power
+    /// failure, which they do not.
+    fn kill_permanently(&mut self, node: &Node) {
         self.log(node, "stays dead");
         if self.rng.chance(0.5) {
             self.end(node, Fault::ProcessKill);
@@ -325,15 +334,16 @@ impl Director {
         match step {
             Step::Strike(strike) => self.strike(strike),
             Step::Undo(strike) if strike.kind == NemesisKind::Restore => self.restore(&strike),
-            Step::Undo(strike) => strike::undo(&self.control, &strike),
-            // One that was struck twice while it was down is up since the first of its starts.
-            // Another would be a kill that no ledger knows.
+            Step::Undo(strike) => inject::undo(&self.control, &strike),
+            // A node that was hit twice while down has two startups scheduled. The second would
+            // kill the process without an entry in the fault log.
             Step::Start(node) if self.lives(&node) => {}
             Step::Start(node) => self.start(&node),
         }
     }
 
-    /// Who began last to lead the broker name of that node, and has not stepped down.
+    /// Returns the broker in the replica group of `node` that most recently became leader and has
+    /// not stepped down.
     fn leader_beside(&self, node: &str) -> Option<&Node> {
         let name = |at: &Node| self.broker_of(at).map(|(name, _)| name);
         let wanted = name(&self.control.find(node)?);
@@ -349,7 +359,7 @@ impl Director {
             leader.name().clone_into(&mut strike.node);
         }
         let Some(node) = self.control.find(&strike.node) else { return };
-        let Some(faults) = strike::apply(&self.control, &strike) else { return };
+        let Some(faults) = inject::apply(&self.control, &strike) else { return };
         if strike.kind == NemesisKind::Stop {
             let Some(stop) = self.stops.get(&node) else { return };
             stop.stop();
@@ -358,15 +368,18 @@ impl Director {
             self.observer.count(&class);
         }
         self.log(&node, &format!("{:?}", strike.kind));
-        match (strike::ambush(&strike), strike.kind) {
-            (Some(ambush), NemesisKind::KillInRecovery | NemesisKind::PowerFailInRecovery) => {
-                self.doomed.insert(node.clone(), ambush);
+        match (inject::crash_trigger(&strike), strike.kind) {
+            (
+                Some(crash_trigger),
+                NemesisKind::KillInRecovery | NemesisKind::PowerFailInRecovery,
+            ) => {
+                self.recovery_crashes.insert(node.clone(), crash_trigger);
             }
-            (Some(ambush), _) => self.lie_in_ambush(&node, ambush),
+            (Some(crash_trigger), _) => self.crash_when_triggered(&node, crash_trigger),
             (None, _) => {}
         }
         match strike.kind {
-            NemesisKind::Promote => self.promote_below(&node),
+            NemesisKind::Promote => self.promote_slave_of(&node),
             NemesisKind::RemoveMember => self.remove_for(&node, strike.lasts),
             NemesisKind::Convert => self.convert(&strike),
             NemesisKind::AtProbe => self.wait_at_probe(&strike),
@@ -386,22 +399,23 @@ impl Director {
         }
     }
 
-    /// A master that comes back may take messages beside the one that was promoted, until the two meet.
-    fn note_doubts(&mut self) {
+    /// Records possible split brain. A returning master may accept messages alongside the promoted
+    /// slave until the two connect.
+    fn record_possible_split_brain(&mut self) {
         let name = |at: &Node| self.broker_of(at).map(|(name, _)| name);
         let has_other = |node: &Node| {
             self.leading.keys().any(|at| at != node && self.lives(at) && name(at) == name(node))
         };
-        let doubtful = self.beginning.iter().filter(|(node, _)| has_other(node));
+        let doubtful = self.starting_masters.iter().filter(|(node, _)| has_other(node));
         let mut doubtful: Vec<_> =
             doubtful.map(|(node, since_ms)| (node.clone(), *since_ms)).collect();
-        // So may one whose slave was promoted while it lived.
+        // Split brain is also possible if a slave was promoted while its master was alive.
         for (node, since_ms) in &self.leading {
             let is_later =
                 |(at, at_ms): &(&Node, &u64)| name(at) == name(node) && *at_ms > since_ms;
             if let Some((_, later_ms)) = self.leading.iter().find(is_later)
                 && self.up.contains(node)
-                && self.is_of_a_pair(node)
+                && self.has_static_role(node)
             {
                 doubtful.push((node.clone(), later_ms.saturating_sub(START_MAX_MS)));
             }
@@ -411,38 +425,40 @@ impl Director {
         }
     }
 
-    /// A broker follows from now on. If it led before, it has met another one that leads, too, and that
-    /// one goes on.
+    /// Records that a broker became a follower. If it was a leader, it has found another leader,
+    /// which continues to lead.
     fn step_down(&mut self, node: &Node) {
         self.followed.insert(node.clone(), self.control.now_true_ms());
-        self.beginning.remove(node);
+        self.starting_masters.remove(node);
         let Some(since_ms) = self.leading.remove(node) else { return };
         let name = |at: &Node| self.broker_of(at).map(|(name, _)| name);
         let other = self.leading.iter().find(|(at, _)| name(at) == name(node));
         let Some((other, other_since_ms)) = other.map(|(at, since_ms)| (at.clone(), *since_ms))
         else {
-            if self.is_of_a_pair(node) {
+            if self.has_static_role(node) {
                 self.yielded.insert(node.clone(), since_ms);
             }
             return;
         };
-        // One that was promoted and was down until now has nothing of what this one took meanwhile.
+        // A promoted slave that was down until now has none of the messages that this broker
+        // accepted in the meantime.
         let has_followed = self.followed.get(&other).is_some_and(|at_ms| *at_ms >= since_ms);
         let both_since_ms = if has_followed { since_ms.max(other_since_ms) } else { since_ms };
-        // A start returns when name servers know the broker; it takes messages before.
+        // A broker accepts messages before its startup call returns, because that call waits for
+        // registration with the name servers.
         let both_since_ms = both_since_ms.saturating_sub(START_MAX_MS);
         self.observer.fault(node.name(), Fault::SteppedDown { both_since_ms });
-        // Whatever else it was answered for, it has.
+        // The remaining leader has all other messages that were acknowledged.
         self.observer.fault(other.name(), Fault::Leads { held_to: u64::MAX });
     }
 
-    /// Whether it is a broker that does not elect.
-    fn is_of_a_pair(&self, node: &Node) -> bool {
+    /// Returns true if `node` runs a broker that is not in an elected replica group.
+    fn has_static_role(&self, node: &Node) -> bool {
         let role = self.servers.get(node).map(|server| &server.role);
         matches!(role, Some(servers::Role::Broker(config)) if config.peers.is_none())
     }
 
-    /// The broker name and the address of a node that runs a broker.
+    /// Returns the broker name and address of the broker on `node`, if any.
     fn broker_of(&self, node: &Node) -> Option<(String, String)> {
         match &self.servers.get(node)?.role {
             servers::Role::Broker(config) => Some((config.name.clone(), config.listen.clone())),
@@ -450,8 +466,8 @@ impl Director {
         }
     }
 
-    /// An operator sees that this broker is gone, and replaces it if it was the master of its name.
-    fn promote_below(&self, node: &Node) {
+    /// Simulates an operator who promotes a slave if the failed broker on `node` was its master.
+    fn promote_slave_of(&self, node: &Node) {
         let Some((name, gone)) = self.broker_of(node) else { return };
         let members = self.servers.keys().filter_map(|node| self.broker_of(node));
         let others = members.filter(|(other, listen)| *other == name && *listen != gone);
@@ -463,7 +479,7 @@ impl Director {
         });
     }
 
-    /// An operator takes a member out of those that elect their leader, and in again after a while.
+    /// Simulates an operator who removes a replica from its group and adds it back after `lasts`.
     fn remove_for(&self, node: &Node, lasts: Duration) {
         let Some(servers::Role::Broker(config)) = self.servers.get(node).map(|it| &it.role) else {
             return;
@@ -474,8 +490,8 @@ impl Director {
         let members = members.filter(|(name, _)| *name == config.name);
         let members: Vec<String> = members.map(|(_, listen)| listen).collect();
         let (stage, healed) = (self.stage(&self.stagehand), self.healed.clone());
-        let (control, away) = (self.control.clone(), self.away.clone());
-        away.fetch_add(1, Ordering::Relaxed);
+        let (control, removed_replicas) = (self.control.clone(), self.removed_replicas.clone());
+        removed_replicas.fetch_add(1, Ordering::Relaxed);
         self.control.spawn_on(&self.stagehand, async move {
             let back = async {
                 race(healed.stopped(), control.sleep(lasts)).await;
@@ -483,11 +499,11 @@ impl Director {
             let was_out =
                 workloads::operator::leave_until(&stage, &members, member, (back, &healed)).await;
             runtime::sometimes!("runner: a member was removed and came back", was_out);
-            away.fetch_sub(1, Ordering::Relaxed);
+            removed_replicas.fetch_sub(1, Ordering::Relaxed);
         });
     }
 
-    /// A node has ended and is started anew after a while.
+    /// Marks a node as down and schedules its restart after a random downtime.
     fn ended(&mut self, node: &Node) {
         let down = self.draw_down();
         self.ended_for(node, down);
@@ -508,7 +524,7 @@ impl Director {
         matches!(self.control.life(node), Life::Running | Life::Paused)
     }
 
-    /// Kills a node now, if it lives.
+    /// Kills the process on `node`, if it is alive, and records `fault`.
     fn end(&mut self, node: &Node, fault: Fault) {
         if self.lives(node) {
             self.control.kill(node);
@@ -521,12 +537,12 @@ impl Director {
         if !matches!(self.control.life(node), Life::Running) || self.up.contains(node) {
             self.control.restart(node);
         }
-        // Noted now and not when it serves: a broker answers before its start returns, because it
-        // waits for its registration then. A start that fails is noted as a kill.
+        // Record the startup now, because a broker serves requests while its startup call still
+        // waits for registration. A failed startup is recorded as a kill.
         self.observer.fault(node.name(), Fault::Started);
         if let Some(server) = self.servers.get(node).cloned() {
             if servers::is_master(&self.control, &server) {
-                self.beginning.insert(node.clone(), self.control.now_true_ms());
+                self.starting_masters.insert(node.clone(), self.control.now_true_ms());
             }
             let twice = self.rng.chance(0.5);
             let stop = Stop::new();
@@ -534,22 +550,22 @@ impl Director {
             let (control, to) = (self.control.clone(), self.news.0.clone());
             let start = servers::start(control, server, (twice, stop), to);
             self.control.spawn_on(&self.stagehand, start);
-            if let Some(ambush) = self.doomed.remove(node) {
-                self.lie_in_ambush(node, ambush);
+            if let Some(crash_trigger) = self.recovery_crashes.remove(node) {
+                self.crash_when_triggered(node, crash_trigger);
             }
         } else if let Some(clients) = self.clients.get(node) {
             clients.iter().for_each(|client| self.drive(client));
         }
     }
 
-    /// Strikes a node in the midst of its work.
-    fn lie_in_ambush(&self, node: &Node, ambush: Ambush) {
+    /// Crashes `node` in the background when the trigger's condition is met.
+    fn crash_when_triggered(&self, node: &Node, crash_trigger: CrashTrigger) {
         let (control, ends) = (self.control.clone(), (self.healed.clone(), self.news.0.clone()));
-        let crash = strike::lie_in_ambush(control, node.clone(), ambush, ends);
+        let crash = inject::crash_when_triggered(control, node.clone(), crash_trigger, ends);
         self.control.spawn_on(&self.stagehand, crash);
     }
 
-    /// The stage for a client on that node.
+    /// Returns the environment for a client on `node`.
     pub(crate) fn stage(&self, node: &Node) -> Stage {
         Stage {
             runtime: self.control.runtime(node),
@@ -562,8 +578,8 @@ impl Director {
         }
     }
 
-    fn hear(&mut self, news: News) {
-        self.note_doubts();
+    fn handle_news(&mut self, news: News) {
+        self.record_possible_split_brain();
         match news {
             News::Started { node, incarnation, end, recovery } => {
                 if let Some(recovery) = recovery {
@@ -593,8 +609,8 @@ impl Director {
                     self.recorder.record(What::Led { broker, node: node.name().to_owned(), round });
                 }
                 self.observer.fault(node.name(), Fault::Leads { held_to });
-                self.beginning.remove(&node);
-                // One that comes back and leads still has led since then.
+                self.starting_masters.remove(&node);
+                // A leader that restarts and still leads keeps its original start time.
                 self.leading.entry(node.clone()).or_insert(self.control.now_true_ms());
                 self.yielded.remove(&node);
                 for (old, since_ms) in std::mem::take(&mut self.yielded) {

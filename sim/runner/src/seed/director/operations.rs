@@ -13,8 +13,8 @@ use workloads::scenario::NemesisKind;
 use super::super::servers::{News, Role, Server};
 use super::{Director, Operations, Step};
 
-/// The downtime of a group that restarts as a whole. All members return together, because a restored
-/// member is safe only while the others are reachable.
+/// The downtime of a group that restarts as a whole. All replicas return together, because a
+/// restored replica is safe only while the others are reachable.
 const RESTART_DOWNTIME: Duration = Duration::from_millis(500);
 
 impl Director {
@@ -41,7 +41,7 @@ impl Director {
         }
     }
 
-    /// Stops the single broker that becomes the first member of a group.
+    /// Stops the single broker that becomes the first replica of a group.
     pub(super) fn convert(&mut self, strike: &Strike) {
         for member in &mut self.operations.unconverted {
             if let Role::Broker(config) = &mut member.role {
@@ -56,7 +56,7 @@ impl Director {
         }
     }
 
-    /// Starts all members of the group, if `stopped` is the single broker that is being converted.
+    /// Starts all replicas of the group, if `stopped` is the single broker that is being converted.
     pub(super) fn finish_conversion(&mut self, stopped: &Node) {
         let Operations { unconverted, is_converting, .. } = &mut self.operations;
         if *is_converting && unconverted.first().is_some_and(|first| first.node == *stopped) {
@@ -80,7 +80,7 @@ impl Director {
         self.at(self.control.elapsed() + strike.lasts, Step::Undo(strike));
     }
 
-    /// Replaces the store of one member with its backup.
+    /// Replaces the store of one replica with its backup.
     pub(super) fn restore(&mut self, strike: &Strike) {
         let leader = self.leader_beside(&strike.node).filter(|_| strike.at_leader).cloned();
         let Some(node) = leader.or_else(|| self.control.find(&strike.node)) else { return };

@@ -1,35 +1,35 @@
-//! Which tasks live, by node and name: for a report of who waits, when nothing moves.
+//! Tracks the live tasks by node and name, for the report of a stalled run.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::node::Node;
 
-/// The living tasks of a world. Clones are the same.
+/// The live tasks of a world. Clones share the registry.
 #[derive(Clone, Default)]
-pub(crate) struct Census(Arc<Mutex<State>>);
+pub(crate) struct TaskRegistry(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     alive: BTreeMap<(Node, &'static str), u64>,
-    born: u64,
+    spawned: u64,
 }
 
-impl Census {
-    /// Counts a task in; it counts itself out when it is dropped.
-    pub(crate) fn enter(&self, node: &Node, name: &'static str) -> Presence {
+impl TaskRegistry {
+    /// Registers a task until the returned guard is dropped.
+    pub(crate) fn enter(&self, node: &Node, name: &'static str) -> TaskGuard {
         let mut state = self.state();
-        state.born += 1;
+        state.spawned += 1;
         *state.alive.entry((node.clone(), name)).or_default() += 1;
-        Presence { census: self.clone(), node: node.clone(), name }
+        TaskGuard { registry: self.clone(), node: node.clone(), name }
     }
 
-    /// How many tasks were ever counted in.
-    pub(crate) fn born(&self) -> u64 {
-        self.state().born
+    /// Returns the number of tasks that were ever registered.
+    pub(crate) fn spawned(&self) -> u64 {
+        self.state().spawned
     }
 
-    /// The living tasks: node, name, how many.
+    /// Returns the node, name and count of the live tasks.
     pub(crate) fn alive(&self) -> Vec<(Node, &'static str, u64)> {
         let state = self.state();
         state.alive.iter().map(|((node, name), &count)| (node.clone(), *name, count)).collect()
@@ -40,16 +40,16 @@ impl Census {
     }
 }
 
-/// A living task.
-pub(crate) struct Presence {
-    census: Census,
+/// Unregisters a task when dropped.
+pub(crate) struct TaskGuard {
+    registry: TaskRegistry,
     node: Node,
     name: &'static str,
 }
 
-impl Drop for Presence {
+impl Drop for TaskGuard {
     fn drop(&mut self) {
-        let mut state = self.census.state();
+        let mut state = self.registry.state();
         let key = (self.node.clone(), self.name);
         if let Some(count) = state.alive.get_mut(&key) {
             *count -= 1;

@@ -1,4 +1,4 @@
-//! Faults between nodes: what a strike does to the ways of a node, and how it is undone.
+//! Injects and undoes network faults on the links of a node.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use sim::{Control, Latency, Node};
 use sim_capsule::Strike;
 use workloads::scenario::NemesisKind;
 
-/// The longest that a piece is under way where the latency has a long tail.
+/// The maximum latency of a link with a long-tailed latency fault.
 const TAIL_MAX: Duration = Duration::from_secs(10);
 
-/// Disturbs what the node says to others, or they to it.
+/// Injects a network fault into the traffic to or from `node`.
 pub(crate) fn begin(control: &Control, node: &Node, strike: &Strike) {
     match strike.kind {
         NemesisKind::SlowReader => {
@@ -35,7 +35,7 @@ pub(crate) fn begin(control: &Control, node: &Node, strike: &Strike) {
     }
 }
 
-/// Disturbs the ways between two nodes.
+/// Injects a network fault on the links between two nodes.
 fn between(control: &Control, (node, other): (&Node, &Node), strike: &Strike) {
     let delay = Duration::from_millis(strike.delay_ms);
     match strike.kind {
@@ -68,7 +68,7 @@ fn between(control: &Control, (node, other): (&Node, &Node), strike: &Strike) {
     }
 }
 
-/// Undoes a disturbance; what it broke stays broken.
+/// Undoes a network fault. Connections that it broke stay broken.
 pub(crate) fn end(control: &Control, node: &Node, kind: NemesisKind) {
     match kind {
         NemesisKind::SlowReader => slow_reader::usual(control, node),
@@ -96,8 +96,8 @@ pub(crate) fn end(control: &Control, node: &Node, kind: NemesisKind) {
     }
 }
 
-/// Whether a kind of strike is between nodes.
-pub(crate) fn is_between_nodes(kind: NemesisKind) -> bool {
+/// Returns true if `kind` is a network fault.
+pub(crate) fn is_network_fault(kind: NemesisKind) -> bool {
     matches!(
         kind,
         NemesisKind::Partition

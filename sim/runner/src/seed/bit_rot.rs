@@ -1,4 +1,4 @@
-//! Bits of a CommitLog, or of a ConsumeQueue, that turn over where they lie.
+//! Injects bit rot into CommitLog and ConsumeQueue files.
 
 use std::ops::Range;
 
@@ -8,52 +8,53 @@ use sim::fault::bit_rot;
 use sim::{Control, Node, PAGE};
 use sim_capsule::Strike;
 
-/// Where in a record its size and magic stand.
+/// The byte range of the size and magic fields in a record.
 const SIZE_AND_MAGIC: Range<u64> = 0..8;
 
-/// Where in a record its magic begins.
+/// The offset of the magic field in a record.
 const MAGIC: u64 = 4;
 
-/// Where in a record it says where it stands.
-const PLACE: Range<u64> = 28..36;
+/// The byte range of the physical offset field in a record.
+const PHYSICAL_OFFSET: Range<u64> = 28..36;
 
-/// Where in a record the length of its body stands.
+/// The byte range of the body length field in a record.
 const BODY_LEN: Range<u64> = 84..88;
 
-/// Where in a record its body begins.
+/// The offset of the body in a record.
 const BODY: u64 = 88;
 
-/// How long an entry of a queue is.
+/// The size of a ConsumeQueue entry in bytes.
 const ENTRY_LEN: u64 = 20;
 
-/// How many bits of an entry lead to its record: of the offset 64, of the length 32. The others are
-/// the code of its tags, which nothing in the format could tell.
+/// The number of bits in an entry that locate its record: 64 for the offset and 32 for the size.
+/// The remaining bits are the tag hash, whose corruption the format cannot detect.
 const LEADING_BITS: u64 = 96;
 
-/// The lowest bits of the offset, within a simulated log. Half of the strikes are these: a higher
-/// one leads behind all there is.
+/// The low bits of the offset field, which address positions within a simulated log. Half of the
+/// flips hit these bits, because flipping a higher bit points past the end of the log.
 const NEAR_BITS: std::ops::Range<u64> = 46..64;
 
-/// Where in an entry the length stands.
+/// The byte range of the size field in an entry.
 const ENTRY_SIZE: std::ops::Range<usize> = 8..12;
 
-/// Of so many strikes one is of a queue.
+/// One fault in this many targets a ConsumeQueue.
 const QUEUE_EVERY: u64 = 3;
 
-/// Turns a bit over; `None` when there is none that anybody could tell.
+/// Flips one bit. Returns `None` if there is no bit whose corruption the store could detect.
 pub(crate) fn strike(control: &Control, node: &Node, strike: &Strike) -> Option<Fault> {
     let place = strike.place;
     let places = bit_rot::places(control, node);
-    let in_queue = || strike_of(&places, "/consumequeue/", place, queue_bit(control, node, place));
-    let in_log = || strike_of(&places, "/commitlog/", place, log_bit(control, node, place));
+    let in_queue = || select_bit(&places, "/consumequeue/", place, queue_bit(control, node, place));
+    let in_log = || select_bit(&places, "/commitlog/", place, log_bit(control, node, place));
     let of_queue = (place >> 37).is_multiple_of(QUEUE_EVERY);
     let (path, offset, bit) = if of_queue { in_queue().or_else(in_log)? } else { in_log()? };
     bit_rot::flip(control, node, &path, (offset, bit));
     Some(Fault::BitRot { path, offset, len: 1 })
 }
 
-/// One of the places in files of that kind, with what `bit` says of it.
-fn strike_of(
+/// Selects a page of a file whose path contains `kind`, and returns the path and the byte and bit
+/// that `bit` selects in that page.
+fn select_bit(
     places: &[(String, u64)],
     kind: &str,
     place: u64,
@@ -65,16 +66,17 @@ fn strike_of(
     Some((path.clone(), offset, bit))
 }
 
-/// A byte of a page of a log file, and its bit.
+/// Returns a function that selects a byte and a bit in a page of a CommitLog file.
 fn log_bit(control: &Control, node: &Node, place: u64) -> impl Fn(&str, u64) -> Option<(u64, u8)> {
     move |path, page| {
-        let offset = told(control, node, path, page + (place >> 20) % PAGE)?;
+        let offset = detectable_byte(control, node, path, page + (place >> 20) % PAGE)?;
         Some((offset, ((place >> 32) % 8) as u8))
     }
 }
 
-/// A byte of an entry that begins in a page of a queue's file, and its bit; `None` when none does,
-/// or when the entry would be none any more: nothing could tell where the queue ends then.
+/// Returns a function that selects a byte and a bit of an entry that starts in a page of a
+/// ConsumeQueue file. It returns `None` if the page has no entry, or if the flip would make the
+/// entry's size zero, which looks like the end of the queue.
 fn queue_bit(
     control: &Control,
     node: &Node,
@@ -105,10 +107,11 @@ fn queue_bit(
     }
 }
 
-/// The byte of a log file, or another of the same record if nothing in the format could tell that
-/// it changed: RocketMQ has a checksum of the body alone, so a bit of the properties is delivered
-/// as it is, and no store can know. `None` behind damage, where nobody knows what a byte is.
-fn told(control: &Control, node: &Node, path: &str, offset: u64) -> Option<u64> {
+/// Returns `offset` if corruption of that byte is detectable, or otherwise a detectable byte of the
+/// same record. RocketMQ's checksum covers only the body, so no store can detect a flipped bit in
+/// the properties. Returns `None` for bytes after earlier corruption, where record boundaries are
+/// unknown.
+fn detectable_byte(control: &Control, node: &Node, path: &str, offset: u64) -> Option<u64> {
     let bytes = control.disk_image(node).cache.get(path)?.clone();
     let base = path.rsplit('/').next().and_then(|name| name.parse::<u64>().ok())?;
     let alone: DiskImage = [(path.to_owned(), bytes)].into();
@@ -119,7 +122,8 @@ fn told(control: &Control, node: &Node, path: &str, offset: u64) -> Option<u64> 
     };
     let start = record.address - base;
     let within = offset - start;
-    let is_head = [SIZE_AND_MAGIC, PLACE, BODY_LEN].iter().any(|head| head.contains(&within));
+    let is_head =
+        [SIZE_AND_MAGIC, PHYSICAL_OFFSET, BODY_LEN].iter().any(|head| head.contains(&within));
     if is_head || (BODY..BODY + record.body_len()).contains(&within) {
         return Some(offset);
     }

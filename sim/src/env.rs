@@ -1,4 +1,4 @@
-//! What every door stands on: true time, the trace and the root of the streams.
+//! The services that all simulated devices share: true time, the trace and the root random stream.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,38 +9,38 @@ use runtime::Rng;
 use crate::incident::Incidents;
 use crate::node::Node;
 use crate::removal::Removals;
-use crate::timer::{Alarm, Timers};
+use crate::timer::{Timer, Timers};
 use crate::trace::{Aspect, Event, Passage, Trace};
 
-/// What every door stands on. Clones are the same ground.
+/// The services that all simulated devices share. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct Ground {
+pub(crate) struct SimEnv {
     pub(crate) timers: Timers,
     pub(crate) trace: Trace,
     pub(crate) root: Rng,
     pub(crate) incidents: Incidents,
     pub(crate) removals: Removals,
-    /// Runs what the world itself does in the background; never killed.
-    pub(crate) keeper: NodeHandle,
+    /// The node that runs the simulator's own background tasks. It lives as long as the world.
+    pub(crate) background: NodeHandle,
 }
 
-impl Ground {
-    /// True time since the world began.
+impl SimEnv {
+    /// Returns the true time since the start of the simulation.
     pub(crate) fn now(&self) -> Duration {
         self.timers.now()
     }
 
-    /// Rings once `duration` has passed in true time.
-    pub(crate) fn after(&self, duration: Duration) -> Alarm {
+    /// Returns a timer that fires after `duration` of true time.
+    pub(crate) fn after(&self, duration: Duration) -> Timer {
         self.timers.after(duration)
     }
 
-    /// The stream of that name.
+    /// Returns the random stream named `name`.
     pub(crate) fn stream(&self, name: &str) -> Rng {
         self.root.stream(name)
     }
 
-    /// Puts an event of `node` into the trace.
+    /// Adds an event on `node` to the trace.
     pub(crate) fn record(
         &self,
         node: &Node,
@@ -52,7 +52,7 @@ impl Ground {
         self.trace.record(self.now(), Some(node), event);
     }
 
-    /// Puts bytes that `node` gave to a connection or took from it into the trace.
+    /// Adds bytes that `node` wrote to or read from a connection to the trace.
     pub(crate) fn record_passage(&self, node: &Node, what: &'static str, passage: Passage<'_>) {
         let numbers = [passage.connection, passage.bytes.len() as u64];
         let (detail, aspect) = (format_args!("{}", passage.peer), Aspect::Passage(passage));

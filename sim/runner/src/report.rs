@@ -1,7 +1,8 @@
-//! What a run leaves for others: JSON lines that merge.
+//! The machine-readable report of a run: JSON lines that can be merged across shards.
 //!
-//! The first line holds the totals, each further one a failure. Totals are sums, maxima and minima
-//! only, so shards merge in any order and any grouping, and a merged file merges again.
+//! The first line contains the totals, and each further line one failure. The totals are only sums,
+//! maxima and minima, so shards can be merged in any order and grouping, and a merged report can be
+//! merged again.
 
 use std::path::Path;
 
@@ -12,34 +13,34 @@ use crate::error::RunnerError;
 use crate::outcome::SeedOutcome;
 use crate::totals::Totals;
 
-/// One line.
+/// One line of a report file.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 enum Line {
-    /// What all seeds add up to.
+    /// The totals over all seeds.
     Totals(Box<Totals>),
     /// A seed that failed.
     Failure(Box<SeedOutcome>),
 }
 
-/// What a file holds, or several together.
+/// The contents of one or more report files.
 #[derive(Default)]
 pub(crate) struct Report {
-    /// The sums.
+    /// The totals over all seeds.
     pub(crate) totals: Totals,
-    /// The failures, by scenario and seed.
+    /// The failures, sorted by scenario and seed.
     pub(crate) failures: Vec<SeedOutcome>,
 }
 
 impl Report {
-    /// Takes in another.
+    /// Merges `other` into this report.
     pub(crate) fn merge(&mut self, other: Report) {
         self.totals.merge(&other.totals);
         self.failures.extend(other.failures);
         self.failures.sort_by(|a, b| (&a.scenario, a.seed).cmp(&(&b.scenario, b.seed)));
     }
 
-    /// The file's text.
+    /// Serializes the report as JSON lines.
     pub(crate) fn text(&self) -> String {
         let totals = Line::Totals(Box::new(self.totals.clone()));
         let failures = self.failures.iter().map(|one| Line::Failure(Box::new(one.clone())));
@@ -49,7 +50,7 @@ impl Report {
         lines.map(line).collect()
     }
 
-    /// Reads a file's text.
+    /// Parses the contents of a report file.
     fn parse(text: &str) -> Result<Self, serde_json::Error> {
         let mut report = Report::default();
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
@@ -61,10 +62,10 @@ impl Report {
         Ok(report)
     }
 
-    /// Reads files and merges them.
+    /// Reads and merges report files.
     ///
     /// # Errors
-    /// When one cannot be read or is no report.
+    /// Returns an error if a file cannot be read or is malformed.
     pub(crate) fn read(paths: &[impl AsRef<Path>]) -> Result<Self, RunnerError> {
         let mut all = Report::default();
         for path in paths {
@@ -79,10 +80,10 @@ impl Report {
     }
 }
 
-/// `cargo sim merge`: several shards as one run. Whether nothing failed.
+/// `cargo sim merge`: combines the reports of several shards. Returns true if no seed failed.
 ///
 /// # Errors
-/// When a file cannot be read or written, or is no report.
+/// Returns an error if a file is malformed or cannot be read or written, or a canary was missed.
 pub(crate) fn merge(options: &MergeOptions) -> Result<bool, RunnerError> {
     let report = Report::read(&options.reports)?;
     report.totals.lines(None).iter().for_each(|line| println!("{line}"));
@@ -94,8 +95,8 @@ pub(crate) fn merge(options: &MergeOptions) -> Result<bool, RunnerError> {
             .map_err(|source| RunnerError::File { path: path.clone(), source })?;
     }
     println!("{} passed, {} failed", report.totals.passed, report.totals.failed);
-    match report.totals.farm_is_broken() {
-        Some(words) => Err(RunnerError::Farm(words)),
+    match report.totals.canary_error() {
+        Some(words) => Err(RunnerError::CanaryMissed(words)),
         None => Ok(report.totals.failed == 0),
     }
 }

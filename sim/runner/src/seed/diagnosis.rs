@@ -1,4 +1,5 @@
-//! The life of the message that a violation is about, and why it is still owed.
+//! Collects diagnostics for a violation: the history of the affected message and the guarantee that
+//! applied to it.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +12,17 @@ use sim::Incident;
 
 use super::director::Director;
 use super::log::Log;
-use super::tell;
-use crate::outcome::Culprit;
+use super::notes;
+use crate::outcome::Diagnosis;
 
-/// Events of a culprit's life that are kept: the last ones.
+/// The number of most recent events of the affected message to keep.
 const LIFE_MAX: usize = 200;
-/// Columns of a line that are kept.
+/// The width at which lines are truncated.
 const COLUMNS_MAX: usize = 240;
 
-/// Tells of the message that a violation is about; without one, of the ledger alone.
-pub(super) fn of(director: &Director, log: &Log, violation: Option<&Violation>) -> Culprit {
+/// Collects the diagnostics for a failed run. Without a violation, there is no message history or
+/// derivation.
+pub(super) fn of(director: &Director, log: &Log, violation: Option<&Violation>) -> Diagnosis {
     let watch = director.observer.watch();
     let (history, ledger, cluster) = (watch.history(), watch.ledger(), watch.cluster());
     let world = World { history, ledger, cluster };
@@ -36,7 +38,7 @@ pub(super) fn of(director: &Director, log: &Log, violation: Option<&Violation>) 
     let derivation =
         sent.map(|sent| derivation::derive(&world, sent, epoch_ms)).unwrap_or_default();
     let ledger = ledger.entries().iter().map(|entry| derivation::told(entry, epoch_ms));
-    Culprit {
+    Diagnosis {
         derivation: derivation.iter().map(|line| short(line)).collect(),
         life: life[skip..].iter().map(|event| line(event, epoch_ms)).collect(),
         ledger: ledger.map(|entry| short(&entry)).collect(),
@@ -46,7 +48,7 @@ pub(super) fn of(director: &Director, log: &Log, violation: Option<&Violation>) 
     }
 }
 
-/// The last answer that each client got and did not like.
+/// Returns each client's last unsuccessful response, oldest first.
 fn answers(director: &Director, epoch_ms: u64) -> Vec<String> {
     let mut answers = director.recorder.refusals();
     answers.sort_by_key(|(_, at_ms, _)| *at_ms);
@@ -57,7 +59,7 @@ fn answers(director: &Director, epoch_ms: u64) -> Vec<String> {
     answers.iter().map(line).collect()
 }
 
-/// Something that went wrong on a disk, in one line.
+/// Formats a disk incident as one line.
 fn incident(incident: &Incident) -> String {
     let Incident { at, node, kind, path, range } = incident;
     let range = range.as_ref().map(|range| format!(" at {}..{}", range.start, range.end));
@@ -65,22 +67,22 @@ fn incident(incident: &Incident) -> String {
     short(&format!("{at:>9.3} s  {node:<12} {} {path}{range}", kind.words()))
 }
 
-/// When the run began, in ms of true time.
+/// Returns the start time of the run, in ms of true time.
 pub(super) fn epoch_ms(director: &Director) -> u64 {
     director.control.now_true_ms() - director.control.elapsed().as_millis() as u64
 }
 
-/// An event in one line.
+/// Formats a history event as one line.
 pub(super) fn line(event: &Event, epoch_ms: u64) -> String {
     let seconds = event.at_ms.saturating_sub(epoch_ms) as f64 / 1_000.0;
-    short(&format!("#{} {seconds:.3} s {}", event.index, tell::line(&event.what)))
+    short(&format!("#{} {seconds:.3} s {}", event.index, notes::line(&event.what)))
 }
 
 fn short(line: &str) -> String {
     line.chars().take(COLUMNS_MAX).collect()
 }
 
-/// Whom an event is about, if it is about one message.
+/// Returns the identity of the message that an event concerns, if it concerns exactly one.
 fn culprit(event: &Event) -> Option<Identity> {
     match &event.what {
         What::SendStarted { id, .. }

@@ -1,5 +1,5 @@
-//! Copies of the workspace in which bugs are put: one that holds all of them asleep, and one for
-//! those that have to be built alone.
+//! Builds mutants in copies of the workspace: one copy that contains all combinable mutants, and
+//! one for mutants that must be built separately.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,7 +11,7 @@ use serde::Deserialize;
 use crate::combine::{self, Combined};
 use crate::error::RunnerError;
 
-/// What is copied; nothing else belongs to a build of the runner.
+/// The paths to copy. Building the runner needs nothing else.
 const PARTS: [&str; 9] = [
     "Cargo.toml",
     "Cargo.lock",
@@ -24,26 +24,26 @@ const PARTS: [&str; 9] = [
     "seeds",
 ];
 
-/// The runner's manifest. In a copy its binary has a name of its own.
+/// The runner's manifest. Each copy gives the binary a different name.
 const MANIFEST: &str = "sim/runner/Cargo.toml";
 
-/// What the names of runners with a bug begin with; the bug's follows.
+/// The file name prefix of a mutant's runner binary. The mutant's name follows it.
 const PREFIX: &str = "sim-runner-";
 
-/// One change of a text.
+/// A search-and-replace edit of a source file.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Edit {
-    /// The text to replace; it stands exactly once in the file.
+    /// The string to replace, which must occur exactly once in the file.
     find: String,
-    /// What to put there.
+    /// The replacement.
     replace: String,
 }
 
 impl Edit {
-    /// The text with all these changes.
+    /// Applies `edits` to `text` and returns the result.
     ///
     /// # Errors
-    /// What is wrong when a text to replace does not stand exactly once.
+    /// Returns a message if a string to replace does not occur exactly once.
     pub(crate) fn all<'a>(
         edits: impl IntoIterator<Item = &'a Edit>,
         text: &str,
@@ -60,18 +60,18 @@ impl Edit {
     }
 }
 
-/// A bug to put into the product.
+/// The source changes of one mutant.
 pub(crate) struct Bug<'a> {
-    /// Its name, which no other has.
+    /// The mutant's unique name.
     pub(crate) name: &'a str,
-    /// The file, from the workspace's root.
+    /// The file to change, relative to the workspace root.
     pub(crate) file: &'a Path,
-    /// What to change there.
+    /// The edits to apply.
     pub(crate) edits: Vec<&'a Edit>,
 }
 
 impl Bug<'_> {
-    /// The whole text of its file with the bug.
+    /// Returns the mutated contents of the file.
     fn text(&self, root: &Path) -> Result<String, String> {
         let text = read(&root.join(self.file)).map_err(|error| error.to_string())?;
         Edit::all(self.edits.iter().copied(), &text)
@@ -79,42 +79,44 @@ impl Bug<'_> {
     }
 }
 
-/// What came of putting a bug beside the others.
+/// The result of adding a mutant to the combined build.
 pub(crate) enum Placed {
-    /// The runner that has it awake.
+    /// The mutant was built and is active in this binary.
     Ready(PathBuf),
-    /// It has to be built alone, and why.
+    /// The mutant must be built separately, for this reason.
     Alone(String),
-    /// There is no such text in the tree, or no such file.
+    /// The mutant does not apply, because its file or its search string does not match.
     Unfit(String),
 }
 
-/// Texts in place of those of the workspace, by their path from the root.
+/// Replacement file contents, keyed by path relative to the workspace root.
 type Overlay = BTreeMap<PathBuf, String>;
 
-/// The copies.
-pub(crate) struct Scratch {
+/// Builds mutants in copies of the workspace.
+pub(crate) struct MutantBuilder {
     root: PathBuf,
     target: PathBuf,
 }
 
-impl Scratch {
-    /// Copies of the workspace at this root, below its target directory.
+impl MutantBuilder {
+    /// Creates a builder whose copies are below the target directory of the workspace at `root`.
     pub(crate) fn new(root: &Path) -> Self {
         let target = std::env::var_os("CARGO_TARGET_DIR")
             .map_or_else(|| root.join("target"), |target| root.join(target));
         Self { root: root.to_owned(), target }
     }
 
-    /// The runner in which all bugs are asleep, once it is built.
-    pub(crate) fn asleep(&self) -> PathBuf {
+    /// Returns the path of the combined runner with no active mutant. It exists after
+    /// [`Self::build_all`].
+    pub(crate) fn baseline(&self) -> PathBuf {
         self.target.join("mutants/sim-runner")
     }
 
-    /// Builds one runner that holds all these bugs, and gives each a program in which it is awake.
+    /// Builds one runner that contains all of `bugs`, and creates a link to it for each mutant.
     ///
     /// # Errors
-    /// When a file cannot be read or written, or the copy does not build and no bug is to blame.
+    /// Returns an error if a file cannot be read or written, or if the build fails and the failure
+    /// cannot be attributed to a mutant.
     pub(crate) fn build_all(
         &self,
         bugs: &[Bug<'_>],
@@ -137,7 +139,7 @@ impl Scratch {
             };
             let blamed = error.blamed(&files);
             if blamed.is_empty() {
-                let mutant = "all mutants asleep".to_owned();
+                let mutant = "all mutants baseline".to_owned();
                 return Err(RunnerError::Build { mutant, output: error.text() });
             }
             for name in blamed {
@@ -156,10 +158,10 @@ impl Scratch {
         Ok(placed)
     }
 
-    /// Builds the runner with one bug alone, and gives its path.
+    /// Builds a runner with a single mutant and returns its path.
     ///
     /// # Errors
-    /// When the text to replace is not there, or the changed tree does not build.
+    /// Returns an error if the mutant does not apply or does not build.
     pub(crate) fn build_alone(&self, bug: &Bug<'_>) -> Result<PathBuf, RunnerError> {
         let text = bug.text(&self.root).map_err(|problem| RunnerError::Malformed {
             path: self.root.join(bug.file),
@@ -173,7 +175,7 @@ impl Scratch {
         }
     }
 
-    /// The texts that hold the bugs, and the switch in the crates that need one.
+    /// Returns the combined sources, with the switch function added to each mutated crate.
     fn combined(
         &self,
         by_file: &BTreeMap<&Path, Vec<(String, String)>>,
@@ -205,14 +207,14 @@ impl Scratch {
         Ok((overlay, files))
     }
 
-    /// The file in which a file's crate begins.
+    /// Returns the root source file of the crate that contains `file`.
     fn crate_root(&self, file: &Path) -> PathBuf {
         let source = file.ancestors().find(|dir| dir.ends_with("src")).unwrap_or(file);
         let library = source.join("lib.rs");
         if self.root.join(&library).exists() { library } else { source.join("main.rs") }
     }
 
-    /// Builds a copy of the workspace with these texts in it.
+    /// Builds a copy of the workspace with `overlay` applied.
     fn build(
         &self,
         copy: &str,
@@ -227,7 +229,8 @@ impl Scratch {
         for part in PARTS {
             copy_changed(&self.root, &tree, Path::new(part), &overlay)?;
         }
-        // Of its own: cargo takes two trees for the same one, and the objects of one for the other's.
+        // Each copy needs its own target directory, because cargo would confuse the artifacts of
+        // two copies.
         let target = self.target.join(match copy {
             "all" => "mutants/build".to_owned(),
             copy => format!("mutants/build-{copy}"),
@@ -236,7 +239,8 @@ impl Scratch {
             .args(["build", "--quiet", "--profile", "sim", "--package", "sim-runner"])
             .args(["--message-format", "json", "--target-dir"])
             .arg(&target)
-            // It runs for minutes and is built for as long: what it fails on is replayed with the tree's own.
+            // Build time matters as much as run time here, so use less optimization and no debug
+            // info.
             .env("CARGO_PROFILE_SIM_DEBUG", "false")
             .env("CARGO_PROFILE_SIM_OPT_LEVEL", "2")
             .current_dir(&tree)
@@ -248,8 +252,8 @@ impl Scratch {
         })
     }
 
-    /// A program of this bug's name; without one, all are asleep in it. It shares its bytes with the
-    /// others of one build.
+    /// Creates a hard link to `built` whose file name activates the mutant `name`, or no mutant for
+    /// `None`.
     fn link(&self, built: &Path, name: Option<&str>) -> Result<PathBuf, RunnerError> {
         let file = name.map_or_else(|| "sim-runner".to_owned(), |name| format!("{PREFIX}{name}"));
         let program = self.target.join("mutants").join(file);
@@ -257,7 +261,7 @@ impl Scratch {
         if program.exists() {
             std::fs::remove_file(&program).map_err(failed)?;
         }
-        // Some file systems know no links.
+        // Some file systems do not support hard links.
         std::fs::hard_link(built, &program)
             .or_else(|_| std::fs::copy(built, &program).map(drop))
             .map_err(failed)?;
@@ -265,23 +269,23 @@ impl Scratch {
     }
 }
 
-/// Why a copy does not build.
+/// The output of a failed build.
 struct BuildError {
     messages: Vec<Message>,
     stderr: String,
 }
 
-/// What the compiler says is wrong.
+/// A compiler diagnostic.
 #[derive(Deserialize)]
 struct Message {
     level: String,
     rendered: Option<String>,
-    spans: Vec<Place>,
+    spans: Vec<Span>,
 }
 
-/// Where it is wrong.
+/// The source location of a diagnostic.
 #[derive(Deserialize)]
-struct Place {
+struct Span {
     file_name: PathBuf,
     byte_start: usize,
     byte_end: usize,
@@ -302,7 +306,7 @@ impl BuildError {
         }
     }
 
-    /// The bugs in whose texts something is wrong.
+    /// Returns the mutants whose code contains a compiler error.
     fn blamed(&self, files: &BTreeMap<PathBuf, Combined>) -> Vec<String> {
         let mut names = Vec::new();
         for place in self.messages.iter().flat_map(|message| &message.spans) {
@@ -324,8 +328,8 @@ impl BuildError {
     }
 }
 
-/// Makes a part of the copy like the workspace with the overlay. What has not changed since the last
-/// time is left alone, so that cargo builds no more than it must.
+/// Synchronizes `part` of the copy with the workspace and the overlay. Unchanged files are not
+/// rewritten, so that cargo rebuilds as little as possible.
 fn copy_changed(
     root: &Path,
     tree: &Path,
@@ -336,7 +340,8 @@ fn copy_changed(
     let failed = |source| RunnerError::File { path: from.clone(), source };
     if from.is_dir() {
         std::fs::create_dir_all(&to).map_err(failed)?;
-        // What is gone from the workspace goes here, too: cargo finds packages by their place.
+        // Remove files that were deleted from the workspace, because cargo discovers packages by
+        // path.
         for old in std::fs::read_dir(&to).map_err(failed)?.flatten() {
             match from.join(old.file_name()).exists() {
                 true => {}
@@ -372,7 +377,7 @@ fn read(path: &Path) -> Result<String, RunnerError> {
         .map_err(|source| RunnerError::File { path: path.to_owned(), source })
 }
 
-/// Where the workspace stands: its sources are copied, its `seeds/` are run.
+/// Returns the root directory of the workspace in which the runner was built.
 pub(crate) fn workspace_root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.ancestors().nth(2).unwrap_or(here).to_owned()

@@ -1,4 +1,4 @@
-//! Ways that are cut and opened again, and machines that fall silent and come back.
+//! Partitions and heals links, and disconnects and reconnects crashed machines.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use super::hub::{Connection, Hub, State};
 use super::link::Link;
-use crate::ground::Ground;
+use crate::env::SimEnv;
 use crate::node::Node;
 
 impl Hub {
-    /// The process of the node dies; `silently` when its machine does.
+    /// Handles the death of the node's process. `silently` is true for a power failure, which peers
+    /// do not notice.
     pub(crate) fn crash(&self, node: &Node, silently: bool) {
         let mut state = self.state();
         if let Some(host) = state.hosts.get_mut(&node.index()) {
@@ -22,11 +23,11 @@ impl Hub {
         gone.iter().for_each(|key| drop(state.listeners.remove(key)));
         let mine = state.connections_of(node);
         if silently {
-            state.sever(&mine, node, self.0.ground.now());
+            state.sever(&mine, node, self.0.env.now());
         }
         drop(state);
         for (connection, end) in mine {
-            // A kernel that outlives its process resets some peers and ends others in good order.
+            // After a process kill, the kernel resets some connections and closes others normally.
             let abrupt = !silently && {
                 let (me, peer) = (&connection.nodes[end], &connection.nodes[1 - end]);
                 self.below(me, peer, 2) == 0
@@ -35,54 +36,54 @@ impl Hub {
         }
     }
 
-    /// The machine of the node has power again: it answers old connections with a reset, as soon
-    /// as it hears from them.
-    pub(crate) fn light(&self, node: &Node) {
-        let ground = &self.0.ground;
+    /// Restores the node's power. The machine resets each stale connection when it next receives
+    /// traffic on it.
+    pub(crate) fn power_on(&self, node: &Node) {
+        let env = &self.0.env;
         let mut state = self.state();
         let Some(host) = state.hosts.get_mut(&node.index()) else { return };
         if !std::mem::take(&mut host.dark) {
             return;
         }
         for (connection, end) in state.connections_of(node) {
-            state.mend(ground, &connection, end);
+            state.reconnect(env, &connection, end);
         }
         drop(state);
         self.0.opened.notify_waiters();
     }
 
-    /// Cuts the way from one node to another. Again is harmless.
+    /// Partitions the link from `from` to `to`. Idempotent.
     pub(crate) fn cut(&self, from: &Node, to: &Node) {
-        let ground = &self.0.ground;
+        let env = &self.0.env;
         let mut state = self.state();
-        state.link(ground, from, to).cut = true;
+        state.link(env, from, to).cut = true;
         for (connection, end) in state.connections_of(from) {
             if connection.nodes[1 - end] == *to {
-                connection.wire().cut(end, ground.now());
+                connection.wire().cut(end, env.now());
             }
         }
         drop(state);
-        ground.record(from, "cut", [0, u64::from(to.index())], format_args!("to {to}"));
+        env.record(from, "cut", [0, u64::from(to.index())], format_args!("to {to}"));
     }
 
-    /// Opens the way from one node to another. Again is harmless.
+    /// Heals the link from `from` to `to`. Idempotent.
     pub(crate) fn heal(&self, from: &Node, to: &Node) {
-        let ground = &self.0.ground;
+        let env = &self.0.env;
         let mut state = self.state();
-        if !std::mem::take(&mut state.link(ground, from, to).cut) {
+        if !std::mem::take(&mut state.link(env, from, to).cut) {
             return;
         }
         for (connection, end) in state.connections_of(from) {
             if connection.nodes[1 - end] == *to {
-                state.mend(ground, &connection, end);
+                state.reconnect(env, &connection, end);
             }
         }
         drop(state);
-        ground.record(from, "heal", [0, u64::from(to.index())], format_args!("to {to}"));
+        env.record(from, "heal", [0, u64::from(to.index())], format_args!("to {to}"));
         self.0.opened.notify_waiters();
     }
 
-    /// Every way of the world that is cut.
+    /// Returns all partitioned links.
     pub(crate) fn cuts(&self) -> Vec<(Node, Node)> {
         let state = self.state();
         let cut = state.links.iter().filter(|(_, link)| link.cut);
@@ -93,14 +94,14 @@ impl Hub {
         .collect()
     }
 
-    /// Changes what is wrong with the way from one node to another.
-    pub(crate) fn turn_link(&self, from: &Node, to: &Node, turn: impl FnOnce(&mut Link)) {
-        turn(self.state().link(&self.0.ground, from, to));
+    /// Changes the fault settings of the link from `from` to `to`.
+    pub(crate) fn update_link(&self, from: &Node, to: &Node, configure: impl FnOnce(&mut Link)) {
+        configure(self.state().link(&self.0.env, from, to));
     }
 }
 
 impl State {
-    /// The machine falls silent: nothing reaches it and nothing leaves it.
+    /// Stops the delivery of all traffic to a machine that lost power.
     fn sever(&mut self, connections: &[(Arc<Connection>, usize)], node: &Node, now: Duration) {
         for (connection, end) in connections {
             debug_assert!(connection.nodes[*end] == *node, "an end of the node");
@@ -108,18 +109,19 @@ impl State {
         }
     }
 
-    /// Opens the pipes of a connection as far as the ways and machines between its ends allow.
-    fn mend(&mut self, ground: &Ground, connection: &Connection, end: usize) {
-        let now = ground.now();
+    /// Reopens each direction of a connection whose link is healed and whose machines have power.
+    fn reconnect(&mut self, env: &SimEnv, connection: &Connection, end: usize) {
+        let now = env.now();
         for from in [end, 1 - end] {
             let (me, peer) = (&connection.nodes[from], &connection.nodes[1 - from]);
-            if self.is_dark(me) || self.is_dark(peer) || self.link(ground, me, peer).cut {
+            if self.is_powered_off(me) || self.is_powered_off(peer) || self.link(env, me, peer).cut
+            {
                 continue;
             }
-            let retransmission = self.link(ground, me, peer).retransmission();
+            let retransmission = self.link(env, me, peer).retransmission();
             connection.wire().heal(from, now, retransmission);
         }
-        if !self.is_open(ground, &connection.nodes[0], &connection.nodes[1]) {
+        if !self.is_open(env, &connection.nodes[0], &connection.nodes[1]) {
             return;
         }
         let keepalive = self.shape.keepalive;
@@ -127,8 +129,9 @@ impl State {
             let mut wire = connection.wire();
             if wire.is_gone(1 - from) && !wire.is_gone(from) {
                 let (me, peer) = (&connection.nodes[from], &connection.nodes[1 - from]);
-                let retransmission = self.link(ground, me, peer).retransmission();
-                let hears = if wire.owes_answer(from) { retransmission } else { keepalive };
+                let retransmission = self.link(env, me, peer).retransmission();
+                let hears =
+                    if wire.has_unacknowledged_data(from) { retransmission } else { keepalive };
                 wire.fail(from, now + hears, ErrorKind::ConnectionReset);
             }
         }

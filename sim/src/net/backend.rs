@@ -1,4 +1,4 @@
-//! The net door of one incarnation of a node: connecting and listening.
+//! The simulated implementation of `NetBackend` for one process: connecting and listening.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -7,11 +7,11 @@ use std::time::Duration;
 use runtime::sync::{Either, race};
 use runtime::{Boxed, Listener, ListenerBackend, NetBackend, Stream};
 
-use super::hub::{Answer, Hub};
+use super::hub::{ConnectResult, Hub};
 use super::stream::SimStream;
 use crate::node::Node;
 
-/// The network as one process of the node sees it. Clones are the same process.
+/// One process's view of the network. Clones belong to the same process.
 #[derive(Clone)]
 pub(crate) struct SimNet {
     hub: Hub,
@@ -20,7 +20,7 @@ pub(crate) struct SimNet {
 }
 
 impl SimNet {
-    /// The door for the process that runs now.
+    /// Creates the backend for the node's current process.
     pub(crate) fn new(hub: Hub, node: Node) -> Self {
         let epoch = hub.epoch(&node);
         Self { hub, node, epoch }
@@ -33,30 +33,31 @@ impl SimNet {
         Err(io::Error::other(format!("{}: the process that opened this door is dead", self.node)))
     }
 
-    /// Knocks until somebody answers; as a kernel does, again and again into a silence.
+    /// Retries the connection attempt until the peer accepts or refuses it, as a kernel retransmits
+    /// a SYN.
     async fn handshake(&self, to: SocketAddr) -> io::Result<Stream> {
-        let ground = self.hub.ground();
+        let env = self.hub.env();
         loop {
-            // Taken before the look at the way, so that no opening of it is missed.
+            // Subscribe before checking the link, so that a heal in between is not missed.
             let opened = self.hub.opened().notified();
             let peer = self.hub.peer(&self.node, to);
-            ground.after(self.hub.latency(&self.node, &peer)).await;
+            env.after(self.hub.latency(&self.node, &peer)).await;
             self.guard()?;
-            let answer = self.hub.knock(&self.node, to)?;
+            let answer = self.hub.try_connect(&self.node, to)?;
             match answer {
-                Answer::Silence => {
+                ConnectResult::Silence => {
                     opened.await;
                     let again = self.hub.below(&self.node, &peer, 3_000_000);
-                    ground.after(Duration::from_micros(again)).await;
+                    env.after(Duration::from_micros(again)).await;
                 }
-                Answer::Refused => {
-                    ground.after(self.hub.latency(&peer, &self.node)).await;
+                ConnectResult::Refused => {
+                    env.after(self.hub.latency(&peer, &self.node)).await;
                     let message = format!("{to}: connection refused (asked by {})", self.node);
                     return Err(io::Error::new(ErrorKind::ConnectionRefused, message));
                 }
-                Answer::Accepted(connection) => {
+                ConnectResult::Accepted(connection) => {
                     let stream = SimStream::new(self.hub.clone(), connection, 0);
-                    ground.after(self.hub.latency(&peer, &self.node)).await;
+                    env.after(self.hub.latency(&peer, &self.node)).await;
                     return Ok(Stream::new(stream));
                 }
             }
@@ -79,8 +80,8 @@ impl NetBackend for SimNet {
         Box::pin(async move {
             self.guard()?;
             let to = self.hub.resolve(&self.node, address)?;
-            let ground = self.hub.ground();
-            let result = match race(self.handshake(to), ground.after(timeout)).await {
+            let env = self.hub.env();
+            let result = match race(self.handshake(to), env.after(timeout)).await {
                 Either::Left(result) => result,
                 Either::Right(()) => {
                     let message = format!("{address}: no answer within {timeout:?}");
@@ -88,7 +89,7 @@ impl NetBackend for SimNet {
                 }
             };
             let numbers = [u64::from(to.port()), u64::from(result.is_ok())];
-            ground.record(&self.node, "connect", numbers, format_args!("{to}"));
+            env.record(&self.node, "connect", numbers, format_args!("{to}"));
             result
         })
     }

@@ -1,6 +1,6 @@
 //! Waits until delayed messages are due, or sets the clocks of their brokers forward.
 //!
-//! Whoever looks here reads raw disks: nobody asks the product what waits.
+//! Pending messages are found by decoding the raw disks, not by querying the product.
 
 use std::time::Duration;
 
@@ -12,23 +12,26 @@ use sim::{Control, Node};
 use super::director::Director;
 use super::servers::Role;
 
-/// Longer than a checkpoint or a table takes to be written.
-const REST: Duration = Duration::from_secs(15);
-/// The most times that a run rests: half messages are set aside within minutes.
-const RESTS_MAX: u32 = 40;
-/// How long after its time a message has surely been delivered, and failed again.
+/// Longer than it takes to write a checkpoint or a metadata table.
+const IDLE_INTERVAL: Duration = Duration::from_secs(15);
+/// The maximum number of idle intervals to wait. Unresolved half messages are discarded within
+/// minutes.
+const IDLE_WAITS_MAX: u32 = 40;
+/// The time after its due time by which a message has certainly been delivered and, if it is a
+/// retry, has failed again.
 const AFTER_DUE: Duration = Duration::from_secs(3);
-/// What is due later than this is skipped to, where clocks are set forward.
+/// If clock skipping is enabled, the clock is set forward only for a message that is due later than
+/// this.
 const SKIP_FROM_MS: u64 = 90_000;
-/// So long before the time of the next message a clock is set to: a broker learns within a minute
-/// that its clock was set forward.
+/// The clock is set to this long before the next due time, because a broker takes up to a minute to
+/// notice a clock jump.
 const SKIP_TO_MS: u64 = 61_000;
-/// The most times that clocks are set: far more than a message has attempts.
+/// The maximum number of clock jumps. It far exceeds the number of delivery attempts of a message.
 const SKIPS_MAX: u32 = 200;
 
-/// Lets the run go on until every delayed message that is due within `limit` was delivered. With
-/// `skips`, the clock of a broker on which nothing is due soon is set forward: then years pass in a
-/// moment, and all that waits is delivered.
+/// Continues the run until every delayed message that is due within `limit` has been delivered.
+/// With `skips`, a broker's clock is set forward when nothing is due soon, so that even messages
+/// delayed by years are delivered.
 pub(super) async fn wait(director: &mut Director, limit: Duration, skips: bool) {
     let end = director.control.elapsed() + limit;
     let mut left = if skips { SKIPS_MAX } else { 0 };
@@ -38,16 +41,16 @@ pub(super) async fn wait(director: &mut Director, limit: Duration, skips: bool) 
         if pause > rest {
             return;
         }
-        director.go_on(pause, |_| false).await;
+        director.run_for(pause, |_| false).await;
     }
 }
 
-/// Lets the run go on until no broker has stored anything for a while: half messages are set aside long
-/// after everything has drained, and failed messages wait until then.
-pub(super) async fn rest(director: &mut Director) {
-    for _ in 0..RESTS_MAX {
+/// Continues the run until no broker has appended anything for a while. Brokers discard unresolved
+/// half messages long after consumers have drained, and retries can still be pending until then.
+pub(super) async fn wait_until_idle(director: &mut Director) {
+    for _ in 0..IDLE_WAITS_MAX {
         let before = log_ends(director);
-        director.go_on(REST, |_| false).await;
+        director.run_for(IDLE_INTERVAL, |_| false).await;
         if log_ends(director) == before {
             return;
         }
@@ -60,13 +63,13 @@ fn log_ends(director: &Director) -> Vec<u64> {
     brokers.map(|server| end(&server.node)).collect()
 }
 
-/// What the wall clock of a node shows.
+/// Returns the wall clock time of `node`.
 pub(super) fn clock_ms(control: &Control, node: &Node) -> u64 {
     control.now_true_ms().saturating_add_signed(clock::error_ms(control, node))
 }
 
-/// In how many ms the next message is due on any broker; 0 when one is already. Sets clocks forward
-/// as often as `skips` says.
+/// Returns the time in ms until the next message is due on any broker, or 0 if a message is
+/// overdue. Sets clocks forward at most `skips` times, and decrements `skips` for each jump.
 fn next_due(director: &mut Director, skips: &mut u32) -> Option<u64> {
     let brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
     let nodes: Vec<_> = brokers.map(|server| server.node.clone()).collect();

@@ -1,4 +1,4 @@
-//! From a strike on paper to the world, and back.
+//! Injects planned faults into the simulated world and undoes them.
 
 use std::time::Duration;
 
@@ -13,19 +13,19 @@ use tokio::sync::mpsc::UnboundedSender;
 use workloads::scenario::NemesisKind;
 
 use super::servers::News;
-use super::{disturb, rot};
+use super::{bit_rot, network_faults};
 
-/// A disk that was full has this much again.
+/// The capacity in bytes that a disk gets when a disk-full fault ends.
 const CAPACITY: u64 = 1 << 40;
 
-/// Applies a strike. The faults that the ledger must know now; none for a disk that is only made
-/// ready to fail, whose entries come when it does. `None` when it hits nothing: a dead node cannot
-/// die.
+/// Injects a fault and returns the entries to add to the fault log now. The list is empty for a
+/// fault that is only armed, whose entries are added when it takes effect. Returns `None` if the
+/// fault has no effect, such as killing a dead node.
 pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
     let node = control.find(&strike.node)?;
     let life = control.life(&node);
-    if disturb::is_between_nodes(strike.kind) {
-        disturb::begin(control, &node, strike);
+    if network_faults::is_network_fault(strike.kind) {
+        network_faults::begin(control, &node, strike);
         let for_ms = strike.lasts.as_millis() as u64;
         let what = format!("{:?} for {for_ms} ms", strike.kind);
         return Some(vec![Fault::Network { what, for_ms }]);
@@ -68,7 +68,7 @@ pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
             control.pause(&node);
             Some(vec![stall(strike)])
         }
-        // The server's own doing, or the director's.
+        // The director or the server itself carries out the following faults.
         NemesisKind::RemoveMember => {
             let for_ms = strike.lasts.as_millis() as u64;
             Some(vec![Fault::Network { what: format!("Removed for {for_ms} ms"), for_ms }])
@@ -78,16 +78,16 @@ pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
             alive(life)?;
             Some(Vec::new())
         }
-        _ => turn_bad(control, &node, strike),
+        _ => apply_disk_fault(control, &node, strike),
     }
 }
 
-/// Takes the node's disk, and all of the machine when it is replaced.
+/// Wipes the node's disk. For a replaced machine, also changes its clock.
 fn wipe(control: &Control, node: &Node, strike: &Strike) -> Vec<Fault> {
     control.power_fail(node);
     wiped_disk::wipe(control, node);
     match strike.kind {
-        // Who hears of that only has no excuse for what is missing.
+        // The fault log records only a power loss, so the missing data is not excused.
         NemesisKind::UntoldWipe => vec![Fault::PowerLoss],
         NemesisKind::ReplaceMachine => {
             clock::repair(control, node);
@@ -98,15 +98,17 @@ fn wipe(control: &Control, node: &Node, strike: &Strike) -> Vec<Fault> {
     }
 }
 
-/// Lets the node's disk be slow, full or wrong, or fail now and then, or in one place.
-fn turn_bad(control: &Control, node: &Node, strike: &Strike) -> Option<Vec<Fault>> {
+/// Injects a disk fault: slowness, no space, corruption, I/O errors or a bad sector.
+fn apply_disk_fault(control: &Control, node: &Node, strike: &Strike) -> Option<Vec<Fault>> {
     let (count, chance) = (strike.count as u32, strike.percent as f64 / 100.0);
     match strike.kind {
         NemesisKind::Evict => {
             sync_error::evict_clean_pages(control, node);
             return Some(vec![Fault::PagesEvicted]);
         }
-        NemesisKind::BitRot => return rot::strike(control, node, strike).map(|fault| vec![fault]),
+        NemesisKind::BitRot => {
+            return bit_rot::strike(control, node, strike).map(|fault| vec![fault]);
+        }
         NemesisKind::SlowDisk | NemesisKind::StalledDisk => {
             match strike.slower {
                 0 => slow_disk::stall(control, node),
@@ -117,7 +119,7 @@ fn turn_bad(control: &Control, node: &Node, strike: &Strike) -> Option<Vec<Fault
         NemesisKind::SlowFiles => {
             let delay = Duration::from_millis(strike.delay_ms);
             slow_disk::files(control, node, &strike.files, delay);
-            // What is under way at the end still takes its time.
+            // An operation that starts just before the fault ends is still delayed.
             let for_ms = (strike.lasts + delay).as_millis() as u64;
             return Some(vec![Fault::Stall { for_ms }]);
         }
@@ -129,21 +131,24 @@ fn turn_bad(control: &Control, node: &Node, strike: &Strike) -> Option<Vec<Fault
         NemesisKind::RemoveError => io_error::removals(control, node, count),
         NemesisKind::MisdirectedWrite => {
             misdirected_write::evicted(control, node, strike.uncached);
-            // A queue that was written over is made anew by hand only: see FORMAT.md.
+            // Only the CommitLog is targeted, because an overwritten queue must be rebuilt
+            // manually; see FORMAT.md.
             misdirected_write::within(control, node, "/commitlog/");
             misdirected_write::next(control, node, count);
         }
         NemesisKind::WritebackError => sync_error::in_background(control, node, chance),
         NemesisKind::ReadError => io_error::reads(control, node, chance),
         NemesisKind::WriteError => io_error::writes(control, node, chance),
-        NemesisKind::BadSector => return spoil(control, node, strike.place).then(Vec::new),
+        NemesisKind::BadSector => {
+            return add_bad_sector(control, node, strike.place).then(Vec::new);
+        }
         _ => {}
     }
     Some(Vec::new())
 }
 
-/// Lets a page of a file of the store be unreadable. Whether there is one.
-fn spoil(control: &Control, node: &Node, place: u64) -> bool {
+/// Makes one page of a store file unreadable. Returns false if there is no such file.
+fn add_bad_sector(control: &Control, node: &Node, place: u64) -> bool {
     let image = control.disk_image(node).cache;
     let of_store = |path: &&String| path.contains("/commitlog/") || path.contains("queue/");
     let files: Vec<(&String, u64)> = image
@@ -157,28 +162,28 @@ fn spoil(control: &Control, node: &Node, place: u64) -> bool {
     }
 }
 
-/// A crash that waits for its moment.
+/// A crash that is injected when a condition on the node's disk is met.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ambush {
-    /// When it strikes.
+pub(crate) struct CrashTrigger {
+    /// The condition that triggers the crash.
     pub(crate) when: When,
-    /// Whether the power fails; otherwise the process is killed.
+    /// If true, the crash is a power failure; otherwise it is a process kill.
     pub(crate) power: bool,
-    /// The class of fault that it counts as.
+    /// The fault class under which the crash is counted.
     pub(crate) class: &'static str,
 }
 
-/// What a crash waits for.
+/// The condition that triggers a crash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum When {
-    /// So many operations of the node's disk.
+    /// The node's disk starts this many operations.
     Operations(u64),
-    /// A state of its disk, for the so-manieth time.
+    /// The node's disk enters this state for the nth time.
     Danger(Danger, u64),
 }
 
-/// The crash that a strike prepares, if it does.
-pub(crate) fn ambush(strike: &Strike) -> Option<Ambush> {
+/// Returns the conditional crash that `strike` arms, if any.
+pub(crate) fn crash_trigger(strike: &Strike) -> Option<CrashTrigger> {
     let after = When::Operations(strike.operations);
     let (when, power, class) = match strike.kind {
         NemesisKind::KillInRecovery => (after, false, "kill_in_recovery"),
@@ -195,40 +200,40 @@ pub(crate) fn ambush(strike: &Strike) -> Option<Ambush> {
         }
         _ => return None,
     };
-    Some(Ambush { when, power, class })
+    Some(CrashTrigger { when, power, class })
 }
 
-/// Strikes a node when the moment has come, unless all faults are over by then. Sends the news when
-/// it did.
-pub(crate) async fn lie_in_ambush(
+/// Waits for the trigger, then crashes the node and notifies the director. Does nothing if the node
+/// is not running or the cluster has been healed by then.
+pub(crate) async fn crash_when_triggered(
     control: Control,
     node: Node,
-    ambush: Ambush,
+    crash_trigger: CrashTrigger,
     (healed, to): (Stop, UnboundedSender<News>),
 ) {
-    match ambush.when {
+    match crash_trigger.when {
         When::Operations(count) => control.disk_operations(&node, count).await,
         When::Danger(danger, count) => control.disk_dangers(&node, danger, count).await,
     }
     if control.life(&node) != Life::Running || healed.is_stopped() {
         return;
     }
-    let fault = if ambush.power {
+    let fault = if crash_trigger.power {
         control.power_fail(&node);
         Fault::PowerLoss
     } else {
         control.kill(&node);
         Fault::ProcessKill
     };
-    // Nobody listens any more when the run is over.
-    let _ = to.send(News::Struck { node, fault, class: ambush.class });
+    // The receiver is gone when the run is over.
+    let _ = to.send(News::Struck { node, fault, class: crash_trigger.class });
 }
 
-/// Undoes a strike that can be undone; for the others nothing happens.
+/// Undoes a fault. Does nothing if the fault is irreversible.
 pub(crate) fn undo(control: &Control, strike: &Strike) {
     let Some(node) = control.find(&strike.node) else { return };
     match strike.kind {
-        kind if disturb::is_between_nodes(kind) => disturb::end(control, &node, kind),
+        kind if network_faults::is_network_fault(kind) => network_faults::end(control, &node, kind),
         NemesisKind::SlowDisk | NemesisKind::StalledDisk | NemesisKind::SlowStart => {
             slow_disk::factor(control, &node, 1);
             slow_disk::release(control, &node);

@@ -1,25 +1,26 @@
-//! Several searches at a time: each tries its jobs in their order until one finds something.
+//! Runs several searches in parallel. Each search tries its jobs in order until a job returns a
+//! result.
 
 use std::sync::{Mutex, PoisonError, mpsc};
 
-/// How far a search is.
+/// The state of one search.
 struct Progress<F> {
-    /// The next job to start.
+    /// The index of the next job to start.
     next: usize,
-    /// Jobs behind this one are not worth starting.
+    /// Jobs at or after this index no longer need to run.
     end: usize,
-    /// Jobs that run.
+    /// The number of running jobs.
     running: usize,
-    /// What the first job that found something has found.
+    /// The result of the earliest successful job so far.
     found: Option<F>,
 }
 
-/// Does all searches, `width` jobs at a time. `on_job` hears of each job that has ended, `on_end` of
-/// each search: what was found, and how many jobs that took. The answer is that of one job after the
-/// other, however many run at once.
+/// Runs all searches, `width` jobs at a time. Calls `on_job` after each job. Calls `on_end` after
+/// each search with its result and the number of jobs that it needed. The results are the same as
+/// for sequential execution.
 ///
-/// Whoever is free takes the search at which the fewest work, so that nothing is tried for one that
-/// is about to end while another has not begun. The last ones are done by all together.
+/// A free worker picks the search with the fewest running jobs. This avoids speculative jobs for a
+/// search that is about to end while another has not started. All workers share the last searches.
 pub(crate) fn search_all<J: Sync, F: Send>(
     searches: &[Vec<J>],
     width: usize,
@@ -40,7 +41,7 @@ pub(crate) fn search_all<J: Sync, F: Send>(
     let finish = |at: usize, job: usize, found: Option<F>| {
         let one = &mut state.lock().unwrap_or_else(PoisonError::into_inner)[at];
         one.running -= 1;
-        // A job behind the first find may still have been running.
+        // A later job may finish after an earlier job has succeeded; the earliest result wins.
         if found.is_some() && job < one.end {
             (one.found, one.end) = (found, job);
         }
@@ -78,8 +79,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_is_that_of_one_job_after_the_other() {
-        // A job finds something when its number is a multiple of its search's.
+    fn results_match_sequential_execution() {
+        // A job succeeds if its number is a multiple of its search's number.
         let searches: Vec<Vec<u64>> = (0..40).map(|_| (1..=30).collect()).collect();
         for width in [1, 2, 7] {
             let (mut ends, mut jobs) = (vec![None; searches.len()], 0);
@@ -98,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_without_jobs_ends_without_a_find() {
+    fn an_empty_search_ends_without_a_result() {
         let mut ends = Vec::new();
         search_all(
             &[vec![], vec![1]],

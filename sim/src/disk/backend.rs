@@ -1,4 +1,4 @@
-//! The disk door of one incarnation of a node.
+//! The simulated implementation of `DiskBackend` for one process.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::tree::{Target, clean, parent};
 use super::{error, sync, writeback};
 use crate::incident::IncidentKind;
 
-/// The disk as one process of the node sees it. Clones are the same process.
+/// One process's view of its node's disk. Clones belong to the same process.
 #[derive(Clone)]
 pub(crate) struct SimDisk {
     disk: NodeDisk,
@@ -21,7 +21,7 @@ pub(crate) struct SimDisk {
 }
 
 impl SimDisk {
-    /// The door for the process that runs now.
+    /// Creates the backend for the node's current process.
     pub(crate) fn new(disk: NodeDisk) -> Self {
         let epoch = disk.epoch();
         Self { disk, epoch }
@@ -31,8 +31,8 @@ impl SimDisk {
         if self.disk.epoch() == self.epoch { Ok(()) } else { Err(error::fenced(path)) }
     }
 
-    /// One operation with its latency, of which a part lies before the effect and the rest after,
-    /// so that a crash may come with the effect there and the answer not.
+    /// Performs one operation with simulated latency. Part of the latency follows the effect, so a
+    /// crash can occur after the operation took effect but before it returned.
     async fn operate<T>(
         &self,
         what: &'static str,
@@ -52,14 +52,14 @@ impl SimDisk {
         }
         let ok = u64::from(result.is_ok());
         self.disk.shared().record(what, [ok, 0], format_args!("{path}"));
-        self.disk.note_moment(what, path);
+        self.disk.record_snapshot(what, path);
         self.disk.wait(after).await;
         self.guard(path)?;
         result
     }
 
-    /// Creates a file of zeros with blocks for the first `allocated` bytes; for `None` they come with
-    /// the first write.
+    /// Creates a zero-filled file and allocates blocks for its first `allocated` bytes. With
+    /// `None`, the file is sparse and blocks are allocated on write.
     async fn create(
         &self,
         path: &str,
@@ -93,7 +93,7 @@ impl SimDisk {
         SegmentFile::new(SimSegment { disk, epoch, file, path, len, allocated })
     }
 
-    /// The file of that name, cut to nothing, or a new one.
+    /// Returns the file at `path`, creating it if it does not exist.
     fn open_to_write(&self, state: &mut State, path: &str) -> io::Result<Arc<Inode>> {
         match state.tree.get(path) {
             Some(Target::File(file)) => Ok(file.clone()),
@@ -109,11 +109,11 @@ impl SimDisk {
 
     fn rewrite(&self, state: &mut State, path: &str, bytes: &[u8]) -> io::Result<()> {
         let file = self.open_to_write(state, path)?;
-        // The file is cut before the new bytes find no room or fail.
+        // The file is truncated even if the write then fails or runs out of space.
         file.content().truncate();
         file.charge(0);
-        self.disk.make_room(state, path, bytes.len() as u64)?;
-        if self.disk.goes_wrong(state.knobs.write_error) {
+        self.disk.check_space(state, path, bytes.len() as u64)?;
+        if self.disk.fails_with_chance(state.settings.write_error) {
             return Err(self.disk.shared().injected(IncidentKind::Write, path));
         }
         file.charge(bytes.len() as u64);
@@ -141,12 +141,13 @@ impl DiskBackend for SimDisk {
             let path = clean(path)?;
             let open = |state: &mut State| {
                 let file = state.file(&path)?;
-                // Holes amid its data are filled before it is mapped. Blocks behind the data are
-                // there, but nobody says so.
+                // Holes within the data are filled before the file is mapped. Blocks after the data
+                // stay allocated but are not reported.
                 let mut content = file.content();
-                let (len, takes, data_end) = (content.len(), content.takes(), content.data_end());
-                let blocks = if content.is_sparse() { data_end } else { takes.max(data_end) };
-                self.disk.make_room(state, &path, blocks.saturating_sub(takes))?;
+                let (len, space_used, data_end) =
+                    (content.len(), content.space_used(), content.data_end());
+                let blocks = if content.is_sparse() { data_end } else { space_used.max(data_end) };
+                self.disk.check_space(state, &path, blocks.saturating_sub(space_used))?;
                 content.set_sparse(false);
                 content.set_blocks(blocks);
                 drop(content);
@@ -178,7 +179,7 @@ impl DiskBackend for SimDisk {
                 let file = state.file(&path)?;
                 let content = file.content();
                 let unreadable = !content.is_readable(0, content.len());
-                if unreadable || self.disk.goes_wrong(state.knobs.read_error) {
+                if unreadable || self.disk.fails_with_chance(state.settings.read_error) {
                     return Err(self.disk.shared().injected(IncidentKind::Read, &path));
                 }
                 Ok(content.read(0, content.len()).into())
@@ -232,8 +233,8 @@ impl DiskBackend for SimDisk {
             let path = clean(path)?;
             self.operate("remove", &path, |state| {
                 let file = state.file(&path)?;
-                if state.knobs.remove_errors_due > 0 {
-                    state.knobs.remove_errors_due -= 1;
+                if state.settings.remove_errors_due > 0 {
+                    state.settings.remove_errors_due -= 1;
                     return Err(self.disk.shared().injected(IncidentKind::Remove, &path));
                 }
                 state.tree.unlink(&path);
@@ -370,7 +371,7 @@ impl DiskBackend for SimDisk {
     fn space(&self) -> io::Result<DiskSpace> {
         self.guard("")?;
         let state = self.disk.state();
-        Ok(DiskSpace { total: state.knobs.capacity, available: self.disk.available(&state) })
+        Ok(DiskSpace { total: state.settings.capacity, available: self.disk.available(&state) })
     }
 }
 
@@ -382,7 +383,8 @@ fn entry((name, target): (&str, &Target)) -> Entry {
     Entry { name: name.to_owned(), kind, len }
 }
 
-/// A lock that is held; given back when dropped, unless the process died and another holds it now.
+/// A file lock that is released on drop, unless its process died and another process now holds the
+/// lock.
 struct HeldLock {
     disk: NodeDisk,
     path: String,

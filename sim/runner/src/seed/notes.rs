@@ -1,5 +1,5 @@
-//! Notes for whoever listens to the trace: what clients did and saw, which faults the ledger has,
-//! which properties were broken. Silent: without a listener nothing is even put into words.
+//! Writes notes to the trace: client events, fault log entries and violations. Notes do not affect
+//! the run, and they are not formatted unless the trace has a sink.
 
 use std::fmt;
 
@@ -8,23 +8,23 @@ use invariants::ledger::Fault;
 use invariants::violation::Violation;
 use sim::Control;
 
-/// Passes each note of a client on, with its index in the history.
+/// Returns a callback that writes each client event to the trace, with its index in the history.
 pub(crate) fn listener(control: &Control) -> impl Fn(&str, usize, &What) + Send + Sync + 'static {
     let control = control.clone();
     move |who, index, what| {
-        // One more than the place in the log, if the note names just one; 0 is none.
+        // The CommitLog offset plus one if the event has exactly one offset, otherwise 0.
         let address = address(what).map_or(0, |address| address + 1);
         let numbers = [index as u64, address];
-        control.note(who, kind(what), numbers, format_args!("{}", Words(what)));
+        control.note(who, kind(what), numbers, format_args!("{}", DisplayEvent(what)));
     }
 }
 
-/// Says which part of the run begins.
+/// Writes the start of a phase to the trace.
 pub(crate) fn phase(control: &Control, name: &str) {
     control.note("world", "phase", [0, 0], format_args!("{name}"));
 }
 
-/// Passes a fault that went into the ledger on.
+/// Writes a fault log entry to the trace.
 pub(crate) fn fault(control: &Control, node: &str, fault: &Fault) {
     let what = match fault {
         Fault::Started => "ledger-start",
@@ -34,16 +34,16 @@ pub(crate) fn fault(control: &Control, node: &str, fault: &Fault) {
     control.note(node, what, [0, 0], format_args!("{} {fault:?}", fault.code()));
 }
 
-/// Passes a broken property on, as JSON: its events are indices of the history.
+/// Writes a violation to the trace as JSON. Its `events` are indices into the history.
 pub(crate) fn violation(control: &Control, violation: &Violation) {
     let about = violation.node.as_deref().unwrap_or("world");
     let json = serde_json::to_string(violation).expect("a violation is plain data");
     control.note(about, "violation", [0, 0], format_args!("{json}"));
 }
 
-/// What a client did, in one line.
+/// Formats a client event as one line.
 pub(crate) fn line(what: &What) -> String {
-    format!("{} {}", kind(what), Words(what))
+    format!("{} {}", kind(what), DisplayEvent(what))
 }
 
 fn kind(what: &What) -> &'static str {
@@ -98,21 +98,21 @@ fn address(what: &What) -> Option<u64> {
     }
 }
 
-/// What a client did, in words. Messages are named by their identity, which ends with `;`.
-struct Words<'a>(&'a What);
+/// Displays a client event. Messages are shown by their identity, which ends with `;`.
+struct DisplayEvent<'a>(&'a What);
 
-impl fmt::Display for Words<'_> {
+impl fmt::Display for DisplayEvent<'_> {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             What::SendStarted { id, topic, .. } => write!(to, "{id} to {topic}"),
             What::SendEnded { id, outcome } => match outcome {
                 Outcome::Ok(placed) | Outcome::Weak(placed) => {
-                    write!(to, "{id} in {}", Place(placed))
+                    write!(to, "{id} in {}", DisplayPlaced(placed))
                 }
                 Outcome::Rejected { code } => write!(to, "{id} with code {code}"),
                 Outcome::Unknown => write!(to, "{id}"),
             },
-            What::Delivered { group, seen, .. } => write!(to, "{} to {group}", Shown(seen)),
+            What::Delivered { group, seen, .. } => write!(to, "{} to {group}", DisplaySeen(seen)),
             What::Processed { group, id, .. } => write!(to, "{id} by {group}"),
             What::Failed { group, id, failures, .. } => {
                 write!(to, "{id} by {group}, {failures} times before")
@@ -134,7 +134,7 @@ impl fmt::Display for Words<'_> {
                 let (broker, topic, id) = (&queue.broker_name, &queue.topic, queue.queue_id);
                 write!(to, "{broker}/{topic}/{id} from {}: {status:?}, next {}, ", from.0, next.0)?;
                 write!(to, "{}..{}", min.0, max.0)?;
-                seen.iter().try_for_each(|seen| write!(to, " {}", Shown(seen)))
+                seen.iter().try_for_each(|seen| write!(to, " {}", DisplaySeen(seen)))
             }
             What::Asked(Asked { queue, question, answer, .. }) => {
                 let (broker, topic, id) = (&queue.broker_name, &queue.topic, queue.queue_id);
@@ -142,7 +142,7 @@ impl fmt::Display for Words<'_> {
             }
             What::ReadBack { queue, seen } => {
                 write!(to, "{}/{}/{}:", queue.broker_name, queue.topic, queue.queue_id)?;
-                seen.iter().try_for_each(|seen| write!(to, " {}", Shown(seen)))
+                seen.iter().try_for_each(|seen| write!(to, " {}", DisplaySeen(seen)))
             }
             other => write!(to, "{other:?}"),
         }
@@ -153,10 +153,10 @@ fn decision(commits: bool) -> &'static str {
     if commits { "commit" } else { "roll back" }
 }
 
-/// Where a message was stored, as the answer said.
-struct Place<'a>(&'a Placed);
+/// Displays where a message was stored, according to the send response.
+struct DisplayPlaced<'a>(&'a Placed);
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for DisplayPlaced<'_> {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (queue, offset) = (&self.0.queue, self.0.offset.0);
         write!(to, "{}/{}/{} at {offset}", queue.broker_name, queue.topic, queue.queue_id)?;
@@ -167,10 +167,10 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// A message that a client saw, with its place.
-struct Shown<'a>(&'a Seen);
+/// Displays a message that a client received, with its queue and offset.
+struct DisplaySeen<'a>(&'a Seen);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for DisplaySeen<'_> {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Seen { queue, offset, id, .. } = self.0;
         match id {
