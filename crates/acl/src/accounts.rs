@@ -1,4 +1,4 @@
-//! The accounts of a broker.
+//! Accounts and the evaluation of their permissions.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,33 +7,34 @@ use crate::addresses::Addresses;
 use crate::rights::{Right, Rights, Rule};
 use crate::wants::Resource;
 
-/// Who may do what.
+/// A broker's access control list.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acl {
     /// Requests from these addresses need no account.
     pub trusted: Addresses,
-    /// By access key.
+    /// The accounts by access key.
     pub accounts: BTreeMap<String, Account>,
 }
 
 /// One account.
 #[derive(Clone, Default, PartialEq)]
 pub struct Account {
-    /// With what its clients sign.
+    /// The key with which the account's clients sign requests.
     pub secret_key: String,
-    /// Requests from these addresses that name the account need no signature.
+    /// Requests for this account from these addresses need no signature and skip the permission
+    /// checks.
     pub trusted: Addresses,
-    /// Whether it may change the broker.
+    /// Whether the account may make administrative requests.
     pub is_admin: bool,
-    /// Whether it may do nothing for now.
+    /// Whether the account is disabled, so that all of its requests are denied.
     pub is_disabled: bool,
-    /// For topics that are not named.
+    /// The permissions for topics that have no rule.
     pub topic_default: Rights,
-    /// For groups that are not named.
+    /// The permissions for groups that have no rule.
     pub group_default: Rights,
-    /// By topic; a name that ends in `*` stands for all that begin so.
+    /// The rules by topic. A name that ends in `*` matches every topic with that prefix.
     pub topics: BTreeMap<String, Rule>,
-    /// By group, likewise.
+    /// The rules by group. A name that ends in `*` matches every group with that prefix.
     pub groups: BTreeMap<String, Rule>,
 }
 
@@ -46,9 +47,9 @@ impl std::fmt::Debug for Account {
 }
 
 impl Account {
-    /// Whether it has `right` to `resource` when it asks from there (`None`: from anywhere). What is said of the
-    /// resource itself counts before what is said of all; an administrator of whom nothing is said by name may
-    /// do everything.
+    /// Returns true if the account has `right` on `resource` for a request from `peer`. If `peer`
+    /// is `None`, rules that are restricted to addresses do not apply. A matching rule takes
+    /// precedence over the default, and an administrator without rules has every permission.
     pub fn may(&self, resource: &Resource, right: Right, peer: Option<IpAddr>) -> bool {
         if self.is_admin && self.topics.is_empty() && self.groups.is_empty() {
             return true;
@@ -60,8 +61,8 @@ impl Account {
         self.says_of(resource, peer).unwrap_or(default).has(right)
     }
 
-    /// What is said of the resource by its name, or else by the longest beginning of it, to who asks from
-    /// there.
+    /// Returns the permissions of the rule that matches `resource` and `peer`. An exact name takes
+    /// precedence over the longest matching prefix.
     pub fn says_of(&self, resource: &Resource, peer: Option<IpAddr>) -> Option<Rights> {
         let (all, name) = match resource {
             Resource::Topic(name) => (&self.topics, name),

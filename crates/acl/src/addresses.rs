@@ -1,22 +1,22 @@
-//! Addresses, as RocketMQ writes them: `192.168.0.*`, `10.0.1-5.*`, `192.168.0.{1,7}`, `10.0.0.0/8`, `fe80::1`,
-//! several with commas between, or `*` for all.
+//! Address patterns in RocketMQ's syntax: `192.168.0.*`, `10.0.1-5.*`, `192.168.0.{1,7}`,
+//! `10.0.0.0/8`, `fe80::1`, a comma-separated list, or `*` for all addresses.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// A set of addresses; an empty one has none.
+/// A set of IP addresses. The default set is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses(Vec<Pattern>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Pattern {
     All,
-    /// By part: four of IPv4, eight of IPv6.
+    /// One range per address component: four for IPv4 and eight for IPv6.
     Parts(Vec<RangeInclusive<u16>>),
 }
 
-/// A text that names no addresses.
+/// The error for an invalid address pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} names no addresses; write 192.168.0.7, 192.168.0.*, 192.168.0.1-9, 192.168.0.{{1,7}} or *"
@@ -24,9 +24,9 @@ enum Pattern {
 pub struct AddressError(String);
 
 impl Addresses {
-    /// Whether `address` is among them.
+    /// Returns true if the set contains `address`.
     pub fn contain(&self, address: IpAddr) -> bool {
-        // A socket that takes both shows IPv4 peers as ::ffff:a.b.c.d.
+        // A dual-stack socket reports IPv4 peers as ::ffff:a.b.c.d.
         let parts: Vec<u16> = match address.to_canonical() {
             IpAddr::V4(address) => address.octets().map(u16::from).to_vec(),
             IpAddr::V6(address) => address.segments().to_vec(),
@@ -42,12 +42,12 @@ impl Addresses {
 }
 
 impl Addresses {
-    /// Whether there is none.
+    /// Returns true if the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All that these texts name.
+    /// Parses several patterns and returns their union.
     pub(crate) fn parse_all(texts: &[String]) -> Result<Self, AddressError> {
         let sets = texts.iter().map(|text| text.parse::<Self>());
         let sets = sets.collect::<Result<Vec<_>, _>>()?;
@@ -66,7 +66,7 @@ impl FromStr for Addresses {
     }
 }
 
-/// One text for each address: at commas, and for each number between the braces at the end.
+/// Splits a list at its commas, or expands a trailing `{a,b}` into one pattern per value.
 fn split(text: &str) -> Vec<String> {
     if let Some((head, last)) = text.trim().strip_suffix('}').and_then(|text| text.split_once('{'))
     {
@@ -89,7 +89,7 @@ fn pattern(text: &str) -> Option<Pattern> {
         true => (':', 8, 16, 0xFFFF),
         false => ('.', 4, 10, 255),
     };
-    // What "::" leaves out are zeros.
+    // "::" represents the omitted zero components.
     let (head, tail) = text.split_once("::").unwrap_or((text, ""));
     let parts = |text: &str| {
         let parts = text.split(separator).filter(|part| !part.is_empty() || !text.is_empty());
@@ -103,7 +103,7 @@ fn pattern(text: &str) -> Option<Pattern> {
     (ranges.len() == count).then_some(Pattern::Parts(ranges))
 }
 
-/// The addresses whose first `len` bits are those of `address`.
+/// Returns the pattern for the CIDR block `address/len`.
 fn network(address: IpAddr, len: u32) -> Option<Pattern> {
     let (parts, width): (Vec<u16>, u32) = match address {
         IpAddr::V4(address) => (address.octets().map(u16::from).to_vec(), 8),
@@ -118,7 +118,7 @@ fn network(address: IpAddr, len: u32) -> Option<Pattern> {
     is_one.then(|| Pattern::Parts((0..).zip(parts).map(range).collect()))
 }
 
-/// `7`, `1-9` or `*`.
+/// Parses one address component, such as `7`, `1-9` or `*`.
 fn range(text: &str, radix: u32, most: u16) -> Option<RangeInclusive<u16>> {
     if text == "*" {
         return Some(0..=most);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_among_those_that_the_text_means() {
+    fn patterns_match_expected_addresses() {
         for (pattern, inside, outside) in [
             ("192.168.0.7", "192.168.0.7", "192.168.0.8"),
             ("192.168.0.*", "192.168.0.255", "192.168.1.0"),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_address_is_refused() {
+    fn invalid_patterns_are_rejected() {
         for wrong in [
             "192.168.0",
             "192.168.0.256",

@@ -1,4 +1,4 @@
-//! Whether a request is allowed.
+//! Authenticates and authorizes requests.
 
 use std::net::IpAddr;
 
@@ -11,43 +11,45 @@ use crate::rights::Right;
 use crate::signature::{ACCESS_KEY, is_signed};
 use crate::wants::{Resource, Wants, wants, wants_of_message};
 
-/// Why a request is denied.
+/// The reason why a request is denied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
-    /// It names no account.
+    /// The request has no access key.
     #[error("this broker wants to know who asks: give the client an access key and a secret key")]
     Nobody,
-    /// The account is unknown, or the signature is not its own. Which of both is nobody's business.
+    /// The account is unknown or disabled, or the signature is invalid. The error deliberately does
+    /// not reveal which.
     #[error("access key {0:?} or its secret key is wrong")]
     Wrong(String),
-    /// The account is no administrator.
+    /// The request requires an administrator.
     #[error("access key {0:?} is no administrator's, and only administrators may do that")]
     NoAdmin(String),
-    /// The account lacks a right.
+    /// The account lacks a permission.
     #[error("access key {access_key:?} has no right {right} to {resource}")]
     NoRight {
-        /// The account.
+        /// The account's access key.
         access_key: String,
-        /// What it would need.
+        /// The missing permission.
         right: Right,
-        /// For what.
+        /// The topic or group on which the permission is missing.
         resource: Resource,
     },
 }
 
 impl Acl {
-    /// Whether `request`, which came from `peer`, is allowed.
+    /// Checks that `request` from `peer` is allowed.
     ///
     /// # Errors
-    /// Why it is not.
+    /// Returns the reason why the request is denied.
     pub fn check(&self, request: &RemotingCommand, peer: IpAddr) -> Result<(), Denied> {
         self.check_for(request, peer, || wants(request))
     }
 
-    /// Whether `request` may read or decide `message`, which it names by its offset in the log.
+    /// Checks that `request` may read, commit or roll back `message`, which it identifies by
+    /// physical offset.
     ///
     /// # Errors
-    /// Why it may not.
+    /// Returns the reason why the request is denied.
     pub fn check_message(
         &self,
         request: &RemotingCommand,
@@ -73,7 +75,8 @@ impl Acl {
             return Err(Denied::Nobody);
         }
         let known = self.accounts.get(access_key);
-        // A signature is made for an unknown account, too: the time tells nobody whether there is one.
+        // Compute a signature even for an unknown account, so that timing does not reveal which
+        // accounts exist.
         let secret_key = known.map_or("", |account| account.secret_key.as_str());
         let is_trusted = known.is_some_and(|account| account.trusted.contain(peer));
         let is_proven = is_trusted || is_signed(request, secret_key);
@@ -89,7 +92,8 @@ impl Acl {
             Wants::Admin => Err(Denied::NoAdmin(access_key.to_owned())),
             Wants::Rights(rights) => {
                 let is_free = |(resource, right): &(Resource, Right)| {
-                    // Every client traces with the account of its application.
+                    // Every account may publish traces, because clients trace with the
+                    // application's account.
                     *right == Right::Pub && *resource == Resource::Topic(topic::TRACE.to_owned())
                 };
                 let mut missing = rights.into_iter().filter(|wanted| {
@@ -136,7 +140,7 @@ accounts:
     }
 
     #[test]
-    fn an_account_may_do_what_its_rights_say() {
+    fn permissions_are_enforced() {
         let shop = Some(("the-shop", "12345678"));
         let (send, pull) = (RequestCode::SEND_MESSAGE_V2, RequestCode::PULL_MESSAGE);
         for (code, fields, expected) in [
@@ -164,7 +168,7 @@ accounts:
     }
 
     #[test]
-    fn who_does_not_prove_an_account_may_do_nothing_at_all() {
+    fn unauthenticated_requests_are_denied() {
         for code in RequestCode::ALL {
             assert!(check(None, "10.9.9.9", *code, &[]).contains("who asks"), "{code}");
             for who in [("the-shop", "12345679"), ("nobody", ""), ("nobody", "12345678")] {
@@ -175,7 +179,7 @@ accounts:
     }
 
     #[test]
-    fn trusted_addresses_need_no_proof() {
+    fn trusted_addresses_need_no_signature() {
         let delete = RequestCode::DELETE_TOPIC_IN_BROKER;
         assert_eq!(check(None, "10.0.0.1", delete, &[]), "yes");
         assert_eq!(check(Some(("the-office", "wrong")), "10.0.0.2", delete, &[]), "yes");

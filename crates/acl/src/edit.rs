@@ -1,5 +1,5 @@
-//! Changes that tools make to the accounts: those of RocketMQ 4.9 as its `mqadmin` words them, and users with
-//! their rules as that of 5.x does. Both are written to the same file.
+//! Edits of an ACL file by admin tools. The account requests of RocketMQ 4.9 and the user and
+//! policy requests of 5.x both modify the same file.
 
 use protocol::body::{
     AclConfig, AclInfo, DataVersion, PlainAccessConfig, PolicyEntryInfo, PolicyInfo, UserInfo,
@@ -7,40 +7,41 @@ use protocol::body::{
 use protocol::header::CreateAccessConfigRequestHeader;
 
 use crate::accounts::Acl;
-use crate::file::{AclError, Entry, Page, Text, Version};
+use crate::file::{AclError, Document, Entry, Text, Version};
 use crate::rights::Rule;
 
-/// Why a change is refused.
+/// The reason why an edit is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum EditError {
-    /// The file would be none any more.
+    /// The file is invalid, or the edit would make it invalid.
     #[error("{0}")]
     Invalid(#[from] AclError),
-    /// There is no such account.
+    /// The account does not exist.
     #[error("there is no account {0:?}")]
     Unknown(String),
-    /// It cannot be done, and why.
+    /// The edit is not possible, for the given reason.
     #[error("{0}")]
     Refused(String),
 }
 
-/// The text of `plain_acl.yml`, to be changed. Comments do not outlive a change.
+/// An editable `plain_acl.yml`. Editing the file drops its comments.
 #[derive(Clone)]
-pub struct AclFile(pub(crate) Page);
+pub struct AclFile(pub(crate) Document);
 
 impl AclFile {
-    /// Reads it.
+    /// Parses the file's contents.
     ///
     /// # Errors
-    /// What is wrong in it, and where.
+    /// Returns the syntax error and its location.
     pub fn parse(text: &[u8]) -> Result<Self, AclError> {
-        Ok(Self(Page::parse(text)?))
+        Ok(Self(Document::parse(text)?))
     }
 
-    /// The text, changed at `now_ms`, and what it means.
+    /// Increments the file's version with the timestamp `now_ms`, and returns the new contents and
+    /// the resulting ACL.
     ///
     /// # Errors
-    /// It would be no list of accounts any more.
+    /// Returns an error if the edited file is not a valid ACL.
     pub fn finish(mut self, now_ms: i64) -> Result<(String, Acl), EditError> {
         let version = self.version().next(now_ms);
         let version = Version { counter: version.counter, timestamp: version.timestamp };
@@ -51,7 +52,7 @@ impl AclFile {
         Ok((text, acl))
     }
 
-    /// How often tools have changed it, and when last.
+    /// Returns the number of edits by admin tools and the time of the last edit.
     pub fn version(&self) -> DataVersion {
         let known = self.0.data_version.as_ref().and_then(|all| all.first().copied());
         let Version { counter, timestamp } = known.unwrap_or_default();
@@ -71,7 +72,7 @@ impl AclFile {
         self.0.accounts.iter().flatten()
     }
 
-    /// Makes an account, or changes what is said of it.
+    /// Creates or updates an account. Fields that `change` omits are left unchanged.
     pub fn put(&mut self, change: &CreateAccessConfigRequestHeader) {
         if self.entry(&change.access_key).is_none() {
             let access_key = Text(change.access_key.clone());
@@ -102,10 +103,10 @@ impl AclFile {
         }
     }
 
-    /// Drops an account.
+    /// Removes an account.
     ///
     /// # Errors
-    /// There is none of that name.
+    /// Returns an error if the account does not exist.
     pub fn remove(&mut self, access_key: &str) -> Result<(), EditError> {
         self.known(access_key)?;
         let all = self.0.accounts.get_or_insert_default();
@@ -113,14 +114,14 @@ impl AclFile {
         Ok(())
     }
 
-    /// Sets the addresses that need no account, with commas between.
+    /// Sets the comma-separated addresses whose requests need no account.
     pub fn trust(&mut self, addresses: &str) {
         let each = addresses.split(',').map(str::trim).filter(|address| !address.is_empty());
         self.0.global_white_remote_addresses =
             Some(each.map(|address| Text(address.to_owned())).collect());
     }
 
-    /// All that it says.
+    /// Returns the whole file in the format of GET_BROKER_CLUSTER_ACL_CONFIG.
     pub fn config(&self) -> AclConfig {
         let text = |text: &Option<Text>| text.clone().unwrap_or_default().0;
         let list =
@@ -142,12 +143,12 @@ impl AclFile {
     }
 }
 
-/// Users and rules of RocketMQ 5.
+/// The user and policy operations of RocketMQ 5.
 impl AclFile {
-    /// Makes a user that is new, or changes one that is there.
+    /// Creates a user if `is_new` is true, and otherwise updates it.
     ///
     /// # Errors
-    /// It is there already, or is not.
+    /// Returns an error if a new user already exists or an updated user does not.
     pub fn put_user(&mut self, user: &UserInfo, is_new: bool) -> Result<(), EditError> {
         let name = &user.username;
         if is_new && self.entry(name).is_some() {
@@ -171,7 +172,7 @@ impl AclFile {
         Ok(())
     }
 
-    /// The users whose names hold `filter`.
+    /// Returns the users whose names contain `filter`.
     pub fn users(&self, filter: &str) -> Vec<UserInfo> {
         let user = |entry: &Entry| UserInfo {
             username: entry.access_key.0.clone(),
@@ -182,10 +183,10 @@ impl AclFile {
         self.entries().filter(|entry| entry.access_key.0.contains(filter)).map(user).collect()
     }
 
-    /// Adds rules, each in place of one for the same resource.
+    /// Adds rules to a user, replacing any existing rule for the same resource.
     ///
     /// # Errors
-    /// The user is unknown, or a rule says what the file has no words for.
+    /// Returns an error if the user is unknown or the file format cannot express a rule.
     pub fn put_rules(&mut self, rules: &AclInfo) -> Result<(), EditError> {
         let entry = self.known(user_of(&rules.subject))?;
         for rule in rules.policies.iter().flat_map(|policy| &policy.entries) {
@@ -198,10 +199,10 @@ impl AclFile {
         Ok(())
     }
 
-    /// Drops the rule for a resource, or all.
+    /// Removes a user's rule for `resource`, or all of its rules if `resource` is empty.
     ///
     /// # Errors
-    /// The user is unknown.
+    /// Returns an error if the user is unknown or the resource is malformed.
     pub fn remove_rules(&mut self, subject: &str, resource: &str) -> Result<(), EditError> {
         let entry = self.known(user_of(subject))?;
         if resource.is_empty() {
@@ -213,7 +214,7 @@ impl AclFile {
         Ok(())
     }
 
-    /// The rules of the users whose names hold `user`, for resources whose names hold `resource`.
+    /// Returns the rules whose user name contains `user` and whose resource contains `resource`.
     pub fn rules(&self, user: &str, resource: &str) -> Vec<AclInfo> {
         let of = |entry: &Entry| {
             let mut entries = Vec::new();
@@ -253,12 +254,12 @@ fn is_true(text: &Option<Text>) -> bool {
     text.as_ref().is_some_and(|text| text.0.eq_ignore_ascii_case("true"))
 }
 
-/// The name in `User:NAME`.
+/// Strips the `User:` prefix from a subject.
 pub(crate) fn user_of(subject: &str) -> &str {
     subject.strip_prefix("User:").unwrap_or(subject)
 }
 
-/// The rights that a rule gives, in the file's words.
+/// Converts a RocketMQ 5 policy entry to the file's permission syntax.
 fn rights(rule: &PolicyEntryInfo) -> Result<String, EditError> {
     let refuse = |why: &str| Err(EditError::Refused(format!("{}: {why}", rule.resource)));
     let has = |word: &str| rule.actions.iter().any(|action| action.eq_ignore_ascii_case(word));
@@ -275,7 +276,7 @@ fn rights(rule: &PolicyEntryInfo) -> Result<String, EditError> {
     }
 }
 
-/// Writes down the rights to a resource, in place of what was said of it before; `None` says nothing of it.
+/// Replaces the account's permissions on a resource. `None` removes the rule.
 fn set(entry: &mut Entry, resource: &str, rights: Option<String>) -> Result<(), EditError> {
     let unknown =
         || EditError::Refused(format!("{resource:?} is neither Topic:NAME nor Group:NAME"));
@@ -289,7 +290,8 @@ fn set(entry: &mut Entry, resource: &str, rights: Option<String>) -> Result<(), 
         |text: &Text| text.0.split_once('=').is_none_or(|(known, _)| known.trim() != name);
     named.iter_mut().for_each(|named| named.retain(is_other));
     if name == "*" {
-        // Defaults are for everybody: what is for some addresses only stands among the names.
+        // A default applies to all addresses, so an address-restricted wildcard is stored as a
+        // named rule.
         *default = None;
         if rights.as_ref().is_some_and(|rights| !rights.contains('@')) {
             *default = rights.map(Text);
@@ -323,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_to_everything_goes_whole_whoever_it_was_for() {
+    fn wildcard_rule_is_replaced_and_removed_regardless_of_addresses() {
         let mut file = AclFile::parse(FILE.as_bytes()).expect("it is one");
         let put = |file: &mut AclFile, addresses: &[&str]| {
             let entry = PolicyEntryInfo {
@@ -349,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_change_does_not_say_stays() {
+    fn omitted_fields_are_unchanged() {
         let change = CreateAccessConfigRequestHeader {
             access_key: "the-shop".into(),
             default_topic_perm: Some("SUB".into()),
@@ -367,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_makes_no_account_is_refused_with_its_cause() {
+    fn invalid_edits_are_rejected_with_a_reason() {
         let mut file = AclFile::parse(b"").expect("an empty one");
         let short = UserInfo {
             username: "new-user".into(),
@@ -383,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn users_and_rules_read_back_as_they_were_given() {
+    fn users_and_rules_round_trip() {
         let rule = |resource: &str, actions: &[&str], decision: &str| PolicyEntryInfo {
             resource: resource.into(),
             actions: actions.iter().map(|action| (*action).to_owned()).collect(),

@@ -1,4 +1,4 @@
-//! `plain_acl.yml`, as RocketMQ 4.9 has it.
+//! Parses `plain_acl.yml`, the ACL file format of RocketMQ 4.9.
 
 use std::fmt;
 
@@ -9,49 +9,49 @@ use crate::accounts::{Account, Acl};
 use crate::addresses::Addresses;
 use crate::rights::{Rights, Rule};
 
-/// RocketMQ takes no shorter keys.
+/// The minimum length of access keys and secret keys, as in RocketMQ.
 const KEY_LEN_MIN: usize = 7;
 
-/// Why a file is no list of accounts.
+/// The reason why an ACL file is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum AclError {
-    /// It is no YAML, or has a key that is not known.
+    /// The file is not valid YAML or contains an unknown key.
     #[error("{0}")]
     Yaml(String),
-    /// What stands at an account.
+    /// An account is invalid.
     #[error("account {access_key:?}: {cause}")]
     Account {
-        /// Whose.
+        /// The account's access key.
         access_key: String,
-        /// What is wrong, and what would be right.
+        /// What is invalid, and how to fix it.
         cause: String,
     },
-    /// What is wrong in one of several files.
+    /// One of several files is invalid.
     #[error("{path}: {cause}")]
     File {
-        /// Which.
+        /// The path of the file.
         path: String,
-        /// What is wrong.
+        /// The error in that file.
         cause: Box<AclError>,
     },
-    /// What stands in `globalWhiteRemoteAddresses`.
+    /// `globalWhiteRemoteAddresses` contains an invalid pattern.
     #[error("globalWhiteRemoteAddresses: {0}")]
     Trusted(#[from] crate::addresses::AddressError),
 }
 
-/// The whole file.
+/// The YAML document of an ACL file.
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct Page {
+pub(crate) struct Document {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) global_white_remote_addresses: Option<Vec<Text>>,
     pub(crate) accounts: Option<Vec<Entry>>,
-    /// Changes that tools made are counted here.
+    /// The version, which admin tools increment with each edit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) data_version: Option<Vec<Version>>,
 }
 
-/// One account of it.
+/// One account as written in the file.
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Entry {
@@ -61,7 +61,7 @@ pub(crate) struct Entry {
     pub(crate) white_remote_address: Option<Text>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) admin: Option<Text>,
-    /// Whether nobody may use it for now: hotfire's own.
+    /// Whether the account is disabled. This key is a hotfire extension.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) disabled: Option<Text>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,7 +81,7 @@ pub(crate) struct Version {
     pub(crate) timestamp: i64,
 }
 
-/// A text that people may write without quotes, though it looks like a number.
+/// A YAML scalar that is read as a string even if it is unquoted and looks like a number.
 #[derive(Clone, Default, PartialEq, Serialize)]
 pub(crate) struct Text(pub(crate) String);
 
@@ -103,32 +103,32 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-impl Page {
+impl Document {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, AclError> {
         let yaml = |error: serde_saphyr::Error| AclError::Yaml(error.to_string());
-        let page: Option<Page> = serde_saphyr::from_reader(text).map_err(yaml)?;
-        Ok(page.unwrap_or_default())
+        let document: Option<Document> = serde_saphyr::from_reader(text).map_err(yaml)?;
+        Ok(document.unwrap_or_default())
     }
 }
 
 impl Acl {
-    /// Reads the file's text.
+    /// Parses the contents of an ACL file.
     ///
     /// # Errors
-    /// What is wrong in it, and where.
+    /// Returns the first error in the file and its location.
     pub fn parse(text: &[u8]) -> Result<Self, AclError> {
-        Self::of(Page::parse(text)?)
+        Self::of(Document::parse(text)?)
     }
 
-    pub(crate) fn of(page: Page) -> Result<Self, AclError> {
-        let trusted: Vec<String> = page
+    pub(crate) fn of(document: Document) -> Result<Self, AclError> {
+        let trusted: Vec<String> = document
             .global_white_remote_addresses
             .unwrap_or_default()
             .into_iter()
             .map(|it| it.0)
             .collect();
         let mut acl = Self { trusted: Addresses::parse_all(&trusted)?, ..Self::default() };
-        for entry in page.accounts.unwrap_or_default() {
+        for entry in document.accounts.unwrap_or_default() {
             let access_key = entry.access_key.0.clone();
             let failed = |cause| AclError::Account { access_key: access_key.clone(), cause };
             let account = account(entry).map_err(failed)?;
@@ -177,7 +177,7 @@ fn default(text: Option<Text>, key: &str) -> Result<Rights, String> {
     }
 }
 
-/// `name=PUB|SUB` or `name=PUB|SUB@ADDRESSES`, each.
+/// Parses a list of rules of the form `name=PUB|SUB` or `name=PUB|SUB@ADDRESSES`.
 fn named(
     all: Option<Vec<Text>>,
     key: &str,
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_is_read_as_people_save_it() {
+    fn parses_common_encodings_and_line_endings() {
         let plain = "
 accounts:
 - accessKey: RocketMQ
@@ -240,7 +240,7 @@ dataVersion:
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_identify_the_invalid_value() {
         for (text, cause) in [
             (
                 "accounts:\n- {accessKey: longenough, secretKey: 12345678, topicPerms: [T=PUB@here]}",

@@ -1,7 +1,7 @@
-//! Who may do what: RocketMQ's accounts (`plain_acl.yml`) and the signatures of its clients.
+//! Access control: RocketMQ's accounts (`plain_acl.yml`) and request signatures.
 //!
-//! Pure: the text of the file comes in, and each request is allowed or denied. [`Acl::check`] looks at a
-//! request before anything else does.
+//! This crate performs no I/O. The caller supplies the file contents, and checks each request with
+//! [`Acl::check`] before processing it.
 
 mod accounts;
 mod addresses;

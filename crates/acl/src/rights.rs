@@ -1,4 +1,4 @@
-//! What an account may do with a topic or as a group: send, receive, both, or nothing.
+//! The publish and subscribe permissions on topics and groups.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,26 +6,26 @@ use std::str::FromStr;
 
 use crate::addresses::Addresses;
 
-/// What a request does with a topic or a group.
+/// A permission on a topic or group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
-    /// It sends.
+    /// The permission to send messages.
     Pub,
-    /// It receives, or speaks for a group.
+    /// The permission to consume messages or to act for a consumer group.
     Sub,
 }
 
-/// What is allowed; nothing unless somebody says so.
+/// A set of permissions. The default set is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
-    /// Sending.
+    /// Whether sending is allowed.
     pub publish: bool,
-    /// Receiving.
+    /// Whether consuming is allowed.
     pub subscribe: bool,
 }
 
 impl Rights {
-    /// Whether `right` is among them.
+    /// Returns true if the set contains `right`.
     pub fn has(self, right: Right) -> bool {
         match right {
             Right::Pub => self.publish,
@@ -34,17 +34,18 @@ impl Rights {
     }
 }
 
-/// What is said of a topic or a group, to everybody or to some addresses.
+/// The permissions on a topic or group, optionally restricted to some client addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
-    /// What is allowed.
+    /// The granted permissions.
     pub rights: Rights,
-    /// To whom; `None`: to everybody.
+    /// The client addresses to which the rule applies, or `None` for all addresses.
     pub from: Option<Addresses>,
 }
 
 impl Rule {
-    /// Whether it says something of requests that come from there. `None`: from anywhere.
+    /// Returns true if the rule applies to requests from `peer`. If `peer` is `None`, only
+    /// unrestricted rules apply.
     pub fn is_about(&self, peer: Option<IpAddr>) -> bool {
         match (&self.from, peer) {
             (Some(from), Some(peer)) => from.contain(peer),
@@ -57,7 +58,7 @@ impl Rule {
 impl FromStr for Rule {
     type Err = String;
 
-    /// `PUB|SUB`, or `PUB|SUB@10.0.0.* 10.1.0.0/16` for these addresses.
+    /// Parses `PUB|SUB`, or `PUB|SUB@10.0.0.* 10.1.0.0/16` to restrict the rule to those addresses.
     fn from_str(text: &str) -> Result<Self, String> {
         let (rights, from) = text.split_once('@').map_or((text, None), |(it, at)| (it, Some(at)));
         let from = from.map(|from| from.split_whitespace().collect::<Vec<_>>().join(","));
@@ -79,7 +80,7 @@ impl fmt::Display for Right {
     }
 }
 
-/// A text that says no rights.
+/// The error for an invalid permission string.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is none of PUB, SUB, PUB|SUB and DENY")]
 pub struct RightsError(String);
@@ -87,7 +88,7 @@ pub struct RightsError(String);
 impl FromStr for Rights {
     type Err = RightsError;
 
-    /// As the file has them: `PUB`, `SUB`, `PUB|SUB`, `DENY`, in any case and with blanks around.
+    /// Parses `PUB`, `SUB`, `PUB|SUB` or `DENY`, ignoring case and surrounding whitespace.
     fn from_str(text: &str) -> Result<Self, RightsError> {
         let mut rights = Self::default();
         if text.trim().eq_ignore_ascii_case("DENY") {
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rights_are_what_the_words_say_and_other_words_are_refused() {
+    fn parses_valid_permissions_and_rejects_others() {
         let rights = |text: &str| text.parse::<Rights>();
         let (publish, subscribe) = (true, true);
         assert_eq!(rights("DENY"), Ok(Rights::default()));

@@ -1,4 +1,4 @@
-//! The signature that clients put into each request.
+//! Signs requests and verifies their signatures.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -6,19 +6,19 @@ use hmac::{Hmac, KeyInit, Mac};
 use protocol::RemotingCommand;
 use sha1::Sha1;
 
-/// Who sends it.
+/// The request field that identifies the account.
 pub(crate) const ACCESS_KEY: &str = "AccessKey";
-/// The proof.
+/// The request field that contains the signature.
 pub(crate) const SIGNATURE: &str = "Signature";
-/// Clients add it after they have signed.
+/// A request field that is not signed, because clients add it after signing.
 const UNIQUE_KEY_QUERY: &str = "_UNIQUE_KEY_QUERY";
 
-/// With what a client proves who it is.
+/// The credentials with which a client authenticates.
 #[derive(Clone)]
 pub struct Credentials {
     /// The account's name.
     pub access_key: String,
-    /// What only the account and the broker know.
+    /// The secret that the account shares with the broker.
     pub secret_key: String,
 }
 
@@ -29,7 +29,7 @@ impl std::fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// Signs a request. Nothing of it may change afterwards but its `opaque`.
+    /// Signs a request. Afterwards, only its `opaque` may change.
     pub fn sign(&self, request: &mut RemotingCommand) {
         request.ext_fields.insert(ACCESS_KEY, self.access_key.as_str());
         let proof = mac(&self.secret_key, request).finalize().into_bytes();
@@ -37,15 +37,14 @@ impl Credentials {
     }
 }
 
-/// Whether the request was signed with this secret key. It takes as long for a signature that is nearly
-/// right as for any other.
+/// Returns true if the request was signed with this secret key. The comparison takes constant time.
 pub(crate) fn is_signed(request: &RemotingCommand, secret_key: &str) -> bool {
     let signature = request.ext_fields.get(SIGNATURE).unwrap_or_default();
     let Ok(proof) = BASE64_STANDARD.decode(signature) else { return false };
     mac(secret_key, request).verify_slice(&proof).is_ok()
 }
 
-/// HMAC-SHA1 of the values of all fields, in the order of their names, and of the body.
+/// Computes the HMAC-SHA1 of the field values, sorted by field name, followed by the body.
 fn mac(secret_key: &str, request: &RemotingCommand) -> Hmac<Sha1> {
     let mac = Hmac::<Sha1>::new_from_slice(secret_key.as_bytes());
     let mut mac = mac.expect("HMAC takes keys of any length");
@@ -74,7 +73,7 @@ mod tests {
 
     /// Recorded from Java clients.
     #[test]
-    fn signatures_are_those_of_java_clients() {
+    fn signatures_match_java_clients() {
         let properties = "KEYS\u{1}kz\u{2}UNIQ_KEY\u{1}C000020267E45FFD2B2763E6B60A0000\u{2}WAIT\u{1}true\
                           \u{2}中\u{1}文\u{2}TAGS\u{1}TagA";
         let send = [
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_changed_afterwards_is_noticed() {
+    fn tampering_invalidates_signature() {
         let request = signed(&[("topic", "T"), ("queueId", "1")], "body");
         let mut other = request.clone();
         other.ext_fields.insert("queueId", "2");

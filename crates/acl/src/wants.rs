@@ -1,8 +1,10 @@
-//! What a request needs: a right to each topic and group in it, an administrator, or any account.
+//! Determines what a request requires: permissions on its topics and groups, an administrator, or
+//! any valid account.
 //!
-//! RocketMQ 4.9 checks the requests of producers and consumers, and has five that are an administrator's.
-//! It lets every account do the rest, also what harms others; here whatever changes the broker is an
-//! administrator's, and what it does to one group that group's.
+//! RocketMQ 4.9 checks producer and consumer requests, restricts five requests to administrators,
+//! and allows the rest to every account, including harmful ones. Here, every request that changes
+//! the broker requires an administrator, and a request that affects one group requires permission
+//! on that group.
 
 use std::fmt;
 
@@ -16,17 +18,17 @@ use protocol::{RemotingCommand, RequestCode};
 
 use crate::rights::Right;
 
-/// What a right is for.
+/// The object of a permission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resource {
     /// A topic.
     Topic(String),
-    /// A consumer group, with the topic of its retries.
+    /// A consumer group, including its retry topic.
     Group(String),
 }
 
 impl Resource {
-    /// A topic; that of a group's retries stands for the group.
+    /// Returns the resource for a topic name. A retry topic maps to its group.
     pub fn topic(name: &str) -> Self {
         match name.strip_prefix(topic::RETRY_PREFIX) {
             Some(group) => Self::Group(group.to_owned()),
@@ -34,7 +36,7 @@ impl Resource {
         }
     }
 
-    /// A group, also when its retry topic is named.
+    /// Returns the resource for a group name, which may also be given as the group's retry topic.
     pub fn group(name: &str) -> Self {
         Self::Group(name.strip_prefix(topic::RETRY_PREFIX).unwrap_or(name).to_owned())
     }
@@ -49,18 +51,19 @@ impl fmt::Display for Resource {
     }
 }
 
-/// What is needed for a request.
+/// The authorization that a request requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wants {
-    /// An account, whichever.
+    /// Any valid account.
     Account,
     /// An administrator.
     Admin,
-    /// All of these rights.
+    /// All of these permissions.
     Rights(Vec<(Resource, Right)>),
 }
 
-/// What is needed for `request`; an administrator for one that nobody knows.
+/// Returns the authorization that `request` requires. Unknown request codes require an
+/// administrator.
 pub fn wants(request: &RemotingCommand) -> Wants {
     let field = |name: &str| request.ext_fields.get(name);
     let to_topic = |name| field(name).map(|topic| sends(Resource::topic(topic)));
@@ -97,7 +100,7 @@ pub fn wants(request: &RemotingCommand) -> Wants {
         RequestCode::CONSUME_MESSAGE_DIRECTLY => rights(&[of_group("consumerGroup")]),
         RequestCode::HEART_BEAT => match HeartbeatData::decode(&request.body) {
             Ok(heartbeat) => Wants::Rights(in_heartbeat(&heartbeat)),
-            // It is refused for that.
+            // The broker rejects the malformed body later.
             Err(_) => Wants::Account,
         },
         RequestCode::LOCK_BATCH_MQ => match LockBatchRequestBody::decode(&request.body) {
@@ -117,9 +120,9 @@ pub fn wants(request: &RemotingCommand) -> Wants {
             }
             Err(_) => Wants::Account,
         },
-        // The message decides: see `wants_of_message`.
+        // The permission depends on the message: see `wants_of_message`.
         RequestCode::VIEW_MESSAGE_BY_ID | RequestCode::END_TRANSACTION => Wants::Account,
-        // They read figures and settings, and no message.
+        // These requests read statistics and settings, but no messages.
         RequestCode::QUERY_CONSUMER_OFFSET
         | RequestCode::SEARCH_OFFSET_BY_TIMESTAMP
         | RequestCode::GET_MAX_OFFSET
@@ -158,8 +161,8 @@ pub fn wants(request: &RemotingCommand) -> Wants {
     }
 }
 
-/// What a request needs besides [`wants`] when it names a message by its offset in the log. Offsets are
-/// easy to guess, so knowing one proves nothing.
+/// Returns the permission that a request needs, in addition to [`wants`], on a message that it
+/// identifies by physical offset. Offsets are easy to guess, so knowing an offset grants no access.
 pub(crate) fn wants_of_message(code: RequestCode, message: &View<'_>) -> (Resource, Right) {
     let waits = [topic::SCHEDULE, topic::TIMER, topic::TRANS_HALF].contains(&message.topic);
     let meant_for = message.property(property::REAL_TOPIC).filter(|_| waits);
@@ -170,7 +173,8 @@ pub(crate) fn wants_of_message(code: RequestCode, message: &View<'_>) -> (Resour
     }
 }
 
-/// Whoever sends to a group's retry topic speaks for the group.
+/// Returns the permission needed to send to a resource. Sending to a retry topic requires SUB on
+/// its group.
 fn sends(to: Resource) -> (Resource, Right) {
     let right = if matches!(to, Resource::Group(_)) { Right::Sub } else { Right::Pub };
     (to, right)
@@ -209,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_and_consumers_need_the_rights_to_what_they_name() {
+    fn requests_require_permissions_on_named_resources() {
         for (code, fields, expected) in [
             (RequestCode::SEND_MESSAGE_V2, &[("a", "p"), ("b", "T")][..], "PUB topic T"),
             (RequestCode::SEND_MESSAGE, &[("group", "g"), ("topic", "%RETRY%g")], "SUB group g"),
@@ -230,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_needs_all_that_it_subscribes_to() {
+    fn heartbeat_requires_permission_on_every_subscription() {
         let topic = |topic: &str| SubscriptionData { topic: topic.into(), ..Default::default() };
         let consumer = ConsumerData {
             group_name: "g".into(),
@@ -244,9 +248,9 @@ mod tests {
         assert_eq!(wants(&beat), Wants::Rights(expected));
     }
 
-    /// So that a code that is new is an administrator's until somebody has thought about it.
+    /// A new request code requires an administrator until it is explicitly classified.
     #[test]
-    fn every_code_that_changes_the_broker_is_an_administrator_s() {
+    fn codes_that_change_the_broker_require_an_administrator() {
         let admin: Vec<i32> = RequestCode::ALL
             .iter()
             .filter(|code| wants(&request(**code, &[])) == Wants::Admin)

@@ -1,4 +1,4 @@
-//! Who may use this broker: the accounts in force, and the files that they are read from.
+//! Access control: loads and reloads the ACL files, and authorizes requests against them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,38 +21,39 @@ use store::Store;
 use crate::error::StartError;
 use crate::refusal::Refusal;
 
-/// How long the check of a request waits for the message that it names to become visible.
+/// Maximum time that an ACL check waits for the message named by a request to become visible.
 const MESSAGE_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The accounts, and where they stand.
+/// The current accounts and the path of the main ACL file.
 pub(crate) struct Access {
     clock: Clock,
     path: String,
     in_force: Mutex<InForce>,
-    /// One change at a time.
+    /// Serializes edits and reloads.
     changing: tokio::sync::Mutex<()>,
 }
 
-/// The files of the accounts, by path.
+/// The contents of the ACL files, by path.
 type Texts = BTreeMap<String, Bytes>;
 
 struct InForce {
     acl: Arc<Acl>,
-    /// What the files held when they were last read; also when that was refused, so that each fault is
-    /// logged once.
+    /// The file contents at the last read. They are kept even if they failed to parse, so that each
+    /// error is logged only once.
     texts: Option<Texts>,
 }
 
-/// Which file a change is made in.
+/// Selects the ACL file that an edit applies to.
 pub(crate) enum Target<'a> {
-    /// The one that has this account; the main file for a new one.
+    /// The file that contains this account, or the main file for a new account.
     Account(&'a str),
-    /// The one with this path; the main file without a path.
+    /// The file with this path, or the main file if the path is `None`.
     File(Option<&'a str>),
 }
 
 impl Access {
-    /// Reads the accounts. Without them the broker does not start: it would serve nobody, or everybody.
+    /// Loads the ACL files. A failure aborts startup, because the broker would otherwise have to
+    /// deny or allow every request.
     pub(crate) async fn open(disk: &Disk, clock: Clock, path: &str) -> Result<Self, StartError> {
         let texts = read(disk, path).await;
         let texts = texts.map_err(|source| StartError::Disk { path: path.to_owned(), source })?;
@@ -66,18 +67,18 @@ impl Access {
         Ok(Self { clock, path, in_force, changing: tokio::sync::Mutex::default() })
     }
 
-    /// The main file.
+    /// Returns the path of the main ACL file.
     pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
-    /// The files as they are now.
+    /// Reads and parses the ACL files from disk.
     pub(crate) async fn files(&self, disk: &Disk) -> Result<AclFiles, EditError> {
         Ok(AclFiles::parse(&read(disk, &self.path).await.map_err(refused)?)?)
     }
 
-    /// Changes one file, in which the change is durable before it is in force. The old text is kept beside
-    /// it: a change costs the comments.
+    /// Edits one ACL file. The edit is durable before it takes effect. The previous version is kept
+    /// as a `.bak` file, because rewriting the file drops its comments.
     pub(crate) async fn change(
         &self,
         disk: &Disk,
@@ -85,10 +86,11 @@ impl Access {
         how: impl FnOnce(&mut AclFile) -> Result<(), EditError>,
     ) -> Result<(), EditError> {
         let _one = self.changing.lock().await;
-        // As they are on the disk: somebody may have edited one a moment ago.
+        // Read from disk, because an operator may have edited a file since the last reload.
         let mut texts = read(disk, &self.path).await.map_err(refused)?;
         let files = AclFiles::parse(&texts)?;
-        // No file is created: a new one would not have the mode that keeps the others secret.
+        // Never create a file, because a new file would lack the restrictive permissions of the
+        // others.
         let paths = || files.iter().map(|(path, _)| path);
         let main = paths().find(|path| *path == self.path).or(paths().next());
         let path = match target {
@@ -117,12 +119,12 @@ impl Access {
         self.in_force.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The accounts of now.
+    /// Returns the current accounts.
     pub(crate) fn now(&self) -> Arc<Acl> {
         self.in_force().acl.clone()
     }
 
-    /// Whether `peer` may have this request served.
+    /// Checks that `peer` is authorized to make this request.
     pub(crate) async fn check(
         &self,
         store: &Store,
@@ -135,23 +137,25 @@ impl Access {
         };
         acl.check(request, peer).map_err(refuse)?;
         let Some(offset) = named_message(request) else { return Ok(()) };
-        // A follower that passes the request on learns a moment after its leader that the message is there.
+        // A follower that forwards the request sees the message slightly later than its leader.
         let _ = self
             .clock
             .timeout(MESSAGE_WAIT_MAX, store.visible().wait(offset.0.saturating_add(1)))
             .await;
         let unknown = |cause: String| Refusal::new(ResponseCode::SYSTEM_ERROR, cause);
         let record = store.message_at(offset).await.map_err(|error| unknown(error.to_string()))?;
-        // Refused here: by the time the request is served, there may be a message at that offset.
+        // Reject the request now, because a message may exist at that offset by the time it is
+        // served.
         let message = record.as_deref().and_then(|record| View::parse(record).ok());
         let message = message
             .ok_or_else(|| unknown(format!("can not find message by the offset, {offset}")))?;
         acl.check_message(request, peer, &message).map_err(refuse)
     }
 
-    /// Takes the files over if they have changed. If one cannot be read or understood, nothing changes.
+    /// Reloads the ACL files if they have changed. Keeps the current accounts if a file is
+    /// unreadable or invalid.
     pub(crate) async fn reload(&self, disk: &Disk) {
-        // Or what was read just before a tool's change would undo it for a moment.
+        // Without the lock, a read that started before an edit could temporarily undo that edit.
         let _one = self.changing.lock().await;
         let texts = read(disk, &self.path).await;
         if texts.as_ref().ok() == self.in_force().texts.as_ref() {
@@ -175,7 +179,11 @@ impl Access {
     }
 }
 
-/// Reads the main file and those in the directory beside it; with any of these, it may be missing.
+/// Reads the main ACL file and the files in the `acl` directory next to it, and returns their
+/// contents by path. The main file may be missing if the directory contains at least one ACL file.
+///
+/// # Errors
+/// Returns an error if the directory or a file cannot be read.
 pub async fn read(disk: &Disk, main: &str) -> io::Result<BTreeMap<String, Bytes>> {
     let (mut texts, directory) = (Texts::new(), AclFiles::directory_beside(main));
     let entries = match disk.walk(&directory).await {
@@ -203,7 +211,7 @@ fn refused(error: io::Error) -> EditError {
     EditError::Refused(format!("the accounts are not accessible: {error}"))
 }
 
-/// The message that a request names by its offset in the log, if it does.
+/// Returns the physical offset of the message that the request refers to, if any.
 fn named_message(request: &RemotingCommand) -> Option<PhysicalOffset> {
     let offset = match request.request_code() {
         RequestCode::VIEW_MESSAGE_BY_ID => {

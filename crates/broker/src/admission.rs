@@ -1,8 +1,8 @@
-//! Whether a send is taken, decided from what is known: pure.
+//! Admission checks for sends. This module performs no I/O.
 //!
-//! The order of the checks and their codes are RocketMQ's (protocol.md §2.3), so that a client
-//! draws the same conclusions. What contradicts itself is refused by name: storing it as an ordinary
-//! message would deliver it at once.
+//! The order of the checks and their response codes match RocketMQ (protocol.md §2.3), so that
+//! clients react in the same way. A message with contradictory transaction markers is rejected,
+//! because storing it as an ordinary message would deliver it immediately.
 
 use message::{SysFlag, TransactionType, permission, property, topic};
 use protocol::ResponseCode;
@@ -12,10 +12,10 @@ use crate::config::BrokerConfig;
 use crate::properties::Asked;
 use crate::refusal::Refusal;
 
-/// Behind a remark, where RocketMQ points to its pages.
+/// The suffix that RocketMQ appends to some remarks.
 pub(crate) const SEE_FAQ: &str = "\nSee http://rocketmq.apache.org/docs/faq/ for further details.";
 
-/// Whether a topic of this name may be sent to at all.
+/// Checks that the topic name is valid and that producers may send to it.
 pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     topic::validate(name)
         .map_err(|error| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string()))?;
@@ -26,12 +26,12 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether a producer may write to the topic.
+/// Checks that a producer may write to the topic.
 ///
-/// Who takes away a write permission, the broker's or a topic's, drains it: the route says so, and
-/// producers turn to other brokers within 30 s. Until then their sends are taken, because a refusal
-/// would reach callers who did nothing wrong. Only an ordered topic refuses at once: its messages
-/// would go on in a queue that its consumers have left behind.
+/// Removing the write permission from a broker or topic drains it: the route changes, and producers
+/// switch to other brokers within 30 s. Their sends are accepted until then, because a rejection
+/// would surface as an error in the application. Only ordered topics are rejected immediately,
+/// because their messages would be appended to a queue that consumers have already left.
 pub(crate) fn check_permission(config: &BrokerConfig, topic: &TopicConfig) -> Result<(), Refusal> {
     if !permission::is_writable(config.permission) && topic.order {
         let remark = format!("the broker[{}] sending message is forbidden", config.name);
@@ -40,8 +40,8 @@ pub(crate) fn check_permission(config: &BrokerConfig, topic: &TopicConfig) -> Re
     Ok(())
 }
 
-/// Whether the broker may write to the topic for a consumer that hands a message back: here a
-/// refusal costs nothing, because the consumer keeps the message and tries again.
+/// Checks that the broker may write to the topic on behalf of a consumer that sends a message back.
+/// A rejection is harmless here, because the consumer keeps the message and retries.
 pub(crate) fn check_writable(config: &BrokerConfig, topic: &TopicConfig) -> Result<(), Refusal> {
     let refused = |remark| Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
     if !permission::is_writable(config.permission) {
@@ -53,7 +53,8 @@ pub(crate) fn check_writable(config: &BrokerConfig, topic: &TopicConfig) -> Resu
     Ok(())
 }
 
-/// The queue asked for, if the topic has it; `None` when the broker may choose.
+/// Validates the requested queue ID. Returns `None` if the producer lets the broker choose the
+/// queue.
 pub(crate) fn check_queue(topic: &TopicConfig, queue_id: i32) -> Result<Option<u32>, Refusal> {
     let Ok(queue_id) = u32::try_from(queue_id) else { return Ok(None) };
     if queue_id < queue_nums(topic) {
@@ -66,18 +67,19 @@ pub(crate) fn check_queue(topic: &TopicConfig, queue_id: i32) -> Result<Option<u
     Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark))
 }
 
-/// The queues that a producer may name: those to write and, as in RocketMQ, those only to read.
+/// Returns the number of queues that a producer may address. As in RocketMQ, read-only queues are
+/// included.
 pub(crate) fn queue_nums(topic: &TopicConfig) -> u32 {
     topic.write_queue_nums.max(topic.read_queue_nums)
 }
 
-/// The answer to a send to a topic that there is not.
+/// Returns the error for a send to a topic that does not exist.
 pub(crate) fn unknown_topic(name: &str) -> Refusal {
     let remark = format!("topic[{name}] not exist, apply first please!{SEE_FAQ}");
     Refusal::new(ResponseCode::TOPIC_NOT_EXIST, remark)
 }
 
-/// Whether body and properties are of a size that is stored.
+/// Checks the body and the properties against their size limits.
 pub(crate) fn check_size(
     config: &BrokerConfig,
     body_len: usize,
@@ -94,7 +96,7 @@ pub(crate) fn check_size(
     Err(Refusal::new(ResponseCode::MESSAGE_ILLEGAL, remark))
 }
 
-/// Whether the message is one that this form of the broker can store as what it is.
+/// Checks that the transaction type in `sys_flag` is consistent with the message's properties.
 pub(crate) fn check_kind(asked: Asked, sys_flag: i32) -> Result<(), Refusal> {
     let is_meant = match transaction_type(sys_flag) {
         TransactionType::None => true,
@@ -129,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_only_the_broker_writes_to_are_forbidden() {
+    fn rejects_invalid_and_internal_topic_names() {
         assert_eq!(code(check_name("T")), None);
         assert_eq!(code(check_name("")), Some(ResponseCode::SYSTEM_ERROR));
         assert_eq!(code(check_name("a/b")), Some(ResponseCode::SYSTEM_ERROR));
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_permission_taken_away_refuses_only_ordered_topics_and_only_the_brokers() {
+    fn read_only_broker_rejects_only_ordered_topics() {
         let ordered = |perm| TopicConfig { order: true, ..plain("T", 4, perm) };
         let read_only = BrokerConfig { permission: 4, ..config() };
         for topic in [plain("T", 4, 6), plain("T", 4, 4), ordered(6), ordered(4)] {
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_out_of_range_is_refused_and_a_negative_one_left_to_the_broker() {
+    fn rejects_out_of_range_queue_and_lets_broker_choose_for_negative_id() {
         let topic = plain("T", 4, 6);
         assert_eq!(check_queue(&topic, 3), Ok(Some(3)));
         assert_eq!(check_queue(&topic, -1), Ok(None));
@@ -160,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_bounded_to_the_byte() {
+    fn size_limits_are_exact() {
         let illegal = Some(ResponseCode::MESSAGE_ILLEGAL);
         assert_eq!(code(check_size(&config(), 4 << 20, 32_767)), None);
         assert_eq!(code(check_size(&config(), (4 << 20) + 1, 0)), illegal);
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_delivered_before_its_decision_is_refused() {
+    fn rejects_inconsistent_transaction_flags() {
         let illegal = Some(ResponseCode::MESSAGE_ILLEGAL);
         let ordinary = Asked { no_wait: true, ..Asked::default() };
         assert_eq!(code(check_kind(ordinary, 0x301)), None);

@@ -1,4 +1,4 @@
-//! The broker: wired, started and ended in order.
+//! The broker's lifecycle: startup, role changes and graceful shutdown.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -39,29 +39,30 @@ use crate::transactions;
 use crate::undecided::Transactions;
 use crate::{config_file, jobs, registration};
 
-/// How long the start waits for the first registration. A name server that cannot be reached does
-/// not keep the broker from serving those who know it.
+/// Maximum time that startup waits for the first registration. An unreachable name server must not
+/// keep the broker from serving clients that already know its address.
 const FIRST_REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// A running broker. End it with [`Broker::shutdown`]; dropping it stops nothing.
+/// A running broker. Stop it with [`Broker::shutdown`]; dropping it does not stop it.
 pub struct Broker {
     state: Arc<State>,
     server: Server,
     client: Client,
     tasks: Tasks,
     jobs: Vec<Task>,
-    /// Where Prometheus finds it.
+    /// The address of the metrics endpoint.
     metrics_addr: Option<SocketAddr>,
-    /// Who decides which member leads, where the members do.
+    /// The leader election, if this broker belongs to an elected replica group.
     election: Option<Election>,
 }
 
 impl Broker {
-    /// Starts a broker, in this order: store (lock, recovery), tables, offsets, listen, register.
-    /// Nothing listens before its data stands.
+    /// Starts a broker: locks and recovers the store, loads the metadata and offsets, listens, and
+    /// registers with the name servers, in that order. No client can connect before recovery has
+    /// finished.
     ///
     /// # Errors
-    /// [`StartError`]; what had been opened is closed again.
+    /// Returns a [`StartError`] after closing everything that was opened.
     pub async fn start(runtime: &Runtime, config: BrokerConfig) -> Result<Broker, StartError> {
         let election = replication::elect(runtime, &config).await?;
         let started = Self::start_in(runtime, config, election.clone()).await;
@@ -71,10 +72,11 @@ impl Broker {
         started
     }
 
-    /// The same for a broker that was stopped with [`Broker::stop`], and whose election went on.
+    /// Restarts a broker that was stopped with [`Broker::stop`], reusing its still running
+    /// election.
     ///
     /// # Errors
-    /// As [`Broker::start`].
+    /// See [`Broker::start`].
     pub async fn start_in(
         runtime: &Runtime,
         config: BrokerConfig,
@@ -106,8 +108,8 @@ impl Broker {
         }
     }
 
-    /// Opens the port for Prometheus, if there is to be one. The broker does without it where the
-    /// address is taken: another on this machine has it.
+    /// Opens the metrics port, if one is configured. If the port is in use, for example by another
+    /// broker on the same host, the broker runs without metrics.
     async fn listen_for_watchers(&mut self, runtime: &Runtime) {
         let Some(address) = self.state.config.metrics_listen.clone() else { return };
         match http::start(runtime, &address, self.state.clone()).await {
@@ -122,36 +124,38 @@ impl Broker {
         }
     }
 
-    /// The address it listens on.
+    /// Returns the address that the broker listens on.
     pub fn local_addr(&self) -> SocketAddr {
         self.server.local_addr()
     }
 
-    /// The address that routes and message ids carry.
+    /// Returns the address that appears in routes and message IDs.
     pub fn advertised_addr(&self) -> SocketAddr {
         self.state.store_host(self.server.local_addr())
     }
 
-    /// The address of `/metrics`, if it has one.
+    /// Returns the address of the `/metrics` endpoint, if it is enabled.
     pub fn metrics_addr(&self) -> Option<SocketAddr> {
         self.metrics_addr
     }
 
-    /// The store, for tools that look into it.
+    /// Returns the message store, for tools that inspect it.
     pub fn store(&self) -> &Store {
         &self.state.store
     }
 
-    /// Returns the reason when the broker can store nothing more (a sync or a write has failed, or
-    /// it was shut down). It still serves reads then; an operator should look at the disk and start
-    /// it anew.
+    /// Waits until the store can no longer accept writes, because an fsync or write failed or the
+    /// store was shut down, and returns the reason. The broker keeps serving reads. An operator
+    /// should check the disk and restart the broker.
     pub async fn failed(&self) -> String {
         self.state.store.failed().await.reason.to_string()
     }
 
-    /// Returns when the broker has become another one: a slave was promoted or must begin its log anew, a
-    /// master was replaced. End it then, and start it again with the same configuration; where members
-    /// elect their leader, with [`Broker::stop`] and [`Broker::start_in`], so that they can go on doing so.
+    /// Waits until the broker needs a restart because its replication role changed: a slave was
+    /// promoted or must truncate its log, or a master was replaced.
+    ///
+    /// Restart it with the same configuration. In an elected replica group, use [`Broker::stop`]
+    /// and [`Broker::start_in`], so that the election keeps running.
     pub async fn changed(&self) {
         match &self.state.ha {
             Some(ha) => ha.changed().await,
@@ -159,20 +163,20 @@ impl Broker {
         }
     }
 
-    /// Who copies whom, and how far everybody is; `None` for a broker that may have no copies.
+    /// Returns the replication status, or `None` if replication is disabled.
     pub fn copies(&self) -> Option<ha::Status> {
         self.state.ha.as_ref().map(Ha::status)
     }
 
-    /// Who decides which member leads, where the members do.
+    /// Returns the leader election, if this broker belongs to an elected replica group.
     pub fn election(&self) -> Option<Election> {
         self.election.clone()
     }
 
-    /// Ends the broker and, where there is one, its part in the election. Again is harmless.
+    /// Stops the broker and its election, if it has one. Calling it again is harmless.
     ///
     /// # Errors
-    /// As [`Broker::stop`].
+    /// See [`Broker::stop`].
     pub async fn shutdown(&self) -> Result<(), ShutdownError> {
         let stopped = self.stop().await;
         if let Some(election) = &self.election {
@@ -181,11 +185,12 @@ impl Broker {
         stopped
     }
 
-    /// Ends the broker: leaves the name servers, answers what is held or in flight, closes
-    /// connections, writes offsets and tables, closes the store. Again is harmless.
+    /// Stops the broker but not its election. Unregisters from the name servers, responds to held
+    /// and in-flight requests, closes connections, persists offsets and metadata, and closes the
+    /// store. Calling it again is harmless.
     ///
     /// # Errors
-    /// [`ShutdownError`], after every step was tried.
+    /// Returns a [`ShutdownError`] after attempting every step.
     pub async fn stop(&self) -> Result<(), ShutdownError> {
         let first = !self.state.draining.is_stopped();
         self.state.draining.stop();
@@ -214,8 +219,8 @@ impl Broker {
     }
 }
 
-/// The address to advertise, if it is known before listening. Of a host with several it is the
-/// first of IPv4, which every client can read from a message id.
+/// Resolves the configured advertised address, if any. IPv4 is preferred, because every client can
+/// decode an IPv4 address from a message ID.
 async fn advertise(
     runtime: &Runtime,
     config: &BrokerConfig,
@@ -238,8 +243,8 @@ async fn advertise(
     }
 }
 
-/// Listens on the port two below the broker's own, as far as that is free: RocketMQ's second port,
-/// which the dashboard and clients with `vipChannelEnabled` use for most of their requests.
+/// Listens on the VIP port (the listen port minus two) if it is free. The RocketMQ dashboard and
+/// clients with `vipChannelEnabled` send most of their requests to that port.
 async fn listen_for_vips(server: &Server, config: &BrokerConfig) {
     let Some((host, port)) = config.listen.rsplit_once(':') else { return };
     let port = port.parse::<u16>().ok().and_then(|port| port.checked_sub(2));
@@ -253,8 +258,8 @@ async fn listen_for_vips(server: &Server, config: &BrokerConfig) {
     }
 }
 
-/// The rest of the start, on an open store; `None` when another broker has become the master of this
-/// name meanwhile.
+/// Continues startup once the store is open. Returns `None` if another broker has become the master
+/// in the meantime.
 async fn start_on(
     runtime: &Runtime,
     config: BrokerConfig,
@@ -285,7 +290,7 @@ async fn start_on(
     }
 }
 
-/// The rest of the start of a broker whose log is its own from now on.
+/// Finishes startup once the replication role is settled: loads the state, listens and registers.
 async fn serve_on(
     runtime: &Runtime,
     (config, changed): (Arc<LiveConfig>, KvTable),
@@ -334,7 +339,7 @@ async fn serve_on(
     broker.listen_for_watchers(runtime).await;
     let registered = async {
         for registered in &state.registered {
-            // Closed only at the end of the broker.
+            // The watermark is closed only at shutdown.
             let _ = registered.wait(1).await;
         }
     };
@@ -375,7 +380,8 @@ async fn open_state(
         failed => failed,
     };
     match written {
-        // What is there says the same, and whoever may not read any more cannot make room.
+        // The existing files have the same content, and a full disk must not keep consumers from
+        // reading.
         Err(error) if error.kind() == ErrorKind::StorageFull => {
             tracing::error!(%error, "the tables are not written anew: make room on the disk");
         }
@@ -385,7 +391,7 @@ async fn open_state(
     let mut offsets = offset_file::read(&runtime.disk, &config).await?;
     let lowered = offsets.lower_to(|topic, queue_id| {
         let queue = u32::try_from(queue_id).ok().and_then(|id| store.find_queue(topic, id));
-        // Not what is visible: dispatch may still be catching up with what recovery found.
+        // Use the recovered end, not the visible end, because dispatch may still be catching up.
         queue.map_or(0, |queue| queue.known_end().0 as i64)
     });
     runtime::sometimes!("broker: a commit lay beyond its queue after a crash", lowered > 0);
@@ -452,7 +458,7 @@ fn start_jobs(tasks: &Tasks, state: &Arc<State>, client: &Client) -> Vec<Task> {
         tasks.spawn("broker.expiry", jobs::keep_expiring(state.clone())),
         tasks.spawn("broker.statistics", jobs::keep_counting(state.clone())),
     ];
-    // What appends is the master's.
+    // Only the master runs jobs that append to the log.
     if !state.is_slave() {
         jobs.push(tasks.spawn("broker.delay", jobs::keep_delivering(state.clone())));
         jobs.push(tasks.spawn("broker.transactions", transactions::keep_checking(state.clone())));

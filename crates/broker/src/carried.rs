@@ -1,13 +1,14 @@
-//! `delayOffset.json` and `consumerFilter.json`, by which a store goes from RocketMQ to this broker
-//! and back.
+//! `delayOffset.json` and `consumerFilter.json`, which let a store move between RocketMQ and this
+//! broker.
 //!
-//! The first says how far each delay level is delivered. This broker has an index of its own and
-//! reads from the file what RocketMQ has delivered; it keeps the file up to date for the way back.
-//! The filters are handed on as they were found: consumers send theirs with every heartbeat.
+//! `delayOffset.json` records the delivery progress of each delay level. This broker has its own
+//! delay index. It reads the file to learn what RocketMQ has delivered, and keeps it up to date in
+//! case the store returns to RocketMQ. The consumer filters are preserved unchanged, because
+//! consumers send their filters with every heartbeat.
 //!
-//! Both are read before anything is written: scenario 1. the broker starts; 2. the clock says that
-//! the table is to be written, and the empty one that nobody has read into is; 3. at the next start
-//! every delayed message of the last days is delivered again (RocketMQ #6881).
+//! Both files are read before either is written. Otherwise a periodic flush could overwrite the
+//! progress with an empty table, and the next startup would redeliver days of delayed messages
+//! (RocketMQ #6881).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,25 +26,25 @@ use crate::consumer_filters::ConsumerFilters;
 use crate::error::StartError;
 
 const DELAYS_FILE: &str = "delayOffset.json";
-/// RocketMQ 5's, which is left as it is.
+/// RocketMQ 5's timer checkpoint. This broker reads it but never writes it.
 const TIMERS_FILE: &str = "timercheck";
 const FILTERS_FILE: &str = "consumerFilter.json";
 
-/// Both tables.
+/// The contents of the RocketMQ compatibility files.
 #[derive(Default)]
 pub(crate) struct Carried {
-    /// As the file says it.
+    /// The contents of `delayOffset.json`.
     delays: Mutex<DelayOffsetSerializeWrapper>,
-    /// Rises with every change of it.
+    /// Incremented whenever new delay progress is written.
     changes: AtomicU64,
     filters: ConsumerFilters,
-    /// RocketMQ 5 has delivered messages with a time of their own that were due before this, in ms,
-    /// and stand before this place in their queue.
+    /// RocketMQ 5's timer progress, as a time in ms and a queue offset. RocketMQ has delivered the
+    /// timer messages that were due before that time and precede that offset.
     timers: (u64, QueueOffset),
 }
 
 impl Carried {
-    /// Reads both; missing ones are empty, unreadable ones an error.
+    /// Reads the files. A missing file is treated as empty, and an unreadable file is an error.
     pub(crate) async fn read(disk: &Disk, config: &BrokerConfig) -> Result<Self, StartError> {
         let delays = config.table_path(DELAYS_FILE);
         let delays = config_file::load(disk, &delays, DelayOffsetSerializeWrapper::decode).await?;
@@ -64,9 +65,11 @@ impl Carried {
         Ok(Self { delays, filters: filters.unwrap_or_default(), timers, ..Self::default() })
     }
 
-    /// Lowers the progress of each delay level to the end of its queue. Scenario: 1. a table of
-    /// another store, or of a queue that a crash has cut, says that seven messages are delivered;
-    /// 2. three are sent, and the broker starts again; 3. they would count as delivered.
+    /// Clamps the progress of each delay level to the end of its queue.
+    ///
+    /// The file may come from another store, or a crash may have truncated the queue. Without
+    /// clamping, new messages below the stale offset would be treated as delivered after the next
+    /// restart.
     pub(crate) fn lower_to(&self, end_of: impl Fn(u32) -> u64) {
         let mut delays = self.delays.lock().unwrap_or_else(PoisonError::into_inner);
         for (level, at) in &mut delays.offset_table {
@@ -75,8 +78,8 @@ impl Carried {
         }
     }
 
-    /// Replaces both files by what was read, so that each is whole again, and there; durable when
-    /// it returns.
+    /// Rewrites both files, which repairs corrupt files and creates missing ones. The files are
+    /// durable when this returns.
     pub(crate) async fn write(&self, disk: &Disk, config: &BrokerConfig) -> io::Result<()> {
         let delays = self.delays().encode();
         config_file::replace(disk, &config.table_path(DELAYS_FILE), &delays).await?;
@@ -84,12 +87,13 @@ impl Carried {
         config_file::replace(disk, &config.table_path(FILTERS_FILE), &filters).await
     }
 
-    /// How far the delay levels are.
+    /// Returns the progress of the delay levels in the file's format.
     pub(crate) fn delays(&self) -> DelayOffsetSerializeWrapper {
         self.delays.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Writes how far the delay levels are, if that has changed; durable when it returns.
+    /// Persists the progress of the delay levels if it has changed. The file is durable when this
+    /// returns.
     pub(crate) async fn write_progress(
         &self,
         disk: &Disk,
@@ -109,12 +113,12 @@ impl Carried {
         Ok(())
     }
 
-    /// Rises whenever it is written that the delay levels are further.
+    /// Returns a counter that increases whenever new delay progress is written.
     pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Relaxed)
     }
 
-    /// Takes over how far a master's delay levels are; durable when it returns.
+    /// Replaces the delay progress with the master's. The file is durable when this returns.
     pub(crate) async fn take_over(
         &self,
         disk: &Disk,
@@ -127,7 +131,7 @@ impl Carried {
         Ok(())
     }
 
-    /// By level, the first place in its queue that is not delivered.
+    /// Returns the offset of the first undelivered message of each delay level.
     pub(crate) fn progress(&self) -> BTreeMap<u32, QueueOffset> {
         let delays = self.delays();
         let offsets = delays.offset_table.iter();
@@ -137,13 +141,13 @@ impl Carried {
         known.collect()
     }
 
-    /// What RocketMQ has delivered while the store was its own.
+    /// Returns the delivery progress that RocketMQ made while it owned the store.
     pub(crate) fn delivered(&self) -> DelayProgress {
         let (timers_ms, timers_read_to) = self.timers;
         DelayProgress { levels: self.progress(), timers_ms, timers_read_to }
     }
 
-    /// Says in the log what of a RocketMQ store is kept here and does nothing.
+    /// Logs that the consumer filters inherited from RocketMQ are preserved but not used.
     pub(crate) fn tell_what_rests(&self) {
         let filters = self.filters.count();
         if filters > 0 {
@@ -161,8 +165,8 @@ mod tests {
 
     const DELAYS: &str = "{\n\t\"offsetTable\":{1:4,18:7\n\t}\n}";
 
-    /// A disk with these files, and what a start makes of them: the text of the delay levels, or
-    /// the error; then the files' names.
+    /// Simulates a startup on a disk with these files. Returns the resulting `delayOffset.json` or
+    /// the error, and the names of the remaining files.
     fn started(files: &[(&str, &str)]) -> (Result<String, String>, String) {
         let world = sim::World::new(1);
         let node = world.node("broker");
@@ -187,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn both_tables_are_handed_on_and_are_there_after_a_first_start() {
+    fn startup_preserves_or_creates_both_files() {
         let (text, names) = started(&[(DELAYS_FILE, DELAYS)]);
         assert_eq!(text.as_deref(), Ok("{\"offsetTable\":{1:4,18:7}}"));
         assert_eq!(names, "consumerFilter.json delayOffset.json delayOffset.json.bak");
@@ -195,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_table_gives_way_to_its_last_version_and_is_never_taken_for_an_empty_one() {
+    fn corrupt_file_falls_back_to_backup_or_fails_startup() {
         let backup = ("delayOffset.json.bak", DELAYS);
         let (text, names) = started(&[(DELAYS_FILE, "{\"offsetTable\":{1:"), backup]);
         assert_eq!(text.as_deref(), Ok("{\"offsetTable\":{1:4,18:7}}"));

@@ -1,13 +1,12 @@
-//! Taking a commit (UPDATE_CONSUMER_OFFSET, 15, or on the way of a PULL_MESSAGE, 11), and saying what
-//! was committed (QUERY_CONSUMER_OFFSET, 14).
+//! In-order handling of offset commits (UPDATE_CONSUMER_OFFSET, 15, or carried by a PULL_MESSAGE, 11)
+//! and of offset queries (QUERY_CONSUMER_OFFSET, 14).
 //!
-//! Commits of one connection are taken in the order in which they came. Scenario: 1. a consumer
-//! commits 7, then 9, and both arrive in one read; 2. were each a task of its own, the second
-//! could run first; 3. the offset would fall from 9 to 7, and a restart would deliver 7 and 8
-//! again. So the connection's own task takes them.
+//! The connection's task applies commits in arrival order. If each commit ran in its own task,
+//! commits of 7 and 9 from the same read could be reordered, and a restart would redeliver messages
+//! 7 and 8.
 //!
-//! It also answers where a group stands, if that is known: no overload keeps a group from its offset
-//! then. Clients of Java before 5.0 take "busy" for "no offset", and go on at the end of the queue.
+//! The same task responds to queries for known offsets, so that overload never rejects them. Java
+//! clients before 5.0 treat "busy" as "no offset" and skip to the end of the queue.
 
 use protocol::fast::{PullCommit, peek, pull_commit};
 use protocol::frame::Frame;
@@ -22,18 +21,19 @@ use crate::state::State;
 
 /// The bit of a command's flag that marks a response.
 const RESPONSE_FLAG: i32 = 1;
-/// The bit of a pull's sysFlag that says that its `commitOffset` is to be committed.
+/// The bit of a pull's `sysFlag` that requests a commit of its `commitOffset`.
 const COMMIT_OFFSET: i32 = 1;
 
-/// Takes the commit that `request` asks for.
+/// Applies the offset commit in `request`.
 pub(crate) fn take(state: &State, request: &RemotingCommand) -> Result<(), HeaderError> {
     let header: UpdateConsumerOffsetRequestHeader = request.header()?;
     state.commit(&header.topic, &header.consumer_group, header.queue_id, header.commit_offset);
     Ok(())
 }
 
-/// Serves a commit, or a question whose answer is known, and says whether it did. Others, and those that
-/// are not well formed, are left. So are pulls, and what they commit is taken.
+/// Serves an offset commit or a query for a known offset, and returns true if it did. Other and
+/// malformed requests are left to the ordinary path. Pulls are left as well, after their commit has
+/// been applied.
 pub(crate) fn take_in_order(
     state: &State,
     code: RequestCode,
@@ -54,7 +54,7 @@ pub(crate) fn take_in_order(
     }
 }
 
-/// What a request asks for; `None` for a response.
+/// Returns the request code of a frame, or `None` if the frame is a response or malformed.
 pub(crate) fn request_code(frame: &Frame) -> Option<RequestCode> {
     if let Some(head) = peek(frame) {
         return (head.flag & RESPONSE_FLAG == 0).then_some(RequestCode(head.code));
@@ -63,7 +63,7 @@ pub(crate) fn request_code(frame: &Frame) -> Option<RequestCode> {
     unusual.map(|request| request.request_code())
 }
 
-/// Takes the commit that a pull carries, if it does.
+/// Applies the offset commit that a pull carries, if any.
 fn take_from_pull(state: &State, frame: &Frame) {
     if let Some(PullCommit { group, topic, queue_id, sys_flag, offset }) = pull_commit(frame) {
         if sys_flag & COMMIT_OFFSET != 0 {
@@ -79,7 +79,7 @@ fn take_from_pull(state: &State, frame: &Frame) {
     }
 }
 
-/// Answers where a group stands, if it has committed there.
+/// Responds to an offset query if the group has a committed offset. Returns true if it responded.
 fn answer_known(state: &State, frame: &Frame, out: &mut Outbox) -> bool {
     let Ok(request) = frame.decode() else { return false };
     if request.is_response() || request.is_oneway() {
@@ -90,7 +90,7 @@ fn answer_known(state: &State, frame: &Frame, out: &mut Outbox) -> bool {
     let Some(offset) = committed else { return false };
     let reply = RemotingCommand::response_to(&request, ResponseCode::SUCCESS)
         .with_header(&QueryConsumerOffsetResponseHeader { offset });
-    // An answer without body fits any frame.
+    // A response without a body always fits in a frame.
     let _ = out.push_command(&reply, Vec::new());
     true
 }
@@ -102,7 +102,7 @@ fn take_frame(state: &State, frame: &Frame, out: &mut Outbox) -> bool {
     }
     if !request.is_oneway() {
         let reply = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
-        // An answer without header and body fits any frame.
+        // A response without a header and body always fits in a frame.
         let _ = out.push_command(&reply, Vec::new());
     }
     true

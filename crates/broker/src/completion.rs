@@ -1,8 +1,8 @@
-//! When a send may be answered, and with what.
+//! Decides when a send is acknowledged, and with which response code.
 //!
-//! A record is owed to its producer once `promised` has reached its end: under SYNC_FLUSH the end
-//! of what survives power loss, under ASYNC_FLUSH the end of what was appended. Both ways in, the
-//! fast one and the ordinary one, decide with [`is_kept`].
+//! A message is acknowledged once the store's `promised` watermark reaches the end of its record.
+//! That watermark is the flushed offset under SYNC_FLUSH and the appended offset under ASYNC_FLUSH.
+//! The fast path and the ordinary path both test it with [`is_reached`].
 
 use protocol::ResponseCode;
 use runtime::sync::{Either, Watermark, race};
@@ -10,17 +10,17 @@ use runtime::sync::{Either, Watermark, race};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Whether the promise for a record that ends at `end` holds: the decision to acknowledge.
+/// Returns true if the record that ends at `end` may be acknowledged.
 pub(crate) fn is_kept(end: u64, promised: &Watermark) -> bool {
     end <= promised.reached()
 }
 
-/// Waits until the promise for `end` holds, at most as long as configured. SUCCESS, or a code that says what is
-/// missing: the message is stored in all cases.
+/// Waits, up to the configured timeout, until the record that ends at `end` may be acknowledged.
+/// Returns SUCCESS, or a code that names the unmet guarantee. The message is stored in either case.
 ///
 /// # Errors
-/// The store failed for ever. Whether the message survives is unknown, so it is neither
-/// acknowledged nor said to be rejected.
+/// Returns SYSTEM_ERROR if the store failed or no quorum confirmed the message. The message may or
+/// may not survive, so it is neither acknowledged nor reported as rejected.
 pub(crate) async fn wait(state: &State, end: u64) -> Result<ResponseCode, Refusal> {
     let promised = state.store.promised();
     if is_kept(end, promised) {
@@ -39,23 +39,23 @@ pub(crate) async fn wait(state: &State, end: u64) -> Result<ResponseCode, Refusa
     }
 }
 
-/// Waits until the promise for `end` holds, however long that takes: for what has no answer that says
-/// "stored, but".
+/// Waits without a timeout until the record that ends at `end` may be acknowledged. Used for
+/// requests that have no response code for "stored, but not yet durable".
 ///
 /// # Errors
-/// As [`wait`].
+/// Returns SYSTEM_ERROR if the store failed.
 pub(crate) async fn kept(end: u64, promised: &Watermark) -> Result<(), Refusal> {
     promised.wait(end).await.map_err(|closed| broken(&closed.reason))
 }
 
-/// The answer to a message that no majority has confirmed in time.
+/// Returns the error for a message that no quorum confirmed in time.
 pub(crate) fn unconfirmed() -> Refusal {
     let remark = "no majority of this broker's members has confirmed the message in time; whether it \
                   survives is unknown";
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 
-/// The answer to a message that was appended before the store failed.
+/// Returns the error for a message that was appended before the store failed.
 pub(crate) fn broken(reason: &str) -> Refusal {
     let remark = format!("the message was appended, but whether it survives is unknown: {reason}");
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_kept_before_the_promise_has_reached_its_end() {
+    fn record_is_acknowledged_only_once_watermark_reaches_its_end() {
         let promised = Watermark::new(100);
         assert!(is_kept(100, &promised));
         assert!(!is_kept(101, &promised));

@@ -1,193 +1,210 @@
-//! What an operator decides about a broker.
+//! The broker's configuration, and the requests that read and update it at runtime.
 
 use std::collections::BTreeMap;
 
 use store::StoreConfig;
 
-/// `brokerRole`.
+/// The static replication role of a broker (`brokerRole`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Takes messages. Slaves copy them in their own time.
+    /// Accepts messages and replicates them to slaves asynchronously.
     #[default]
     AsyncMaster,
-    /// Takes messages, and acknowledges them when enough slaves hold them.
+    /// Accepts messages and acknowledges them once enough slaves have replicated them.
     SyncMaster,
-    /// Copies a master.
+    /// Replicates a master's log.
     Slave,
 }
 
-/// `enableDLegerCommitLog`: the brokers of one name that elect their leader.
+/// The settings of an elected replica group (`enableDLegerCommitLog`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peers {
-    /// `dLegerGroup`, or the broker's name: members of another one are refused.
+    /// `dLegerGroup`, which defaults to the broker name. Replicas of other groups are rejected.
     pub group: String,
-    /// `dLegerSelfId`: this one's number, from 1 on. A follower registers with it as its `brokerId`.
+    /// `dLegerSelfId`: this replica's ID, starting at 1. A follower registers with it as its
+    /// `brokerId`.
     pub own: u64,
-    /// `dLegerPeers`: where each of them listens for the others, this one among them. At least 3.
+    /// `dLegerPeers`: the replication address of every replica, including this one. At least 3 are
+    /// required.
     pub addresses: BTreeMap<u64, String>,
-    /// `preferredLeaderId`: who leads whenever its log allows it.
+    /// `preferredLeaderId`: the replica that becomes the leader whenever its log is up to date.
     pub preferred: Option<u64>,
-    /// `dLegerWriteNames`: whether routes have a further broker name for each follower, which takes sends
-    /// and passes them on. Clients retry on another name only.
+    /// `dLegerWriteNames`: whether routes contain an additional broker name for each follower,
+    /// which forwards sends to the leader. Clients retry a send only on a different broker name.
     pub write_names: bool,
-    /// The silence of a leader is noticed after 10 to 20 times this.
+    /// The election tick in ms. A leader failure is detected after 10 to 20 ticks.
     pub tick_ms: u64,
 }
 
-/// Everything a [`Broker`](crate::Broker) is told at its start.
+/// The configuration of a [`Broker`](crate::Broker).
 ///
-/// Each field names the RocketMQ property it stands for and has that property's default.
+/// A field that corresponds to a RocketMQ property names that property.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// `brokerName`: a master and its slaves share it.
+    /// `brokerName`: the name that a master shares with its slaves.
     pub name: String,
     /// `brokerClusterName`: stored with every message as the property `CLUSTER`.
     pub cluster: String,
-    /// `brokerId`: 0 is the master.
+    /// `brokerId`: 0 for the master.
     pub id: i64,
-    /// `HOST:PORT` to listen on; port 0 takes a free one.
+    /// The `HOST:PORT` to listen on. Port 0 selects a free port.
     pub listen: String,
-    /// `brokerIP1` and port, as `HOST:PORT`: what routes and message ids carry and clients dial. A
-    /// host's name is resolved at the start, because message ids hold an IP address.
-    /// Without it the address listened on is advertised, which must not be `0.0.0.0` then.
+    /// `brokerIP1` and the port, as `HOST:PORT`: the address that appears in routes and message
+    /// IDs. A host name is resolved at startup, because message IDs contain an IP address. Defaults
+    /// to the listen address, which then must not be `0.0.0.0`.
     pub advertise: Option<String>,
-    /// `brokerIP1` where it is a host's name: what routes carry instead of the IP address.
+    /// `brokerIP1` if it is a host name. Routes then contain the name instead of the IP address.
     pub advertise_host: Option<String>,
-    /// `HOST:PORT` for Prometheus and whoever asks whether the broker is ready.
+    /// The `HOST:PORT` of the metrics and health endpoints. `None` disables them.
     pub metrics_listen: Option<String>,
-    /// `aclFile`, with `aclEnable`: the accounts of those who may use this broker. Without it everybody
-    /// may.
+    /// `aclFile`, with `aclEnable`: the path of the main ACL file. `None` disables access control.
     pub acl_file: Option<String>,
-    /// `namesrvAddr`: every name server, `HOST:PORT`. Empty: the broker registers nowhere.
+    /// `namesrvAddr`: the `HOST:PORT` of every name server. If it is empty, the broker does not
+    /// register.
     pub namesrv: Vec<String>,
-    /// The store beneath.
+    /// The configuration of the message store.
     pub store: StoreConfig,
     /// `autoCreateTopicEnable`: whether a send to an unknown topic creates it.
     pub auto_create_topic: bool,
-    /// `autoCreateSubscriptionGroup`: whether an unknown group is created when it shows up.
+    /// `autoCreateSubscriptionGroup`: whether an unknown consumer group is created on first use.
     pub auto_create_group: bool,
-    /// `defaultTopicQueueNums`: queues of the template topic `TBW102`.
+    /// `defaultTopicQueueNums`: the number of queues of the template topic `TBW102`, which is also
+    /// the maximum for automatically created topics.
     pub default_topic_queue_nums: u32,
-    /// `brokerPermission`: 4 readable, 2 writeable, 6 both. What it lacks, the routes of all topics
-    /// lack, so that clients turn to other brokers.
+    /// `brokerPermission`: 4 for read, 2 for write, 6 for both. A missing permission is removed
+    /// from the routes of all topics, so that clients switch to other brokers.
     pub permission: u32,
-    /// `duplicateSendWindow`: a message that is sent again within this many ms is stored once. 0: each time.
+    /// `duplicateSendWindow`: a message that is resent within this many ms is stored only once. 0
+    /// disables deduplication.
     pub duplicate_window_ms: u64,
-    /// `rejectTransactionMessage`: whether transactional messages are refused.
+    /// `rejectTransactionMessage`: whether transactional messages are rejected.
     pub reject_transactions: bool,
-    /// `transactionTimeOut`: a producer is asked about a half message that it said nothing about for
-    /// this long.
+    /// `transactionTimeOut`: the time in ms after which a pending transaction is first checked.
     pub transaction_timeout_ms: u64,
-    /// `transactionCheckInterval`: the pause until it is asked again.
+    /// `transactionCheckInterval`: the time in ms between two checks of the same transaction.
     pub transaction_check_interval_ms: u64,
-    /// `transactionCheckMax`: after so many questions a half message is set aside.
+    /// `transactionCheckMax`: the number of checks after which a half message is moved to
+    /// `TRANS_CHECK_MAX_TIME_TOPIC`.
     pub transaction_checks_max: u32,
-    /// `regionId`: answered to every send as `MSG_REGION`.
+    /// `regionId`: returned as `MSG_REGION` in every send response.
     pub region: String,
-    /// `traceOn`: answered to every send as `TRACE_ON`.
+    /// `traceOn`: returned as `TRACE_ON` in every send response.
     pub trace_on: bool,
-    /// `traceTopicEnable`: whether the topic of message traces is there from the start.
+    /// `traceTopicEnable`: whether the message trace topic is created at startup.
     pub trace_topic: bool,
-    /// `storeReplyMessageEnable`: whether answers to request messages are stored, too.
+    /// `storeReplyMessageEnable`: whether reply messages are stored as well as pushed to the
+    /// requester.
     pub store_replies: bool,
-    /// `enablePropertyFilter`: whether consumers may select messages by conditions on properties.
+    /// `enablePropertyFilter`: whether consumers may filter messages with SQL92 expressions.
     pub property_filter: bool,
-    /// Every setting as it was given, or its default, by RocketMQ's names: what tools are shown of those
-    /// that are no field here.
+    /// The configured or default value of every setting, by RocketMQ name. GET_BROKER_CONFIG
+    /// reports these values for settings that have no field in this struct.
     pub properties: Vec<(String, String)>,
-    /// `longPollingEnable`: whether a pull at the tail may wait for a message.
+    /// `longPollingEnable`: whether a pull at the end of a queue may wait for as long as the client
+    /// requests.
     pub long_polling: bool,
-    /// `shortPollingTimeMills`: how long it waits without long polling.
+    /// `shortPollingTimeMills`: the time in ms that such a pull waits if long polling is disabled.
     pub short_polling_ms: u64,
-    /// The longest hold a pull may ask for. A client gives up after 30 s by itself; the bound
-    /// keeps a careless one below the 120 s after which silent connections are closed.
+    /// The maximum time in ms that a pull is held. Clients normally time out after 30 s. The limit
+    /// keeps any pull below the 120 s after which idle connections are closed.
     pub pull_suspend_ms_max: u64,
-    /// `notifyConsumerIdsChangedEnable`: whether a group is told when its members change.
+    /// `notifyConsumerIdsChangedEnable`: whether consumers are notified when their group's
+    /// membership changes.
     pub notify_consumer_ids_changed: bool,
-    /// `syncFlushTimeout`: after this long without its flush, a send is answered
+    /// `syncFlushTimeout`: the time in ms that a send waits for its flush before it returns
     /// FLUSH_DISK_TIMEOUT.
     pub sync_flush_timeout_ms: u64,
-    /// `flushConsumerOffsetInterval`.
+    /// `flushConsumerOffsetInterval`: the time in ms between writes of `consumerOffset.json`.
     pub flush_consumer_offset_interval_ms: u64,
-    /// `flushDelayOffsetInterval`: how old `delayOffset.json` may be.
+    /// `flushDelayOffsetInterval`: the time in ms between writes of `delayOffset.json`.
     pub flush_delay_offset_interval_ms: u64,
-    /// `registerNameServerPeriod`.
+    /// `registerNameServerPeriod`: the time in ms between registrations with a name server.
     pub register_interval_ms: u64,
-    /// `registerBrokerTimeoutMills`: for one registration with one name server.
+    /// `registerBrokerTimeoutMills`: the timeout in ms of one registration with one name server.
     pub register_timeout_ms: u64,
-    /// A client that sends no heartbeat for this long is gone.
+    /// The time in ms without a heartbeat after which a client is removed from its groups.
     pub client_expiry_ms: u64,
-    /// `rocketmq.broker.rebalance.lockMaxLiveTime`: a queue lock not renewed for this long is free.
+    /// `rocketmq.broker.rebalance.lockMaxLiveTime`: the time in ms after which a queue lock expires
+    /// unless it is renewed.
     pub queue_lock_lease_ms: u64,
-    /// `maxMessageSize`: bytes of a body, or of a whole batch.
+    /// `maxMessageSize`: the maximum size in bytes of a message body or of a whole batch.
     pub body_size_max: usize,
-    /// `maxTransferCountOnMessageInMemory`: messages in one pull reply.
+    /// `maxTransferCountOnMessageInMemory`: the maximum number of messages in a pull response.
     pub pull_count_max: u32,
-    /// `maxTransferBytesOnMessageInMemory`: bytes in one pull reply; one message always fits.
+    /// `maxTransferBytesOnMessageInMemory`: the maximum size in bytes of a pull response. The first
+    /// message is returned even if it is larger.
     pub pull_bytes_max: u32,
-    /// `maxMsgsNumBatch`: messages in one answer to a query by key, at most 64.
+    /// `maxMsgsNumBatch`: the maximum number of messages returned by a query by key, up to 64.
     pub query_count_max: usize,
-    /// `defaultQueryMaxNum`: messages that a query by unique key wants.
+    /// `defaultQueryMaxNum`: the maximum number of messages returned by a query by unique key.
     pub query_count_default: usize,
-    /// `accessMessageInMemoryMaxRatio`, as bytes: a queue whose first message lies within this
-    /// distance of the log's end is young, and a new group starts at its beginning.
+    /// `accessMessageInMemoryMaxRatio`, converted to bytes. A new consumer group starts at the
+    /// beginning of a queue whose first message is within this distance of the end of the log.
     pub young_queue_bytes_max: u64,
-    /// `sendThreadPoolQueueCapacity`: sends of the ordinary path at work at once; above it
-    /// SYSTEM_BUSY is answered.
+    /// `sendThreadPoolQueueCapacity`: the maximum number of in-flight batches, forwarded sends and
+    /// sends on the ordinary path. Further sends are rejected with SYSTEM_BUSY.
     pub sends_in_flight_max: usize,
-    /// `pullThreadPoolQueueCapacity`: pulls at work at once; above it SYSTEM_BUSY. Those that are
-    /// held at the tail of their queue do not count.
+    /// `pullThreadPoolQueueCapacity`: the maximum number of in-flight pulls, excluding those held
+    /// by long polling. Further pulls are rejected with SYSTEM_BUSY.
     pub pulls_in_flight_max: usize,
-    /// `brokerFastFailureEnable`: whether a request that waited too long for its turn is answered
-    /// SYSTEM_BUSY, because its client has given up by then. The four bounds below act only with it.
+    /// `brokerFastFailureEnable`: whether a request that was queued for too long is rejected with
+    /// SYSTEM_BUSY, because its client has probably timed out. Enables the four `*_wait_ms_max`
+    /// limits.
     pub fast_failure: bool,
-    /// `waitTimeMillsInSendQueue`.
+    /// `waitTimeMillsInSendQueue`: the maximum queueing time of a send, in ms.
     pub send_wait_ms_max: u64,
-    /// `waitTimeMillsInPullQueue`.
+    /// `waitTimeMillsInPullQueue`: the maximum queueing time of a pull, in ms.
     pub pull_wait_ms_max: u64,
-    /// `waitTimeMillsInHeartbeatQueue`.
+    /// `waitTimeMillsInHeartbeatQueue`: the maximum queueing time of a heartbeat, in ms.
     pub heartbeat_wait_ms_max: u64,
-    /// `waitTimeMillsInTransactionQueue`.
+    /// `waitTimeMillsInTransactionQueue`: the maximum queueing time of a transaction commit or
+    /// rollback, in ms.
     pub transaction_wait_ms_max: u64,
-    /// Whether the port two below that of `listen` answers, too, as far as it is free: tools and
-    /// clients with `vipChannelEnabled` send most of their requests there. Port 0 has none.
+    /// `vipPortEnable`: whether the broker also listens on the listen port minus two, if that port
+    /// is free. Tools and clients with `vipChannelEnabled` send most of their requests there.
+    /// Ignored if the listen port is 0.
     pub vip_port: bool,
-    /// `brokerRole`, unless the broker was promoted or replaced since.
+    /// `brokerRole`. A promotion or replacement of the broker overrides it.
     pub role: Role,
-    /// The configured `brokerId`, when `id` has become another one.
+    /// The configured `brokerId`. It differs from `id` after a role change.
     pub configured_id: i64,
-    /// `haListenPort`: where other members of this name connect, `HOST:PORT` with the port written out.
-    /// `None`: there are none, and nothing is kept for them.
+    /// `haListenPort`, as `HOST:PORT` with an explicit port: the address that other replicas
+    /// connect to. `None` disables replication.
     pub ha_listen: Option<String>,
-    /// Whether a master that cannot listen there does without slaves.
+    /// Whether a master starts without slaves if it cannot listen on `ha_listen`.
     pub ha_optional: bool,
-    /// `dLegerPeers` and what belongs to it: then `role` and `id` are what the members decide, and
-    /// `ha_listen` is this one's address among theirs.
+    /// The settings of the elected replica group, if any. The election then determines `role` and
+    /// `id`, and `ha_listen` is this replica's address within the group.
     pub peers: Option<Peers>,
-    /// `haMasterAddress`: where a slave finds its master; without it a name server says.
+    /// `haMasterAddress`: the replication address of a slave's master. By default it is obtained
+    /// from a name server.
     pub ha_master: Option<String>,
-    /// `inSyncReplicas`: how many copies a message of a `SYNC_MASTER` waits for, its own among them; at
-    /// least 2.
+    /// `inSyncReplicas`: the number of replicas, including the master, that must have a message
+    /// before a `SYNC_MASTER` acknowledges it. Values below 2 are treated as 2.
     pub copies_wanted: usize,
-    /// `slaveTimeout`: after this long without a slave, a send is answered FLUSH_SLAVE_TIMEOUT.
+    /// `slaveTimeout`: the time in ms that a send waits for replication before it returns
+    /// FLUSH_SLAVE_TIMEOUT.
     pub slave_timeout_ms: u64,
-    /// `haSlaveFallbehindMax`: a slave that lacks more bytes is not waited for.
+    /// `haSlaveFallbehindMax`: the maximum replication lag in bytes for a slave to be considered in
+    /// sync.
     pub slave_behind_bytes_max: u64,
-    /// `maxHaTransferByteInSecond`, with `haFlowControlEnable`: by how many bytes a second a slave may catch up.
+    /// `maxHaTransferByteInSecond`, with `haFlowControlEnable`: the maximum rate in bytes per
+    /// second at which a slave catches up.
     pub slave_catch_up_rate: Option<u64>,
-    /// `haSendHeartbeatInterval`.
+    /// `haSendHeartbeatInterval`: the time in ms between replication heartbeats.
     pub ha_heartbeat_ms: u64,
-    /// `haHousekeepingInterval`: a member that says nothing for this long is gone.
+    /// `haHousekeepingInterval`: the time in ms without traffic after which a replica is
+    /// disconnected.
     pub ha_silence_ms_max: u64,
-    /// `slaveReadEnable`: whether consumers that are far behind are sent to a slave, and whether a slave
-    /// serves them while it has a master.
+    /// `slaveReadEnable`: whether lagging consumers are redirected to a slave, and whether a slave
+    /// serves pulls while its master is connected.
     pub slave_read: bool,
-    /// Connections of clients at the same time; one more is closed at once.
+    /// The maximum number of client connections. Further connections are closed immediately.
     pub connections_max: usize,
 }
 
 impl BrokerConfig {
-    /// RocketMQ's defaults, for a master called `name`.
+    /// Returns RocketMQ's default configuration for a master called `name`.
     pub fn new(name: &str, store: StoreConfig) -> Self {
         Self {
             name: name.to_owned(),
@@ -257,13 +274,13 @@ impl BrokerConfig {
         }
     }
 
-    /// The path of a configuration table, such as `topics.json`: beside the logs, as RocketMQ has
-    /// it, so that an existing store directory brings its tables along.
+    /// Returns the path of a metadata file such as `topics.json`. As in RocketMQ, these files are
+    /// inside the store directory, so an existing store brings its metadata along.
     pub(crate) fn table_path(&self, file: &str) -> String {
         format!("{}/{file}", self.table_dir())
     }
 
-    /// The directory of the configuration tables.
+    /// Returns the directory of the metadata files.
     pub(crate) fn table_dir(&self) -> String {
         let root = &self.store.root;
         if root.is_empty() { "config".to_owned() } else { format!("{root}/config") }

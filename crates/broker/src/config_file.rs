@@ -1,12 +1,13 @@
-//! `config/*.json`: replaced whole, with the version before as `.bak`, as RocketMQ keeps them.
+//! Reads and atomically replaces the `config/*.json` files. As in RocketMQ, the previous version is
+//! kept as `.bak`.
 //!
-//! | `X.json` | `X.json.bak` | the table is |
+//! | `X.json` | `X.json.bak` | Result of loading |
 //! |---|---|---|
-//! | whole | any | `X.json` |
-//! | missing | whole | `.bak`: a replacement was cut short after the old version got that name |
-//! | damaged | whole | `.bak`, and the damaged file is set aside as `X.json.damaged` |
-//! | missing | missing | empty: nothing was ever written |
-//! | otherwise | | the start is refused: nobody's offsets are forgotten in silence |
+//! | valid | any | `X.json` |
+//! | missing | valid | `.bak`, because a replacement was interrupted after the rename |
+//! | corrupt | valid | `.bak`; the corrupt file is renamed to `X.json.damaged` |
+//! | missing | missing | an empty table, because nothing was ever written |
+//! | otherwise | | startup fails, so that offsets are never lost silently |
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
@@ -16,13 +17,13 @@ use runtime::Disk;
 
 use crate::error::StartError;
 
-/// Replaces the file at `path`; durable when it returns. At every moment it or its `.bak` is a
-/// whole version, and `.bak` is the version before.
+/// Replaces the file at `path` durably. At every moment either the file or its `.bak` is a complete
+/// version, and `.bak` holds the previous version.
 pub(crate) async fn replace(disk: &Disk, path: &str, text: &[u8]) -> io::Result<()> {
     disk.replace_keeping(path, &backup(path), text).await
 }
 
-/// Reads the table at `path`, or its last version; `None` when there never was one.
+/// Loads the table at `path`, falling back to its backup. Returns `None` if neither exists.
 pub(crate) async fn load<T, E: Display>(
     disk: &Disk,
     path: &str,
@@ -41,7 +42,8 @@ pub(crate) async fn load<T, E: Display>(
             let cause = damage.as_deref().unwrap_or("it is missing");
             tracing::warn!(path, cause, "the table's last version is used instead");
             if damage.is_some() {
-                // Or the next replacement would keep the damaged one in place of the good one.
+                // Otherwise the next replacement would overwrite the valid backup with the corrupt
+                // file.
                 set_aside(disk, path).await?;
             }
             Ok(Some(table))
@@ -55,7 +57,7 @@ pub(crate) async fn load<T, E: Display>(
     }
 }
 
-/// The name of the version before.
+/// Returns the path of the backup file.
 fn backup(path: &str) -> String {
     format!("{path}.bak")
 }
@@ -82,7 +84,8 @@ mod tests {
         text.parse().map_err(|_| format!("{text:?} is no number"))
     }
 
-    /// What is loaded where these texts stand, and the names that are left.
+    /// Loads a table from these file contents. Returns the result and the names of the remaining
+    /// files.
     fn loaded(main: Option<&str>, backup: Option<&str>) -> (Result<Option<u32>, String>, String) {
         let world = sim::World::new(1);
         let node = world.node("broker");
@@ -102,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_counts_and_its_last_version_only_where_it_does_not_read() {
+    fn backup_is_used_only_if_file_is_missing_or_corrupt() {
         assert_eq!(loaded(Some("2"), Some("1")).0, Ok(Some(2)));
         assert_eq!(loaded(Some("2"), Some("x")).0, Ok(Some(2)));
         assert_eq!(loaded(None, Some("1")).0, Ok(Some(1)));
@@ -112,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_and_does_not_read_is_never_taken_for_nothing() {
+    fn corrupt_file_is_never_treated_as_empty() {
         for (main, backup) in [(Some("x"), None), (None, Some("x")), (Some(""), Some(""))] {
             let error = loaded(main, backup).0.expect_err("somebody's table is lost");
             assert!(error.contains("n.json is damaged"), "{error}");
@@ -120,14 +123,14 @@ mod tests {
     }
 
     const TABLE: &str = "config/n.json";
-    /// Longer than two pages of a disk, so that a crash may leave a part.
+    /// More than two disk pages, so that a crash can leave a partial file.
     const DIGITS: usize = 9_000;
 
     fn version(number: u32) -> String {
         format!("{number:0>DIGITS$}")
     }
 
-    /// What a start loads from this disk; never nothing at all once there was something.
+    /// Loads the table as startup would, and panics if it is corrupt.
     async fn loaded_from(world: &sim::World, node: &sim::Node) -> Option<u32> {
         let disk = world.runtime(node).disk;
         let whole = |text: &[u8]| {
@@ -136,15 +139,14 @@ mod tests {
         load(&disk, TABLE, whole).await.unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Topics, groups and offsets all go this way. Every crash in three replacements: killed after
-    /// each operation of the disk, with each prefix of what was under way to the device, and with
-    /// random parts of it. A start finds the version that was durable or the one under way, and its
-    /// own replacement works, also when it follows a crash.
+    /// Explores every crash during three replacements: a kill after each disk operation, each
+    /// prefix of the unsynced writes, and random subsets of them. Startup must find either the last
+    /// durable version or the one being written, and a further replacement must succeed.
     ///
-    /// Planted to see it fail: the table written in place (a part of it is left); renamed over the
-    /// old one without a sync of the file or of the directory (the replacement is lost).
+    /// The test fails if the file is written in place, or if it is renamed without an fsync of the
+    /// file or the directory.
     #[test]
-    fn after_every_crash_the_table_is_the_last_durable_one_or_the_one_under_way() {
+    fn replacement_is_atomic_across_every_crash() {
         let world = sim::World::new(3);
         let node = world.node("broker");
         world.block_on(async {

@@ -1,7 +1,8 @@
-//! `consumerFilter.json`: what groups that select by SQL92 have asked for.
+//! The format of `consumerFilter.json`, in which RocketMQ records the SQL92 filters of consumer
+//! groups (internals.md §1.6).
 //!
-//! Pure: the table and its text (internals.md §1.6). This broker refuses SQL92 by name, so it adds
-//! nobody to it and takes nobody from it.
+//! This broker takes filters from heartbeats and pulls. It preserves the file for RocketMQ, but
+//! never adds or removes entries.
 
 use std::collections::BTreeMap;
 
@@ -23,27 +24,28 @@ struct TopicFilters {
     topic: String,
 }
 
-/// What one group asked for.
+/// The filter of one consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct ConsumerFilter {
-    /// The bits of the queues' extension that stand for it, where that is used.
+    /// The filter's Bloom filter bits in the consume queue extension, if RocketMQ used that
+    /// extension.
     #[serde(skip_serializing_if = "Option::is_none")]
     bloom_filter_data: Option<BloomFilter>,
-    /// When it was asked for, in ms.
+    /// The creation time, in ms.
     born_time: i64,
     /// The subscription's version, in ms.
     client_version: i64,
     consumer_group: String,
     dead: bool,
-    /// When its last member left, in ms; 0 while there is one.
+    /// The time in ms at which the group's last consumer left, or 0 while it has consumers.
     dead_time: i64,
     expression: String,
     expression_type: String,
     topic: String,
 }
 
-/// Places in a bit array.
+/// Bit positions in a Bloom filter.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct BloomFilter {
@@ -52,18 +54,18 @@ struct BloomFilter {
 }
 
 impl ConsumerFilters {
-    /// How many groups' filters these are.
+    /// Returns the number of filters across all topics and groups.
     pub(crate) fn count(&self) -> usize {
         self.filter_data_by_topic.values().map(|topic| topic.group_filter_data.len()).sum()
     }
 
-    /// The text of the file.
+    /// Encodes the file's contents.
     pub(crate) fn to_json(&self) -> Bytes {
         let text = serde_json::to_vec(self);
         text.expect("the table has string keys and finite depth, so it serialises").into()
     }
 
-    /// Reads the file.
+    /// Parses the file's contents.
     pub(crate) fn from_json(text: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(text)
     }
@@ -73,7 +75,7 @@ impl ConsumerFilters {
 mod tests {
     use super::*;
 
-    /// What RocketMQ 4.9.8 writes: fastjson's tabs, keys in the order of a hash table.
+    /// A file written by RocketMQ 4.9.8, with fastjson's tabs and key order.
     const WRITTEN: &[u8] =
         b"{\n\t\"filterDataByTopic\":{\n\t\t\"t\":{\n\t\t\t\"groupFilterData\":{\n\
         \t\t\t\t\"g\":{\n\t\t\t\t\t\"bloomFilterData\":{\n\t\t\t\t\t\t\"bitNum\":112,\n\
@@ -85,7 +87,7 @@ mod tests {
         \t\t\t},\n\t\t\t\"topic\":\"t\"\n\t\t}\n\t}\n}";
 
     #[test]
-    fn a_file_of_rocketmq_reads_and_says_the_same_when_written() {
+    fn rocketmq_file_round_trips() {
         let filters = ConsumerFilters::from_json(WRITTEN).expect("it is RocketMQ's");
         assert_eq!(filters.count(), 1);
         let wanted: serde_json::Value = serde_json::from_slice(WRITTEN).expect("it is JSON");
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_table_is_rocketmqs_and_no_text_is_none() {
+    fn empty_table_round_trips_and_corrupt_input_is_rejected() {
         let empty = ConsumerFilters::default();
         assert_eq!(empty.to_json(), "{\"filterDataByTopic\":{}}");
         assert_eq!(ConsumerFilters::from_json(&empty.to_json()).ok(), Some(empty));

@@ -1,7 +1,8 @@
-//! Who consumes in which group, and what the group wants.
+//! The membership and subscriptions of consumer groups.
 //!
-//! Pure: connections are numbers and time is an argument. What changes a group's members or its
-//! topics is said in the return value, because then every member must be told to rebalance.
+//! This module performs no I/O: connections are IDs and time is an argument. Methods report changes
+//! to a group's membership or topics in their return value, because the caller must then notify the
+//! group to rebalance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,25 +15,25 @@ use runtime::Monotonic;
 use crate::peer::Software;
 use crate::subscription::Filter;
 
-/// What a group wants of one topic.
+/// A consumer group's subscription to one topic.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Subscription {
-    /// As the client said it. Its version is the time when the client last changed it; a later one
-    /// replaces an earlier one.
+    /// The subscription as sent by the client. Its version is the time of the client's last change,
+    /// and a later version replaces an earlier one.
     pub(crate) data: SubscriptionData,
-    /// What it means; `None` for an expression that means nothing here.
+    /// The compiled filter, or `None` if the expression is invalid.
     pub(crate) filter: Option<Filter>,
 }
 
 impl Subscription {
-    /// Whether both want the same messages, by what they say.
+    /// Returns true if both subscriptions have the same expression and expression type.
     pub(crate) fn says_the_same(&self, other: &Self) -> bool {
         let said = |it: &Self| (it.data.sub_string.clone(), it.data.expression_type.clone());
         said(self) == said(other)
     }
 }
 
-/// How a group consumes, as its newest heartbeat has it.
+/// The consumption settings from a group's most recent heartbeat.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manner {
     pub(crate) consume_type: ConsumeType,
@@ -40,7 +41,7 @@ pub(crate) struct Manner {
     pub(crate) consume_from_where: ConsumeFromWhere,
 }
 
-/// A member of a group, by one of its connections.
+/// A consumer and one of its connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberAt {
     pub(crate) connection: u64,
@@ -48,63 +49,64 @@ pub(crate) struct MemberAt {
     pub(crate) software: Software,
 }
 
-/// One group's part of a client's heartbeat.
+/// The part of a client's heartbeat that concerns one consumer group.
 pub(crate) struct Heartbeat<'a> {
     pub(crate) group: &'a str,
     pub(crate) connection: u64,
     pub(crate) client: &'a str,
     pub(crate) software: Software,
     pub(crate) manner: Manner,
-    /// Topic and subscription, for every topic the client wants; `None` when it says that they are
-    /// the ones it sent before.
+    /// The client's subscriptions by topic, or `None` if it reports that they are unchanged.
     pub(crate) subscriptions: Option<Vec<(String, Subscription)>>,
 }
 
-/// What a heartbeat means for its group.
+/// The effects of a heartbeat on its consumer group.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Heard {
-    /// The group's members or topics changed: every member must rebalance.
+    /// True if the group's membership or topics changed, so that every consumer must rebalance.
     pub(crate) changed: bool,
-    /// The client left its subscriptions out, and they are not known here.
+    /// True if the client omitted its subscriptions and the broker does not know them.
     pub(crate) subscriptions_unknown: bool,
-    /// Its members do not want the same; said once in [`CONFLICT_TOLD_EVERY`].
+    /// A subscription conflict within the group, reported at most once per
+    /// [`CONFLICT_LOG_INTERVAL`].
     pub(crate) conflict: Option<Conflict>,
 }
 
-/// Two members of one group that want different things. The broker has one subscription for the
-/// group, the newest, so each loses messages that the other's queues hold.
+/// Two consumers of one group that have different subscriptions. The broker applies only the newest
+/// subscription to the whole group, so each consumer misses messages in the other's queues.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Conflict {
-    /// The other member.
+    /// The client ID of the other consumer.
     pub(crate) other: String,
-    /// A topic that they do not agree on.
+    /// A topic on which the subscriptions differ.
     pub(crate) topic: String,
-    /// What the member that sent the heartbeat wants of it; `None`: nothing.
+    /// The expression of the consumer that sent the heartbeat, or `None` if it does not subscribe
+    /// to the topic.
     pub(crate) wants: Option<String>,
-    /// What the other one wants of it.
+    /// The expression of the other consumer, or `None` if it does not subscribe to the topic.
     pub(crate) other_wants: Option<String>,
 }
 
-/// A conflict within a group is reported once in this time, for as long as it lasts.
+/// The minimum interval between two reports of a subscription conflict in one group.
 pub(crate) const CONFLICT_TOLD_EVERY: Duration = Duration::from_secs(600);
 
 /// The consumers of all groups.
 #[derive(Default)]
 pub(crate) struct Consumers {
     groups: BTreeMap<String, Group>,
-    /// The groups that each connection has a member in: when thousands close at once, none of them
-    /// is looked for in all groups.
+    /// The groups that each connection belongs to. This index avoids scanning all groups when
+    /// thousands of connections close at once.
     by_connection: BTreeMap<u64, BTreeSet<String>>,
 }
 
 #[derive(Default)]
 struct Group {
-    /// By connection, so that a half-open connection of a client which came back does not take
-    /// the client with it when it finally closes.
+    /// Keyed by connection, so that closing a stale half-open connection does not remove a client
+    /// that has reconnected.
     members: BTreeMap<u64, Member>,
     subscriptions: BTreeMap<String, Arc<Subscription>>,
     manner: Manner,
-    /// When a conflict among the members was reported.
+    /// The time at which a subscription conflict was last reported.
     conflict_told: Option<Monotonic>,
 }
 
@@ -112,14 +114,14 @@ struct Member {
     client: String,
     software: Software,
     heard: Monotonic,
-    /// Topics and expressions that it wants itself, without its group's retry topic.
+    /// This consumer's expressions by topic, excluding retry topics.
     wants: BTreeMap<String, String>,
-    /// The versions of its subscriptions, by topic. They are times of its own clock.
+    /// This consumer's subscription versions by topic. They are timestamps from the client's clock.
     versions: BTreeMap<String, i64>,
 }
 
 impl Consumers {
-    /// Takes a heartbeat.
+    /// Applies a heartbeat.
     pub(crate) fn heartbeat(&mut self, beat: Heartbeat<'_>, now: Monotonic) -> Heard {
         self.by_connection.entry(beat.connection).or_default().insert(beat.group.to_owned());
         let group = self.groups.entry(beat.group.to_owned()).or_default();
@@ -160,7 +162,8 @@ impl Consumers {
         Heard { changed: joined || resubscribed, subscriptions_unknown: false, conflict }
     }
 
-    /// A client says that it leaves the group; true when it was its last connection.
+    /// Removes a client's connection from a group. Returns true if it was the client's last
+    /// connection in that group.
     pub(crate) fn unregister(&mut self, group: &str, connection: u64, client: &str) -> bool {
         let member = self.groups.get(group).and_then(|group| group.members.get(&connection));
         if member.is_none_or(|member| member.client != client) {
@@ -172,14 +175,15 @@ impl Consumers {
         self.remove(group, connection)
     }
 
-    /// A connection is gone; the groups that lost a member by it.
+    /// Removes a closed connection. Returns the groups that lost a consumer.
     pub(crate) fn closed(&mut self, connection: u64) -> BTreeSet<String> {
         let mut groups = self.by_connection.remove(&connection).unwrap_or_default();
         groups.retain(|group| self.remove(group, connection));
         groups
     }
 
-    /// Forgets those silent for `expiry` or longer; the groups that lost a member by it.
+    /// Removes consumers that have sent no heartbeat for `expiry`. Returns the groups that lost a
+    /// consumer.
     pub(crate) fn expire(&mut self, now: Monotonic, expiry: Duration) -> BTreeSet<String> {
         let mut silent = Vec::new();
         for (name, group) in &self.groups {
@@ -191,12 +195,12 @@ impl Consumers {
         silent.into_iter().map(|(group, ..)| group).collect()
     }
 
-    /// The clients of a group, each once, in order.
+    /// Returns the distinct client IDs of a group.
     pub(crate) fn clients(&self, group: &str) -> BTreeSet<String> {
         self.groups.get(group).map(Group::clients).unwrap_or_default()
     }
 
-    /// The connections of a group's members.
+    /// Returns the connections of a group's consumers.
     pub(crate) fn connections(&self, group: &str) -> Vec<u64> {
         self.groups
             .get(group)
@@ -204,7 +208,7 @@ impl Consumers {
             .unwrap_or_default()
     }
 
-    /// The members of a group, each as often as it has connections.
+    /// Returns the consumers of a group, with one entry per connection.
     pub(crate) fn members(&self, group: &str) -> Vec<MemberAt> {
         let members = self.groups.get(group).into_iter().flat_map(|group| &group.members);
         members
@@ -216,26 +220,26 @@ impl Consumers {
             .collect()
     }
 
-    /// How a group consumes, while it has members.
+    /// Returns a group's consumption settings, or `None` if it has no consumers.
     pub(crate) fn manner(&self, group: &str) -> Option<Manner> {
         self.groups.get(group).map(|group| group.manner)
     }
 
-    /// Everything that a group wants, by topic.
+    /// Returns a group's subscriptions by topic.
     pub(crate) fn subscriptions(&self, group: &str) -> BTreeMap<String, SubscriptionData> {
         let wanted = self.groups.get(group).into_iter().flat_map(|group| &group.subscriptions);
         wanted.map(|(topic, wanted)| (topic.clone(), wanted.data.clone())).collect()
     }
 
-    /// The groups that have members and want this topic.
+    /// Returns the online groups that subscribe to this topic.
     pub(crate) fn who_wants(&self, topic: &str) -> BTreeSet<String> {
         let wanting =
             self.groups.iter().filter(|(_, group)| group.subscriptions.contains_key(topic));
         wanting.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Whether the members of the group have all turned away from the topic: then what the group
-    /// has committed there says nothing about its progress.
+    /// Returns true if the group is online and subscribes only to other topics. Its committed
+    /// offsets in this topic then no longer reflect its progress.
     pub(crate) fn has_left(&self, group: &str, topic: &str) -> bool {
         let group = self.groups.get(group);
         group.is_some_and(|group| {
@@ -243,25 +247,26 @@ impl Consumers {
         })
     }
 
-    /// Whether the group has a member.
+    /// Returns true if the group has at least one consumer.
     pub(crate) fn is_online(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
 
-    /// Whether each member consumes everything for itself.
+    /// Returns true if the group consumes in broadcasting mode.
     pub(crate) fn is_broadcasting(&self, group: &str) -> bool {
         self.groups
             .get(group)
             .is_some_and(|group| group.manner.message_model == MessageModel::Broadcasting)
     }
 
-    /// What the group wants of the topic.
+    /// Returns the group's subscription to the topic.
     pub(crate) fn subscription(&self, group: &str, topic: &str) -> Option<Arc<Subscription>> {
         self.groups.get(group)?.subscriptions.get(topic).cloned()
     }
 
-    /// Whether this version of a member's subscription has arrived. Versions are times of the
-    /// clients' own clocks: that of one client says nothing about another's.
+    /// Returns true if the broker has received this subscription version, or a later one, from the
+    /// consumer. Versions come from each client's own clock, so they cannot be compared across
+    /// clients.
     pub(crate) fn has_version(
         &self,
         group: &str,
@@ -273,17 +278,18 @@ impl Consumers {
         let has = |member: &Member| member.versions.get(topic).is_some_and(|at| *at >= version);
         match group.members.get(&connection) {
             Some(member) => has(member),
-            // A client may send its heartbeats over another connection than its pulls.
+            // A client may send heartbeats and pulls over different connections.
             None => group.members.values().any(has),
         }
     }
 
-    /// How many groups have a consumer.
+    /// Returns the number of online groups.
     pub(crate) fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    /// Takes a member out of a group; whether its client has no other connection there.
+    /// Removes a connection from a group. Returns true if its client has no other connection in the
+    /// group.
     fn remove(&mut self, name: &str, connection: u64) -> bool {
         let Some(group) = self.groups.get_mut(name) else { return false };
         let Some(gone) = group.members.remove(&connection) else { return false };
@@ -300,8 +306,9 @@ impl Group {
         self.members.values().map(|member| member.client.clone()).collect()
     }
 
-    /// What `member` and another one do not agree on, unless it was reported a short while ago. One
-    /// other is enough: where there are two kinds, one of them differs from whoever is first.
+    /// Returns a difference between the subscriptions of `member` and another consumer, unless a
+    /// conflict was reported recently. Comparing with the first other consumer is enough, because
+    /// in any conflict at least one consumer differs from it.
     fn conflict(&mut self, member: &Member, now: Monotonic) -> Option<Conflict> {
         let is_other = |other: &&Member| other.client != member.client && !other.wants.is_empty();
         let other = self.members.values().find(is_other)?;
@@ -323,7 +330,8 @@ impl Group {
         Some(conflict)
     }
 
-    /// The versions that a client sent last, over this connection or an earlier one.
+    /// Returns the subscription versions that a client last sent, on this connection or an earlier
+    /// one.
     fn versions_of(&self, connection: u64, client: &str) -> BTreeMap<String, i64> {
         let same = self.members.get(&connection).filter(|member| member.client == client);
         let member =
@@ -331,12 +339,12 @@ impl Group {
         member.map(|member| member.versions.clone()).unwrap_or_default()
     }
 
-    /// Takes the newer of each subscription, and drops the topics that are not wanted any more:
-    /// the last writer rules. True when the set of topics changed.
+    /// Keeps the newer version of each subscription and drops the topics that are not in `wanted`.
+    /// Returns true if the set of topics changed.
     ///
-    /// Versions are times of the clients' clocks, and those may be wrong. So a client that changed
-    /// its own subscription (`earlier` has its versions so far) is always the newest, and one that
-    /// left no longer counts.
+    /// Versions come from client clocks, which may be wrong. A client that changed its own
+    /// subscription (compared with `earlier`) therefore always wins, and the subscription of a
+    /// client that has left always loses.
     fn subscribe(
         &mut self,
         wanted: Vec<(String, Subscription)>,
@@ -353,7 +361,8 @@ impl Group {
             let is_newer = match (held, earlier) {
                 (None, _) => true,
                 (Some(_), Some(at)) if *at != subscription.data.sub_version => true,
-                // Who only repeats what it wants is no newer than who has changed it meanwhile.
+                // An unchanged subscription must not override another consumer's more recent
+                // change.
                 (Some(held), None) if subscription.data.sub_version > held.data.sub_version => true,
                 (Some(held), _) => {
                     !subscription.says_the_same(held)
@@ -367,7 +376,7 @@ impl Group {
         changed
     }
 
-    /// Whether a member still has this version of its subscription to the topic.
+    /// Returns true if a current consumer has this version of the subscription to the topic.
     fn is_of_a_member(&self, topic: &str, version: i64) -> bool {
         self.members.values().any(|member| member.versions.get(topic) == Some(&version))
     }
@@ -402,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_member_and_a_new_topic_are_changes_and_a_repeated_heartbeat_is_none() {
+    fn only_new_consumers_and_topic_changes_trigger_rebalance() {
         let mut consumers = Consumers::default();
         assert!(consumers.heartbeat(beat(1, "a", &["T"]), at(0)).changed);
         assert!(!consumers.heartbeat(beat(1, "a", &["T"]), at(30)).changed);
@@ -413,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_came_back_outlives_its_old_connection() {
+    fn reconnected_client_outlives_its_old_connection() {
         let mut consumers = Consumers::default();
         consumers.heartbeat(beat(1, "a", &["T"]), at(0));
         assert!(!consumers.heartbeat(beat(2, "a", &["T"]), at(1)).changed);
@@ -425,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_names_the_groups_that_want_it_and_a_group_may_turn_away() {
+    fn reports_subscribers_and_unsubscribed_groups() {
         let mut consumers = Consumers::default();
         consumers.heartbeat(beat(1, "a", &["T"]), at(0));
         consumers.heartbeat(Heartbeat { group: "h", ..beat(2, "b", &["U"]) }, at(0));
@@ -439,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_member_expires_and_its_group_is_named() {
+    fn consumer_without_heartbeats_expires() {
         let mut consumers = Consumers::default();
         consumers.heartbeat(beat(1, "a", &["T"]), at(0));
         consumers.heartbeat(beat(2, "b", &["T"]), at(60));
@@ -464,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_subscription_replaces_an_older_one_and_not_the_other_way() {
+    fn newer_subscription_replaces_older_one() {
         let mut consumers = Consumers::default();
         for (version, expression) in [(5, "A"), (4, "B"), (6, "C"), (6, "D")] {
             let mut beat = beat(1, "a", &[]);
@@ -476,15 +485,15 @@ mod tests {
     }
 
     #[test]
-    fn a_new_subscription_counts_whoever_has_the_wrong_clock() {
+    fn changed_subscription_wins_despite_clock_skew() {
         let mut consumers = Consumers::default();
         for (connection, client, version, wants, counts) in [
             (1, "an hour ahead", 3_600, "A", "A"),
             (2, "right", 10, "A", "A"),
-            // It changed its subscription, and the other one repeats its own.
+            // The second client changes its subscription, and the first repeats its old one.
             (2, "right", 20, "B", "B"),
             (1, "an hour ahead", 3_600, "A", "B"),
-            // Its clock was put back.
+            // The second client's clock is set back.
             (2, "right", 15, "C", "C"),
         ] {
             consumers.heartbeat(wanting(connection, client, version, wants), at(0));
@@ -498,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn the_subscription_of_a_client_that_left_no_longer_counts() {
+    fn subscription_of_departed_client_is_replaced() {
         let mut consumers = Consumers::default();
         consumers.heartbeat(wanting(1, "an hour ahead", 3_600, "A"), at(0));
         consumers.heartbeat(wanting(2, "right", 10, "B"), at(0));
@@ -520,12 +529,12 @@ mod tests {
     }
 
     #[test]
-    fn members_that_want_different_things_are_reported_by_name_and_not_each_time() {
+    fn subscription_conflicts_are_reported_with_rate_limit() {
         let mut consumers = Consumers::default();
         let wanting = |connection, client, expression| {
             let wanted = vec![
                 ("T".to_owned(), subscription(1, expression)),
-                // Not every client subscribes to it.
+                // Not every client subscribes to its retry topic.
                 (topic::retry(client), subscription(1, "*")),
             ];
             Heartbeat { subscriptions: Some(wanted), ..beat(connection, client, &[]) }

@@ -1,8 +1,8 @@
-//! Delayed messages on their way in: when one is due, and where it waits until then.
+//! Delayed messages: computes when a message is due and where it is stored until then.
 //!
-//! It waits as RocketMQ has it: messages with a level in `SCHEDULE_TOPIC_XXXX`, one queue for each
-//! level; those with a time of their own in `rmq_sys_wheel_timer`. The topic and queue that it is
-//! meant for go into its properties. The store delivers it.
+//! As in RocketMQ, a message with a delay level waits in `SCHEDULE_TOPIC_XXXX`, which has one queue
+//! per level, and a timer message waits in `rmq_sys_wheel_timer`. The destination topic and queue
+//! are saved in the message's properties. The store performs the delivery.
 
 use message::delay::{self, Levels};
 use message::{property, topic};
@@ -11,28 +11,29 @@ use protocol::ResponseCode;
 use crate::properties::pairs;
 use crate::refusal::Refusal;
 
-/// The longest time that a message may wait: ten years of 366 days.
+/// The maximum delay: ten years of 366 days.
 const DELAY_MAX_MS: u64 = 10 * 366 * 24 * 3_600_000;
-/// The same for people.
+/// The maximum delay as shown in error messages.
 const DELAY_MAX: &str = "10 years";
 
 /// When a message is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// At once.
+    /// Immediately.
     Now,
-    /// After the time of this level, which exists.
+    /// After the delay of this level, which is known to be valid.
     Level(u32),
-    /// At this time, in ms.
+    /// At this Unix time, in ms.
     At(u64),
 }
 
-/// The properties that name a time, with the milliseconds that one unit of each has. The first that
-/// is there counts, as in RocketMQ 5.
+/// The properties that specify a relative delay, each with its unit in ms. As in RocketMQ 5, the
+/// first property that is present takes precedence.
 const RELATIVE: [(&str, u64); 2] =
     [(property::TIMER_DELAY_SEC, 1_000), (property::TIMER_DELAY_MS, 1)];
 const ABSOLUTE: [&str; 2] = [property::TIMER_DELIVER_MS, property::START_DELIVER_TIME];
-/// What a message must not keep that is not to wait, or to wait otherwise.
+/// The properties that control delayed delivery. They are removed when a message is rescheduled or
+/// must not be delayed.
 const INSTRUCTIONS: [&str; 8] = [
     property::DELAY,
     property::TIMER_DELAY_SEC,
@@ -44,14 +45,15 @@ const INSTRUCTIONS: [&str; 8] = [
     property::REAL_QID,
 ];
 
-/// When the message with these properties is due. A level counts more than a time, as in RocketMQ.
+/// Returns when a message with these properties is due. As in RocketMQ, a delay level takes
+/// precedence over a timer.
 ///
 /// # Errors
-/// MESSAGE_ILLEGAL when a time is no number, or too far away: delivering at another time than the
-/// one that was meant would be worse.
+/// Returns MESSAGE_ILLEGAL if a delay is not a number or is too long, because rejecting the message
+/// is better than delivering it at the wrong time.
 pub(crate) fn due(raw: &[u8], levels: &Levels, now_ms: u64) -> Result<Due, Refusal> {
     if let Some(level) = number(raw, property::DELAY)? {
-        // Whatever lies beyond the highest level counts as the highest.
+        // Levels above the highest are treated as the highest.
         let level = u32::try_from(level.max(0)).unwrap_or(u32::MAX);
         if let Some(level) = levels.clamp(level) {
             return Ok(Due::Level(level));
@@ -69,10 +71,11 @@ pub(crate) fn due(raw: &[u8], levels: &Levels, now_ms: u64) -> Result<Due, Refus
     Ok(Due::At(due_ms as u64))
 }
 
-/// The time that the properties ask for, and the property that does. Wide enough for every number
-/// that a property can hold: nothing wraps around into the past.
+/// Returns the timer property that applies and its delivery time. The time is an `i128`, so that no
+/// value can wrap around into the past.
 fn asked_time(raw: &[u8], now_ms: u64) -> Result<Option<(&'static str, i128)>, Refusal> {
-    // It has waited already: a consumer sends it again, with the properties that it came with.
+    // The message has already been delayed once, and a consumer is resending it with its old
+    // properties.
     if property::find(raw, property::TIMER_OUT_MS).is_some() {
         return Ok(None);
     }
@@ -90,7 +93,7 @@ fn asked_time(raw: &[u8], now_ms: u64) -> Result<Option<(&'static str, i128)>, R
     Ok(None)
 }
 
-/// The number that a property holds, if it is there.
+/// Parses a property as an integer, if it is present.
 fn number(raw: &[u8], name: &str) -> Result<Option<i64>, Refusal> {
     let Some(value) = property::find(raw, name) else { return Ok(None) };
     let number = std::str::from_utf8(value).ok().and_then(|text| text.trim().parse().ok());
@@ -104,8 +107,9 @@ fn illegal(cause: &str) -> Refusal {
     Refusal::new(ResponseCode::MESSAGE_ILLEGAL, format!("the delay is illegal: {cause}"))
 }
 
-/// Gives a message that is due at `due` the properties with which it waits, and says where it does;
-/// `None` when it does not wait. `destination` is the topic and queue that it is meant for.
+/// Adds the scheduling properties to a delayed message, and returns the system topic and queue in
+/// which it waits. Returns `None` if the message is due immediately. `destination` is the topic and
+/// queue to which the message will be delivered.
 pub(crate) fn park(
     due: Due,
     destination: (&str, u32),
@@ -131,21 +135,22 @@ pub(crate) fn park(
     Some(place)
 }
 
-/// The longest properties of a message that waits, in bytes. The store adds its time to them when
-/// the message outlives the segment it stands in.
+/// The maximum length in bytes of a delayed message's properties. It leaves space for the timestamp
+/// that the store adds when the message outlives its segment.
 pub(crate) const PARKED_LEN_MAX: usize = property::LEN_MAX - 40;
 
-/// The level at which a message waits for its next attempt that has failed `failures` times before.
+/// Returns the delay level for the next retry of a message that has already been retried `failures`
+/// times.
 pub(crate) fn retry_level(failures: u32, levels: &Levels) -> u32 {
     delay::FIRST_RETRY_LEVEL.saturating_add(failures).min(levels.max())
 }
 
-/// Takes everything out of the properties that says when and where a message is to be delivered.
+/// Removes all properties that control delayed delivery.
 pub(crate) fn clear(properties: &mut Vec<u8>) {
     remove(properties, &INSTRUCTIONS);
 }
 
-/// Gives a property its only value, behind all others.
+/// Sets a property, removing any previous values and appending the new value at the end.
 pub(crate) fn set(properties: &mut Vec<u8>, name: &str, value: &str) {
     remove(properties, &[name]);
     if properties.last().is_some_and(|last| *last != PAIR_END) {
@@ -156,7 +161,7 @@ pub(crate) fn set(properties: &mut Vec<u8>, name: &str, value: &str) {
     properties.extend_from_slice(value.as_bytes());
 }
 
-/// Takes these properties out, however often they are there.
+/// Removes every occurrence of these properties.
 pub(crate) fn remove(properties: &mut Vec<u8>, names: &[&str]) {
     let is_named = |pair: &[u8]| {
         let ends = |name: &str| pair.get(name.len()).is_none_or(|byte| *byte == NAME_END);
@@ -189,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_counts_more_than_a_time_and_the_highest_is_the_highest() {
+    fn level_takes_precedence_over_timer_and_is_clamped() {
         assert_eq!(due_of("A\x01b"), Ok(Due::Now));
         assert_eq!(due_of("DELAY\x013\x02TIMER_DELAY_SEC\x019"), Ok(Due::Level(3)));
         assert_eq!(due_of("DELAY\x0199"), Ok(Due::Level(18)));
@@ -199,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_relative_or_absolute_and_one_that_is_over_is_now() {
+    fn parses_relative_absolute_and_past_timers() {
         assert_eq!(due_of("TIMER_DELAY_MS\x01250"), Ok(Due::At(NOW_MS + 250)));
         assert_eq!(due_of("TIMER_DELIVER_MS\x011800000000001"), Ok(Due::At(NOW_MS + 1)));
         assert_eq!(due_of("__STARTDELIVERTIME\x011800000000001"), Ok(Due::At(NOW_MS + 1)));
@@ -210,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_far_away_or_no_number_is_refused_with_the_limit() {
+    fn rejects_excessive_or_malformed_delays() {
         let ten_years_s = 10 * YEAR_MS / 1_000;
         assert!(due_of(&format!("TIMER_DELAY_SEC\x01{ten_years_s}")).is_ok());
         for raw in [
@@ -233,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_waits_where_rocketmq_looks_for_it() {
+    fn delayed_message_uses_rocketmq_system_topics() {
         let (place, properties) = parked(Due::Level(18), "DELAY\x0199\x02A\x01b");
         assert_eq!(place, Some(("SCHEDULE_TOPIC_XXXX", 17)));
         assert_eq!(properties, "A\x01b\x02DELAY\x0118\x02REAL_TOPIC\x01T\x02REAL_QID\x017");
@@ -244,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cleared_is_gone_and_the_rest_stays() {
+    fn clear_removes_only_delay_properties() {
         let mut properties = b"DELAY\x013\x02A\x01b\x02DELAY\x014\x02DELAYED\x01c\x02".to_vec();
         clear(&mut properties);
         assert_eq!(properties, b"A\x01b\x02DELAYED\x01c\x02");

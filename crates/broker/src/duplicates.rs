@@ -1,10 +1,12 @@
-//! `duplicateSendWindow`: a message that its producer sends again is stored once.
+//! Send deduplication (`duplicateSendWindow`): a message that its producer resends is stored only
+//! once.
 //!
-//! Scenario: 1. the leader stores a message and dies before it answers; 2. the client sends it again, with
-//! the same UNIQ_KEY; 3. the new leader has read the end of its log, finds the message here, and answers with
-//! the offsets that it has.
+//! For example, a leader stores a message and crashes before responding, and the client resends it
+//! with the same UNIQ_KEY. The new leader has indexed the tail of its log at startup, so it finds
+//! the message and responds with the original offsets.
 //!
-//! *Invariant:* it is asked and changed under the append lock, and knows only what this broker's log has.
+//! *Invariant:* the index is read and updated only under the append lock, and contains only
+//! messages that are in this broker's log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -16,22 +18,23 @@ use message::property;
 use runtime::{Clock, Monotonic};
 use store::{Appended, QueueHandle, Store};
 
-/// The most messages that are remembered, at about 150 bytes each.
+/// The maximum number of indexed messages. Each entry takes about 150 bytes.
 const REMEMBERED_MAX: usize = 1 << 20;
-/// The most bytes of the log that are read at startup, while nothing is served.
+/// The maximum number of log bytes that are scanned at startup, before any request is served.
 const READ_LEN_MAX: u64 = 256 << 20;
 
-/// What a message has in common with its repetitions, and with no other.
+/// A digest that identifies a message across resends.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Fingerprint([u8; 16]);
 
 impl Fingerprint {
-    /// Of a message as it is stored. `None` without a unique key, and for delayed, transactional and retried
-    /// messages, of which brokers and operators make copies on purpose.
+    /// Computes the fingerprint of a message in its stored form. Returns `None` if the message has
+    /// no unique key, and for delayed, transactional and retried messages, which brokers and
+    /// operators duplicate on purpose.
     pub(crate) fn of(topic: &str, body_crc: u32, properties: &[u8]) -> Option<Self> {
         let names = [property::UNIQ_KEY, property::REAL_TOPIC, property::ORIGIN_MESSAGE_ID];
         let [Some(_), None, None] = property::find_all(properties, names) else { return None };
-        // The Go client writes them in another order each time.
+        // The Go client writes the properties in a different order each time.
         let mut pairs: Vec<_> = property::iter(properties).collect();
         pairs.sort_unstable();
         let mut digest = Md5::new_with_prefix(body_crc.to_be_bytes()).chain_update(topic);
@@ -42,7 +45,7 @@ impl Fingerprint {
     }
 }
 
-/// The messages that were stored lately.
+/// An index of recently stored messages.
 pub(crate) struct Duplicates {
     clock: Clock,
     window: Duration,
@@ -52,15 +55,15 @@ pub(crate) struct Duplicates {
 #[derive(Default)]
 struct Remembered {
     messages: BTreeMap<Fingerprint, (QueueHandle, Appended)>,
-    /// Oldest first: since when each is remembered, and the end of its record.
+    /// The insertion time, fingerprint and record end of each entry, oldest first.
     order: VecDeque<(Monotonic, Fingerprint, u64)>,
 }
 
 impl Duplicates {
-    /// Those of the last `window` of a log that has just been opened.
+    /// Builds the index from the last `window` of a log that has just been opened.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Returns an error if the log cannot be read.
     pub(crate) async fn load(store: &Store, clock: Clock, window: Duration) -> io::Result<Self> {
         let duplicates = Self { clock, window, remembered: Mutex::default() };
         let read = store.each_newest(window, READ_LEN_MAX, |record| {
@@ -81,7 +84,8 @@ impl Duplicates {
         Ok(duplicates)
     }
 
-    /// The queue id and the offsets of this message, if it was stored within the window and is still there.
+    /// Returns the queue ID and offsets of the message if it was stored within the window and has
+    /// not been deleted.
     pub(crate) fn find(&self, key: Fingerprint) -> Option<(u32, Appended)> {
         let mut remembered = self.remembered.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.clock.monotonic();
@@ -92,7 +96,7 @@ impl Duplicates {
         (place.queue_offset >= queue.min_offset()).then(|| (queue.queue_id(), *place))
     }
 
-    /// Notes a message that was just appended.
+    /// Adds a message that has just been appended.
     pub(crate) fn remember(&self, key: Fingerprint, queue: &QueueHandle, place: Appended) {
         let mut remembered = self.remembered.lock().unwrap_or_else(PoisonError::into_inner);
         if remembered.order.len() == REMEMBERED_MAX {
@@ -105,7 +109,8 @@ impl Duplicates {
 
 impl Remembered {
     fn forget_oldest(&mut self) {
-        // Unless it was stored again since: in another batch, or after its topic was deleted.
+        // Keep the entry if the message was stored again, in another batch or after its topic was
+        // deleted.
         if let Some((_, key, end)) = self.order.pop_front()
             && self.messages.get(&key).is_some_and(|(_, place)| place.end == end)
         {

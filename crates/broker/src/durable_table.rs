@@ -1,14 +1,13 @@
-//! A table that is in force only as far as it is on disk, written once for all who wait.
+//! A metadata table whose changes take effect only once they are durable, with group commit.
 //!
 //! ```text
-//! change ──► next version ──► one write of the whole table ──► in force ──► answers
-//!              ▲ other changes join while a write is under way
+//! change ──► next version ──► one write of the whole table ──► current version ──► responses
+//!              ▲ further changes accumulate while a write is in flight
 //! ```
 //!
-//! Scenario: 1. a service starts, and 1,000 consumer groups send their first heartbeat; 2. each
-//! adds itself to the table, which is written whole, with its syncs; 3. one after the other, the
-//! last would be answered after a quarter of a minute, and clients give up after three seconds.
-//! Those who come while a write is under way share the next one.
+//! When a service starts, 1,000 consumer groups may send their first heartbeat at once. If each
+//! rewrote and fsynced the table in turn, the last response would take about 15 s, and clients time
+//! out after 3 s. Changes that arrive during a write therefore share the next write.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -20,9 +19,9 @@ use runtime::sync::Watermark;
 use crate::config_file;
 use crate::refusal::Refusal;
 
-/// A table of the broker, as a value.
+/// A metadata table that can be persisted.
 pub(crate) trait Table: Clone {
-    /// The text of its file.
+    /// Encodes the table as the contents of its file.
     fn encode(&self) -> Bytes;
 }
 
@@ -32,39 +31,40 @@ pub(crate) struct DurableTable<T> {
     path: String,
     in_force: Mutex<Arc<T>>,
     next: Mutex<Next<T>>,
-    /// Held by the one who writes; whoever waits for it finds out whether its change is on disk.
+    /// Held during a write. A caller that acquires it checks whether its change has already been
+    /// written.
     written: tokio::sync::Mutex<Written>,
-    /// Rises whenever another version is put in force.
+    /// Advances whenever a new version becomes current.
     versions: Watermark,
 }
 
-/// The version in force and all changes since.
+/// The current version plus all pending changes.
 struct Next<T> {
     table: Arc<T>,
-    /// The number of the last change.
+    /// The sequence number of the last change.
     change: u64,
-    /// How many writes have failed; each took back the changes that were not on disk.
+    /// The number of failed writes. Each failure rolls back the pending changes.
     failures: u64,
 }
 
 #[derive(Default)]
 struct Written {
-    /// The last change that is on disk, or was taken back.
+    /// The sequence number of the last change that was written or rolled back.
     to: u64,
     failed: Option<Failed>,
 }
 
-/// The last write that failed.
+/// The most recent failed write.
 struct Failed {
-    /// [`Next::failures`] before it.
+    /// The value of [`Next::failures`] before this failure.
     failures: u64,
-    /// The last change that was on disk then.
+    /// The last change that was durable at the time of the failure.
     written_to: u64,
     refusal: Refusal,
 }
 
 impl<T: Table> DurableTable<T> {
-    /// `table` in force; what `path` holds is read and written elsewhere.
+    /// Makes `table` the current version, without reading or writing the file at `path`.
     pub(crate) fn new(disk: &Disk, path: String, table: T) -> Self {
         let table = Arc::new(table);
         Self {
@@ -77,21 +77,22 @@ impl<T: Table> DurableTable<T> {
         }
     }
 
-    /// The version in force.
+    /// Returns the current version.
     pub(crate) fn current(&self) -> Arc<T> {
         self.in_force.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Rises whenever another version is put in force.
+    /// Returns a watermark that advances whenever a new version becomes current.
     pub(crate) fn versions(&self) -> &Watermark {
         &self.versions
     }
 
-    /// Applies `change`, which says whether it changed anything. When this returns, everything that
-    /// `change` saw is in force and durable. Cancel safe: the change is then written by the next.
+    /// Applies `change`, which returns a result and whether it modified the table. When this
+    /// returns, the version that `change` saw is current and durable. If the future is cancelled,
+    /// the next caller writes the change.
     ///
     /// # Errors
-    /// The table could not be written; the version before stays in force.
+    /// Returns an error if the table cannot be written. The previous version then remains current.
     pub(crate) async fn change<R>(
         &self,
         change: impl FnOnce(&mut Arc<T>) -> (R, bool),
@@ -117,13 +118,13 @@ impl<T: Table> DurableTable<T> {
         Ok(result)
     }
 
-    /// Writes the table as it is.
+    /// Writes the current version to disk.
     pub(crate) async fn persist(&self) -> std::io::Result<()> {
         let _one_at_a_time = self.written.lock().await;
         config_file::replace(&self.disk, &self.path, &self.current().encode()).await
     }
 
-    /// Writes all changes so far and puts them in force.
+    /// Writes all pending changes and makes them current.
     async fn write(&self, written: &mut Written) -> Result<(), Refusal> {
         let (table, change) = {
             let next = self.next();
@@ -183,7 +184,7 @@ mod tests {
         table.change(|names| ((), Arc::make_mut(names).0.insert(name))).await
     }
 
-    /// A table in a simulated world, and what the disk holds of it.
+    /// Runs a scenario with a table on a simulated disk.
     fn with_table<F: Future<Output = ()>>(
         scenario: impl FnOnce(sim::Control, sim::Node, Arc<DurableTable<Names>>) -> F,
     ) {
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn many_changes_at_once_share_their_writes_and_each_is_on_disk_when_it_returns() {
+    fn concurrent_changes_share_writes_and_are_durable_on_return() {
         with_table(async |control, node, table| {
             let done = Arc::new(Mutex::new(0));
             for name in 0..1_000 {
@@ -221,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_cannot_be_written_is_refused_and_taken_back() {
+    fn failed_write_rolls_back_its_changes() {
         with_table(async |control, node, table| {
             add(&table, 1).await.expect("there is room");
             full_disk::capacity(&control, &node, 0);
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_in_force_only_when_it_is_on_disk() {
+    fn change_takes_effect_only_once_durable() {
         with_table(async |control, node, table| {
             slow_disk::stall(&control, &node);
             let clock = control.runtime(&node).clock;

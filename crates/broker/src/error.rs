@@ -1,64 +1,64 @@
-//! Why a broker does not start, or did not end cleanly.
+//! Startup and shutdown errors.
 
 use std::io;
 
-/// The broker did not start. What it had opened is closed again.
+/// The broker failed to start. Everything that it had opened is closed again.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting makes no sense.
+    /// A setting has an invalid value.
     #[error("{setting} is {value:?}: {cause}")]
     Config {
-        /// Its name in [`BrokerConfig`](crate::BrokerConfig).
+        /// The setting's name in [`BrokerConfig`](crate::BrokerConfig).
         setting: &'static str,
-        /// What it is.
+        /// The invalid value.
         value: String,
-        /// What is wrong with it, and what would do.
+        /// Why the value is invalid, and how to fix it.
         cause: String,
     },
-    /// What is remembered about copies of this log cannot be used.
+    /// The persisted replication state cannot be read or written.
     #[error(transparent)]
     Replication(#[from] ha::MemoryError),
-    /// The store did not open.
+    /// The store failed to open.
     #[error(transparent)]
     Store(#[from] store::OpenError),
-    /// A table cannot be read from the disk.
+    /// A metadata file or directory cannot be read or written.
     #[error("{path}: {source}; check the disk and its permissions")]
     Disk {
         /// The file or directory.
         path: String,
-        /// What the disk said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A table is not what this broker writes.
+    /// A metadata file is corrupt.
     #[error("{path} is damaged: {cause}; repair it, or move it away to start without it")]
     Table {
         /// The file.
         path: String,
-        /// What the parser said.
+        /// The parse error.
         cause: String,
     },
-    /// The address cannot be listened on.
+    /// The broker cannot listen on an address.
     #[error("cannot listen on {address}: {source}; is another broker running there?")]
     Listen {
-        /// As configured.
+        /// The configured address.
         address: String,
-        /// What the net said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
-/// The broker ended, but not all of it cleanly. The next start recovers.
+/// The broker stopped, but the shutdown was not clean. The next startup runs recovery.
 #[derive(Debug, thiserror::Error)]
 pub enum ShutdownError {
-    /// The store could not be closed.
+    /// The store failed to close.
     #[error(transparent)]
     Store(#[from] store::ShutdownError),
-    /// A table could not be written for the last time.
+    /// The final write of a metadata file failed.
     #[error("{path}: {source}; commits of the last seconds may be consumed again")]
     Table {
         /// The file.
         path: String,
-        /// What the disk said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }

@@ -1,11 +1,10 @@
-//! The fast path: the ordinary sends of one read, served inside the connection's own task.
+//! The fast path, which serves all sends from one socket read inside the connection's task.
 //!
-//! Headers are read in place, properties go through one buffer that is kept, bodies are copied
-//! once, from the frame into the log, and all appends of a read happen under one lock. No task,
-//! timer, lock or allocation is spent on a message. Whatever is unusual about a send (a topic not
-//! seen yet, a queue left open, an illegal size, a full segment) stays in `frames`: the ordinary
-//! path does the same, in full. Batches, delayed messages, half messages and the ends of their transactions go
-//! the fast way, too.
+//! Headers are parsed in place, properties go through one reused buffer, bodies are copied once
+//! from the frame to the log, and all appends happen under one lock acquisition. A plain message
+//! costs no task, timer, lock or allocation of its own. Batches, delayed messages, half messages
+//! and transaction commits and rollbacks also take this path. Unusual sends (an unknown topic, no
+//! queue ID, an illegal size, a full segment) stay in `frames` for the ordinary path.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -36,10 +35,10 @@ use crate::state::State;
 use crate::undecided::{QUEUE, immunity_ms};
 use crate::{properties, put, topics, transactions};
 
-/// Topics that one connection's cache keeps; a client that sends to more of them starts over.
+/// The maximum number of topics in a connection's cache. The cache is cleared when it is full.
 const TARGETS_MAX: usize = 64;
 
-/// Room for properties that is kept between reads, in bytes.
+/// The capacity in bytes of the properties buffer that is retained between reads.
 const ARENA_KEPT_MAX: usize = 1 << 20;
 
 /// The fast path of one connection.
@@ -47,28 +46,28 @@ pub(crate) struct FastSend {
     state: Arc<State>,
     born_host: SocketAddr,
     store_host: SocketAddr,
-    /// The topics this connection has sent to, as of `targets_at`.
+    /// The cache of topics that this connection has sent to.
     targets: Vec<Target>,
-    /// The count of topic changes that `targets` are from.
+    /// The version of the topic table that `targets` was built from.
     targets_at: u64,
-    /// Stored properties of the messages at hand, one behind the other.
+    /// The concatenated properties of the current read's messages, in their stored form.
     arena: Vec<u8>,
-    /// Where the properties of a delayed message are put together.
+    /// A scratch buffer for the properties of a delayed message.
     parked: Vec<u8>,
-    /// The queue of half messages, once there is one.
+    /// The half message queue, cached on first use.
     halves: Option<QueueHandle>,
     last: LastSend,
-    /// The sends of the read at hand that can be appended.
+    /// The sends of the current read that are ready to be appended.
     prepared: Vec<Prepared>,
     items: Vec<Item>,
-    /// The positions in `frames` of those that were, or were answered in another way.
+    /// The indexes in `frames` of the requests that the fast path has appended or rejected.
     appended: Vec<usize>,
     owed: OwedReplies,
     /// Set on a follower of a DLedger group, which forwards sends instead of appending them.
     forwarder: Option<Forwarder>,
 }
 
-/// A topic that may be sent to, with the handles of its queues.
+/// A cached writable topic and the handles of its queues.
 struct Target {
     topic: String,
     /// See [`topics::sys_flag`].
@@ -78,14 +77,14 @@ struct Target {
 
 /// A send that passed every check, ready to be appended.
 struct Prepared {
-    /// Its position in `frames`, where its body is.
+    /// The index in `frames` of the request, which contains the body.
     frame: usize,
-    /// Its messages, in `items`: one, unless it is a batch.
+    /// The send's range in `items`. It has one element unless the send is a batch.
     items: Range<usize>,
     is_batch: bool,
-    /// Of its one message, where repetitions are stored once.
+    /// The fingerprint of a single message, if deduplication is enabled.
     fingerprint: Option<Fingerprint>,
-    /// Its position in `targets`.
+    /// The index of the send's topic in `targets`.
     target: usize,
     queue_id: u32,
     opaque: i32,
@@ -95,33 +94,33 @@ struct Prepared {
     sys_flag: SysFlag,
     born_timestamp: u64,
     reconsume_times: u32,
-    /// Where it waits, and for what.
+    /// Whether the message is delivered immediately, delayed or part of a transaction.
     waits: Waits,
 }
 
 /// One message of a send.
 struct Item {
     flag: i32,
-    /// In the body of its frame.
+    /// The range of the message's body within the frame's body.
     body: Range<usize>,
-    /// [`body_crc`] of that.
+    /// The [`body_crc`] of the body.
     body_crc: u32,
-    /// Its stored properties, in `arena`.
+    /// The range of the message's properties in `arena`.
     properties: Range<usize>,
 }
 
-/// What a message waits for before consumers may have it.
+/// Determines when a message becomes visible to consumers.
 enum Waits {
-    /// For nothing.
+    /// The message goes directly to its destination queue.
     No,
-    /// To be due; it does so in this queue.
+    /// The message waits in this system queue until it is due.
     ToBeDue(QueueHandle),
-    /// For the end of its transaction. Its producer is not asked for so many ms.
+    /// The message is a half message. Its transaction is first checked after `immunity_ms`.
     ForDecision { immunity_ms: u64 },
 }
 
 impl Prepared {
-    /// The queue that it goes to.
+    /// Returns the queue to which the send is appended.
     fn queue<'a>(
         &'a self,
         targets: &'a [Target],
@@ -136,7 +135,7 @@ impl Prepared {
 }
 
 impl FastSend {
-    /// The fast path of `connection`.
+    /// Creates the fast path for `connection`.
     pub(crate) fn new(state: Arc<State>, connection: &Connection) -> Self {
         let store_host = state.store_host(connection.local_addr());
         Self {
@@ -157,7 +156,8 @@ impl FastSend {
         }
     }
 
-    /// Takes out what is not allowed: the ordinary path says why, and does nothing else either.
+    /// Removes and returns the frames that fail the ACL check. The ordinary path responds to them
+    /// with the reason.
     fn take_denied(&self, frames: &mut Vec<Frame>) -> Vec<Frame> {
         let Some(access) = &self.state.access else { return Vec::new() };
         let (acl, peer) = (access.now(), self.born_host.ip());
@@ -168,7 +168,7 @@ impl FastSend {
         frames.extract_if(.., is_denied).collect()
     }
 
-    /// Forgets the cached topics when any topic has changed since.
+    /// Clears the topic cache if any topic has changed.
     fn refresh(&mut self) {
         let changes = self.state.tables.topics_changed().reached();
         if changes != self.targets_at {
@@ -177,7 +177,7 @@ impl FastSend {
         }
     }
 
-    /// Reads one frame; `None` leaves it to the ordinary path.
+    /// Prepares one frame. Returns `None` to leave it to the ordinary path.
     fn prepare(&mut self, at: usize, frame: &Frame) -> Option<Prepared> {
         let mut last = std::mem::take(&mut self.last);
         let prepared = last.view(frame).and_then(|view| self.prepare_view(at, frame, &view));
@@ -230,7 +230,7 @@ impl FastSend {
         })
     }
 
-    /// Adds the one message of a send to `items`.
+    /// Adds the message of a single send to `items`.
     fn take_single(
         &mut self,
         frame: &Frame,
@@ -256,7 +256,7 @@ impl FastSend {
         (self.arena.len() - start <= property::LEN_MAX).then_some((asked, waits))
     }
 
-    /// Adds the messages of a batch to `items`, if none of them waits for anything.
+    /// Adds the messages of a batch to `items`, provided that none is delayed or transactional.
     fn take_batch(&mut self, frame: &Frame, view: &SendView<'_>) -> Option<(Asked, Waits)> {
         admission::check_kind(Asked::default(), view.sys_flag).ok()?;
         let cluster = &self.state.config.cluster;
@@ -265,7 +265,8 @@ impl FastSend {
             properties::store_batched(item.properties, view.properties, cluster, &mut self.arena);
             let stored = &self.arena[start..];
             let asked = properties::asked(stored);
-            // The properties of the request are stored with each message, however many there are.
+            // The request's properties are copied into every message, so the total size needs a
+            // limit.
             let is_long = stored.len() > property::LEN_MAX || start > ARENA_KEPT_MAX;
             if asked.delayed || asked.transactional || is_long || property::has_zero(stored) {
                 return None;
@@ -281,8 +282,8 @@ impl FastSend {
         (!frame.body.is_empty()).then(|| (properties::asked(view.properties), Waits::No))
     }
 
-    /// Gives the properties from `start` on those with which a delayed message waits; `None` leaves it to
-    /// the ordinary path, which refuses it or stores it as one that is due.
+    /// Adds the scheduling properties to the message at `start` in the arena. Returns `None` to
+    /// leave the message to the ordinary path, which rejects it or stores it as already due.
     fn park(&mut self, start: usize, (target, queue_id): (usize, u32)) -> Option<Waits> {
         let state = &self.state;
         let levels = &state.config.store.delay_levels;
@@ -299,8 +300,8 @@ impl FastSend {
         fits.then(|| Waits::ToBeDue(state.store.queue(topic, queue_id)))
     }
 
-    /// Gives the properties from `start` on what those of a half message have besides; `None` leaves it to
-    /// the ordinary path.
+    /// Adds the half message properties to the message at `start` in the arena. Returns `None` to
+    /// leave the message to the ordinary path.
     fn begin_half(&mut self, start: usize, (target, queue_id): (usize, u32)) -> Option<Waits> {
         let state = &self.state;
         if state.config.reject_transactions {
@@ -320,7 +321,8 @@ impl FastSend {
         Some(Waits::ForDecision { immunity_ms })
     }
 
-    /// The cached topic that has this queue, cached now if it exists and may be sent to.
+    /// Returns the index of the topic in `targets`, caching it if it exists and is writable.
+    /// Returns `None` if the topic lacks this queue.
     fn target(&mut self, topic: &[u8], queue_id: u32) -> Option<usize> {
         let at = match self.targets.iter().position(|target| target.topic.as_bytes() == topic) {
             Some(at) => at,
@@ -340,7 +342,8 @@ impl FastSend {
         {
             return None;
         }
-        // Those prepared from this read name targets by position.
+        // Sends that are already prepared refer to targets by index, so the cache must not be
+        // cleared then.
         if self.targets.len() >= TARGETS_MAX && self.prepared.is_empty() {
             self.targets.clear();
         }
@@ -350,7 +353,8 @@ impl FastSend {
         Some(self.targets.len() - 1)
     }
 
-    /// Appends what is prepared, all under one lock; what cannot be appended now is left.
+    /// Appends the prepared sends under one lock acquisition. Sends that cannot be appended now are
+    /// left to the ordinary path.
     fn append(&mut self, frames: &[Frame], out: &mut Outbox) {
         let state = self.state.clone();
         let due = state.clock.monotonic() + state.sync_flush_timeout();
@@ -360,7 +364,7 @@ impl FastSend {
         let mut appender = match admitted.and_then(|it| it.has_room(0).map(|()| it)) {
             Ok(appender) => appender,
             Err(busy @ AppendError::Busy { .. }) => return self.refuse(&put::refuse(&busy), out),
-            // A store that has failed before is the ordinary path's to explain.
+            // The ordinary path reports a store that has already failed.
             Err(_) => return,
         };
         let (mut begun, mut unwaited) = (false, Vec::new());
@@ -368,7 +372,7 @@ impl FastSend {
             let Some(queue) = send.queue(&self.targets, &self.halves) else { continue };
             let once = state.duplicates.as_ref().zip(send.fingerprint);
             if once.is_some_and(|(duplicates, key)| duplicates.find(key).is_some()) {
-                // The ordinary path answers with where it is.
+                // The ordinary path responds with the offsets of the original message.
                 continue;
             }
             let put = |item: &Item| Put {
@@ -387,12 +391,13 @@ impl FastSend {
             let stored = match &self.items[send.items.clone()] {
                 [item] if !send.is_batch => match put(item).append(&mut appender) {
                     Ok(place) => Ok((place, self.subject(send, item, &place))),
-                    // The disk failed in this write: some of it may be there.
+                    // The disk failed during this write, so part of the data may have been stored.
                     Err(AppendError::Poisoned(closed)) => Err(completion::broken(&closed.reason)),
                     Err(_) => break,
                 },
                 batch => {
-                    // `sendThreadPoolQueueCapacity` bounds the batches that wait for their answer.
+                    // `sendThreadPoolQueueCapacity` limits the number of batches that are waiting
+                    // for a response.
                     let Some(inside) = state.sends.enter() else { break };
                     let puts: Vec<Put<'_>> = batch.iter().map(put).collect();
                     let places = put::append_all(&mut appender, &puts, &mut |_| ());
@@ -435,7 +440,7 @@ impl FastSend {
         }
     }
 
-    /// What the answer to a message at `place` is about.
+    /// Returns the kind of response for the message stored at `location`.
     fn subject(&self, send: &Prepared, item: &Item, place: &Appended) -> Subject {
         let properties = &self.arena[item.properties.clone()];
         let subject = match &send.waits {
@@ -452,7 +457,8 @@ impl FastSend {
         subject.unwrap_or(Subject::Message(send.queue_id))
     }
 
-    /// Carries out the decisions about half messages among `frames` for which that can be done at once.
+    /// Applies the transaction commits and rollbacks in `frames` that can be appended without
+    /// waiting.
     fn end_transactions(&mut self, frames: &[Frame]) {
         let (mut decisions, mut requests) = (Vec::new(), Vec::new());
         for (at, frame) in frames.iter().enumerate() {
@@ -478,7 +484,7 @@ impl FastSend {
         }
     }
 
-    /// Flow control: answers everything that is prepared, at once and without a task.
+    /// Rejects all prepared sends immediately, for flow control.
     fn refuse(&mut self, refusal: &Refusal, out: &mut Outbox) {
         for send in &self.prepared {
             self.appended.push(send.frame);
@@ -489,7 +495,7 @@ impl FastSend {
         }
     }
 
-    /// Takes the appended sends out of `frames`.
+    /// Removes the requests that the fast path has handled from `frames`.
     fn take_out(&mut self, frames: &mut Vec<Frame>) {
         let mut appended = self.appended.drain(..).peekable();
         let mut at = 0;
@@ -504,7 +510,7 @@ impl FastSend {
 impl FastPath for FastSend {
     fn serve(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox) {
         if self.state.lacks_majority().is_some() {
-            // The ordinary path says so.
+            // The ordinary path rejects the requests.
             return;
         }
         let read = Some(self.state.clock.monotonic());

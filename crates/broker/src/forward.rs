@@ -1,8 +1,9 @@
-//! Ordered forwarding of sends from a follower of a DLedger group to the leader.
+//! Forwarding of requests from a follower of a DLedger group to the leader.
 //!
-//! The ordinary path runs each request in its own task, which reorders pipelined sends. A
-//! [`Forwarder`] runs in the task of the client's connection instead, and pipelines the sends to the
-//! leader in arrival order. Two rules preserve that order across failures:
+//! The ordinary path forwards each request in its own task with [`forward_request`], which reorders
+//! pipelined sends. A [`Forwarder`] runs in the task of the client's connection instead, and
+//! pipelines the sends to the leader in arrival order. Two rules preserve that order across
+//! failures:
 //!
 //! - A new connection to a leader is used only after every send on the previous one has completed.
 //! - A rejected send is retried only if no later send may have been stored. Otherwise the client

@@ -1,42 +1,43 @@
-//! How many requests of a kind may be at work at once; above it the answer is "busy", at once.
+//! A non-blocking limit on the number of in-flight requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A counted door.
+/// Limits the number of in-flight requests of one kind.
 #[derive(Clone)]
 pub(crate) struct Gate {
     inside: Arc<AtomicUsize>,
     inside_max: usize,
 }
 
-/// One request inside; it leaves when this is dropped.
+/// The permit of one in-flight request. It is released when dropped.
 pub(crate) struct Inside(Arc<AtomicUsize>);
 
 impl Gate {
-    /// A door for at most `inside_max` at once.
+    /// Creates a limiter with `max` permits.
     pub(crate) fn new(inside_max: usize) -> Self {
         Self { inside: Arc::default(), inside_max }
     }
 
-    /// Lets one in, unless as many are inside as may be.
+    /// Acquires a permit, or returns `None` if all permits are in use.
     pub(crate) fn enter(&self) -> Option<Inside> {
         let before = self.inside.fetch_add(1, Ordering::Relaxed);
         let inside = Inside(self.inside.clone());
         (before < self.inside_max).then_some(inside)
     }
 
-    /// How many are inside.
+    /// Returns the number of permits in use.
     pub(crate) fn inside(&self) -> usize {
         self.inside.load(Ordering::Relaxed)
     }
 }
 
-/// One that waits outside, and comes back in when this is dropped, also if it is one too many then.
+/// A temporarily released permit. Dropping this guard reacquires the permit, even if that exceeds
+/// the limit.
 pub(crate) struct Paused<'a>(&'a Inside);
 
 impl Inside {
-    /// Leaves for as long as there is nothing to do.
+    /// Releases the permit while its request is idle.
     pub(crate) fn pause(&self) -> Paused<'_> {
         self.0.fetch_sub(1, Ordering::Relaxed);
         Paused(self)
@@ -60,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_too_many_stays_out_until_another_leaves() {
+    fn rejects_requests_above_limit_until_permit_is_released() {
         let gate = Gate::new(2);
         let (first, second) = (gate.enter(), gate.enter());
         assert!(first.is_some() && second.is_some());
@@ -72,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_pauses_makes_room_and_comes_back() {
+    fn paused_permit_is_released_and_reacquired() {
         let gate = Gate::new(1);
         let first = gate.enter().expect("there is room");
         let paused = first.pause();

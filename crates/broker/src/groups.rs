@@ -1,6 +1,7 @@
-//! Which subscription groups there are, and what each allows.
+//! The table of subscription groups and their settings.
 //!
-//! Pure, and changed as topics are: each new version is written before it is in force.
+//! This module performs no I/O. [`DurableTable`](super::durable_table::DurableTable) persists each
+//! new version before it takes effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use protocol::body::{BodyError, DataVersion, SubscriptionGroupConfig, Subscripti
 
 use crate::durable_table::Table;
 
-/// The groups at one moment.
+/// A snapshot of the subscription groups.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Groups {
     configs: BTreeMap<String, Arc<SubscriptionGroupConfig>>,
@@ -18,17 +19,17 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    /// The group's settings, if it exists.
+    /// Returns the group's settings, if the group exists.
     pub(crate) fn get(&self, group: &str) -> Option<Arc<SubscriptionGroupConfig>> {
         self.configs.get(group).cloned()
     }
 
-    /// The names of all groups.
+    /// Returns the names of all groups.
     pub(crate) fn names(&self) -> Vec<String> {
         self.configs.keys().cloned().collect()
     }
 
-    /// Takes a group out; whether it was there.
+    /// Removes a group. Returns true if it existed.
     pub(crate) fn remove(&mut self, group: &str, now_ms: u64) -> bool {
         let was_there = self.configs.remove(group).is_some();
         if was_there {
@@ -43,7 +44,7 @@ impl Groups {
         self.data_version = self.data_version.next(now_ms as i64);
     }
 
-    /// The table with the groups that every broker has, unless an operator changed them.
+    /// Adds the built-in groups that are missing. Existing settings are kept.
     pub(crate) fn with_built_in_groups(mut self, now_ms: u64) -> Self {
         for group in message::group::BUILT_IN {
             if !self.configs.contains_key(group) {
@@ -53,7 +54,8 @@ impl Groups {
         self
     }
 
-    /// `subscriptionGroup.json`, also the body of GET_ALL_SUBSCRIPTIONGROUP_CONFIG.
+    /// Returns the contents of `subscriptionGroup.json`, which are also the response body of
+    /// GET_ALL_SUBSCRIPTIONGROUP_CONFIG.
     pub(crate) fn to_wrapper(&self) -> SubscriptionGroupWrapper {
         SubscriptionGroupWrapper {
             subscription_group_table: self
@@ -82,7 +84,7 @@ impl Table for Groups {
     }
 }
 
-/// A group with RocketMQ's defaults.
+/// Returns a group with RocketMQ's default settings.
 pub(crate) fn plain(group: &str) -> SubscriptionGroupConfig {
     SubscriptionGroupConfig { group_name: group.to_owned(), ..SubscriptionGroupConfig::default() }
 }
@@ -92,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_reads_back() {
+    fn file_round_trips() {
         let mut groups = Groups::default();
         groups.put(plain("g"), 5);
         let read = Groups::from_json(&groups.to_wrapper().encode()).expect("it is its own text");
@@ -105,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_groups_of_the_tools_are_there_and_keep_what_an_operator_set() {
+    fn built_in_groups_are_added_without_overwriting_settings() {
         let mut groups = Groups::default();
         let set = SubscriptionGroupConfig { consume_enable: false, ..plain("TOOLS_CONSUMER") };
         groups.put(set, 5);

@@ -1,56 +1,59 @@
-//! Half messages that nobody has decided yet: which there are, and when their producers are asked.
+//! The in-memory table of pending half messages and the schedule of their transaction checks.
 //!
-//! Pure: time is an argument, in ms of a clock that never jumps: see [`crate::undecided::steady_ms`].
+//! This module performs no I/O. Times are arguments, in ms of a monotonic clock: see
+//! [`monotonic_ms`](super::state::monotonic_ms).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// One half message. Its queue offset is the key it is known by.
+/// A pending half message. The table is keyed by its queue offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Half {
-    /// The offset of its record.
+    /// The physical offset of the record.
     pub(crate) physical: u64,
-    /// When its producer is asked next.
+    /// The time of the next transaction check.
     pub(crate) check_ms: u64,
-    /// How often a producer was asked.
+    /// The number of transaction checks sent so far.
     pub(crate) checks: u32,
-    /// Where the op queue ended when the half message was stored: every op record that names it or a
-    /// later one stands there or behind.
+    /// The end of the op queue when the half message was stored. Every op record for this or a
+    /// later half message is at or after this offset.
     pub(crate) ops_from: u64,
 }
 
 impl Half {
-    /// One that was just stored at `physical`.
+    /// Returns the entry for a half message that was just stored at `physical`.
     pub(crate) fn new(physical: u64, check_ms: u64) -> Self {
         Self { physical, check_ms, checks: 0, ops_from: 0 }
     }
 }
 
-/// What became of the wish to decide a half message.
+/// The result of trying to claim a half message for a commit or rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Claim {
-    /// The caller decides it. It says how that ended: [`Halves::decided`] or [`Halves::give_back`].
+    /// The caller has the claim, and must call [`HalfMessages::mark_resolved`] or
+    /// [`HalfMessages::release`].
     Granted,
-    /// Somebody else is just deciding it.
+    /// Another request has the claim.
     Busy,
-    /// It was decided before.
+    /// The transaction has already been committed or rolled back.
     Decided,
 }
 
-/// All half messages that are not decided, or whose decision is not durable yet.
+/// The half messages that are pending, or whose commit or rollback is not yet durable.
 #[derive(Default)]
 pub(crate) struct Halves {
     undecided: BTreeMap<u64, Half>,
-    /// The undecided ones that wait for a check: when it is due, and their queue offset.
+    /// The check schedule, as pairs of due time and queue offset.
     by_check: BTreeSet<(u64, u64)>,
-    /// Being decided: their records are under way.
+    /// The half messages whose commit or rollback is being appended.
     claimed: BTreeMap<u64, Half>,
-    /// Decided by records that a power loss may still take.
+    /// The half messages whose op records could still be lost in a power failure.
     not_durable: VecDeque<NotDurable>,
-    /// By producer group: those that nobody could be asked about.
+    /// The half messages that could not be checked because no producer was connected, by producer
+    /// group.
     without_producer: BTreeMap<String, BTreeSet<u64>>,
-    /// The queue offset behind the last half message.
+    /// The queue offset after the last half message.
     end: u64,
-    /// The queue offset behind the last op record.
+    /// The queue offset after the last op record.
     ops_end: u64,
 }
 
@@ -63,25 +66,26 @@ struct NotDurable {
 }
 
 impl Halves {
-    /// None yet, in queues that end here.
+    /// Creates an empty table, given the ends of the half message queue and the op queue.
     pub(crate) fn new(end: u64, ops_end: u64) -> Self {
         Self { end, ops_end, ..Self::default() }
     }
 
-    /// One more half message. Call it under the store's append lock, so that they come in order: a
-    /// progress that is taken in between never passes one that is not known yet.
+    /// Adds a newly stored half message. Call it under the store's append lock, so that half
+    /// messages are added in order and [`HalfMessages::progress`] never passes one that is still
+    /// missing.
     pub(crate) fn append(&mut self, queue_offset: u64, half: Half) {
         self.end = queue_offset + 1;
         self.add(queue_offset, Half { ops_from: self.ops_end, ..half });
     }
 
-    /// A half message from before the start.
+    /// Adds a half message without advancing the queue end, for example one loaded at startup.
     pub(crate) fn add(&mut self, queue_offset: u64, half: Half) {
         self.undecided.insert(queue_offset, half);
         self.by_check.insert((half.check_ms, queue_offset));
     }
 
-    /// Asks for the right to decide one.
+    /// Claims the exclusive right to commit or roll back a half message.
     pub(crate) fn claim(&mut self, queue_offset: u64) -> Claim {
         if self.claimed.contains_key(&queue_offset) {
             return Claim::Busy;
@@ -92,8 +96,9 @@ impl Halves {
         Claim::Granted
     }
 
-    /// The decision is stored, by the op record at `op` in its queue, which ends at `end` in the log.
-    /// Call it under the append lock, as [`Halves::append`].
+    /// Records that a claimed half message was resolved by the op record at queue offset `op`,
+    /// which ends at `end` in the log. Call it under the append lock, like
+    /// [`HalfMessages::append`].
     pub(crate) fn decided(&mut self, queue_offset: u64, op: u64, end: u64) {
         self.ops_end = op + 1;
         if let Some(Half { ops_from, checks, .. }) = self.claimed.remove(&queue_offset) {
@@ -101,21 +106,24 @@ impl Halves {
         }
     }
 
-    /// Where the decision about one ends in the log; 0 once it is durable.
+    /// Returns the log offset at which the half message's op record ends, or 0 if that record is
+    /// known to be durable.
     pub(crate) fn decision_end(&self, queue_offset: u64) -> u64 {
         let mut latest = self.not_durable.iter().rev();
         latest.find(|decided| decided.queue_offset == queue_offset).map_or(0, |it| it.end)
     }
 
-    /// The decision could not be stored: the half message waits as before.
+    /// Releases a claim after a failed commit or rollback, which makes the half message pending
+    /// again.
     pub(crate) fn give_back(&mut self, queue_offset: u64) {
         if let Some(half) = self.claimed.remove(&queue_offset) {
             self.add(queue_offset, half);
         }
     }
 
-    /// The half messages whose check is due, the earliest first, at most `max`. They stay undecided
-    /// and leave the order of checks until [`Halves::asked`] or [`Halves::nobody_to_ask`].
+    /// Returns up to `max` half messages whose check is due, earliest first. They remain pending,
+    /// but are unscheduled until [`HalfMessages::record_check`], [`HalfMessages::postpone`] or
+    /// [`HalfMessages::wait_for_producer`] is called.
     pub(crate) fn take_due(&mut self, now_ms: u64, max: usize) -> Vec<(u64, Half)> {
         let mut due = Vec::new();
         while due.len() < max
@@ -130,17 +138,17 @@ impl Halves {
         due
     }
 
-    /// When the next check is due.
+    /// Returns the time at which the next check is due.
     pub(crate) fn next_check_ms(&self) -> Option<u64> {
         self.by_check.first().map(|(check_ms, _)| *check_ms)
     }
 
-    /// A producer was asked about it; it is asked again at `next_ms`.
+    /// Counts a check that was sent, and schedules the next check for `next_ms`.
     pub(crate) fn asked(&mut self, queue_offset: u64, next_ms: u64) {
         self.reschedule(queue_offset, next_ms, 1);
     }
 
-    /// It is looked at again at `next_ms`; nobody was asked.
+    /// Reschedules the check for `next_ms` without counting it.
     pub(crate) fn postpone(&mut self, queue_offset: u64, next_ms: u64) {
         self.reschedule(queue_offset, next_ms, 0);
     }
@@ -154,8 +162,8 @@ impl Halves {
         }
     }
 
-    /// No producer of its group is connected. It is asked about as soon as one comes, and looked at
-    /// again at `next_ms` in any case.
+    /// Records that no producer of the group is connected. The check runs as soon as a producer
+    /// connects, or at `next_ms` at the latest.
     pub(crate) fn nobody_to_ask(&mut self, queue_offset: u64, group: &str, next_ms: u64) {
         if self.undecided.contains_key(&queue_offset) {
             self.without_producer.entry(group.to_owned()).or_default().insert(queue_offset);
@@ -163,7 +171,8 @@ impl Halves {
         }
     }
 
-    /// A producer of the group is there: what waits for one is due now. True if anything does.
+    /// Makes the checks that were waiting for a producer of this group due now. Returns true if
+    /// there were any.
     pub(crate) fn producer_came(&mut self, group: &str, now_ms: u64) -> bool {
         let Some(waiting) = self.without_producer.remove(group) else { return false };
         for &queue_offset in &waiting {
@@ -172,17 +181,18 @@ impl Halves {
         !waiting.is_empty()
     }
 
-    /// Forgets one that can never be decided: its record is gone.
+    /// Removes a half message that can never be resolved because its record is gone.
     pub(crate) fn forget(&mut self, queue_offset: u64) {
         if let Some(half) = self.undecided.remove(&queue_offset) {
             self.by_check.remove(&(half.check_ms, queue_offset));
         }
     }
 
-    /// From where on a start has to read the queues of half messages and of op records, given how much
-    /// of the log is durable. What was decided by records that may still be lost
-    /// counts as undecided: the next start would take it for decided otherwise, and nobody would
-    /// ever ask about it again.
+    /// Returns the offsets in the half message queue and the op queue from which the next startup
+    /// must scan, given that the log is durable up to `durable_to`.
+    ///
+    /// A transaction whose op record is not durable is treated as pending. Otherwise, if the op
+    /// record were lost, the next startup would skip the half message and never check it again.
     pub(crate) fn progress(&mut self, durable_to: u64) -> (u64, u64) {
         self.not_durable.retain(|decided| decided.end > durable_to);
         let known = self.undecided.iter().chain(&self.claimed);
@@ -191,8 +201,8 @@ impl Halves {
         known.chain(lost).min().unwrap_or((self.end, self.ops_end))
     }
 
-    /// How often producers were asked, by queue offset, where anybody was; also about those whose
-    /// decision may still be lost.
+    /// Returns the nonzero check counts by queue offset, including those of half messages whose op
+    /// record is not yet durable.
     pub(crate) fn checks(&self) -> BTreeMap<u64, u32> {
         let known = self.undecided.iter().chain(&self.claimed);
         let known = known.map(|(queue_offset, half)| (*queue_offset, half.checks));
@@ -200,13 +210,13 @@ impl Halves {
         known.chain(decided).filter(|(_, checks)| *checks > 0).collect()
     }
 
-    /// The undecided half messages from this queue offset on, the oldest first.
+    /// Returns up to `max` pending half messages from this queue offset on, oldest first.
     pub(crate) fn from(&self, queue_offset: u64, max: usize) -> Vec<(u64, Half)> {
         let all = self.undecided.range(queue_offset..).take(max);
         all.map(|(queue_offset, half)| (*queue_offset, *half)).collect()
     }
 
-    /// How many half messages are undecided.
+    /// Returns the number of pending half messages.
     pub(crate) fn len(&self) -> usize {
         self.undecided.len() + self.claimed.len()
     }
@@ -223,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_who_claims_decides_and_the_others_hear_so() {
+    fn only_first_claim_is_granted() {
         let mut halves = Halves::default();
         halves.add(7, half(10));
         assert_eq!(halves.claim(7), Claim::Granted);
@@ -237,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_counts_only_when_somebody_was_asked() {
+    fn check_is_counted_only_when_sent() {
         let mut halves = Halves::default();
         halves.add(7, half(10));
         halves.add(8, half(10));
@@ -260,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_that_a_power_loss_may_take_is_no_progress() {
+    fn progress_excludes_unflushed_op_records() {
         let mut halves = Halves::new(3, 30);
         for at in 3..6 {
             halves.append(at, half(1));
@@ -280,10 +290,10 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever happens, each half message is in exactly one place, and one that is undecided is
-        /// asked about some day: it is in the order of checks, or waits for its group.
+        /// After any sequence of operations, each half message is tracked exactly once, and every
+        /// pending half message is either scheduled for a check or waiting for a producer.
         #[test]
-        fn nothing_undecided_is_forgotten(
+        fn pending_half_messages_are_never_lost(
             steps in proptest::collection::vec((0u8..7, 0u64..8, 0u64..50), 0..200),
         ) {
             let mut halves = Halves::default();

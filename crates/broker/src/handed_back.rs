@@ -1,4 +1,4 @@
-//! What consumers handed back lately.
+//! Deduplication of CONSUMER_SEND_MSG_BACK requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,44 +7,45 @@ use std::time::Duration;
 use runtime::Monotonic;
 use runtime::sync::Watermark;
 
-/// How many messages that were handed back are remembered …
+/// The maximum number of send-backs that are remembered.
 const REMEMBERED_MAX: usize = 65_536;
-/// … and for how long: a client that had no answer asks again within seconds. Later it means the
-/// message once more, for example after its group's offsets were set back.
+/// How long a send-back is remembered. A client that received no response retries within seconds. A
+/// later request is a new failure, for example after the group's offsets were reset.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 
-/// What was handed back lately, so that a repeated request stores no second copy, not even one that
-/// comes while the first is served.
+/// The recent send-backs. They keep a repeated request from storing a second retry message, even
+/// while the first request is still in flight.
 #[derive(Default)]
 pub(crate) struct HandedBack(Mutex<Lately>);
 
 #[derive(Default)]
 struct Lately {
-    /// The ends of the copies' records.
+    /// The log end offset of each retry message.
     ends: BTreeMap<Key, Remembered>,
-    /// What was remembered when, oldest first; also what was forgotten since.
+    /// The insertion time and key of each entry, oldest first. It may include entries that have
+    /// since been removed.
     order: VecDeque<(Monotonic, Key)>,
 }
 
-/// The offset of the message's record, and the group.
+/// The physical offset of the original message, and the consumer group.
 type Key = (u64, String);
 
 struct Remembered {
     at: Monotonic,
-    /// 0 until the copy is stored.
+    /// 0 until the retry message is stored.
     end: Watermark,
 }
 
-/// Who is to store the copy of a message.
+/// Determines which request stores the retry message.
 pub(crate) enum Claimed<'a> {
-    /// Whoever asked.
+    /// The caller stores it.
     Ours(Claim<'a>),
-    /// Somebody else, who has perhaps done so: the watermark rises to the end of the copy's record,
-    /// or is closed when there is none.
+    /// An earlier request stores it or has stored it. The watermark advances to the end of the
+    /// record, or is closed if that request stores nothing.
     Known(Watermark),
 }
 
-/// The right to store the copy. Another request has it when this is dropped without a copy.
+/// The right to store the retry message. Dropping it without storing lets another request claim it.
 pub(crate) struct Claim<'a> {
     all: &'a HandedBack,
     key: Key,
@@ -52,7 +53,7 @@ pub(crate) struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// The copy is stored, and its record ends there.
+    /// Records that the retry message is stored and ends at `end` in the log.
     pub(crate) fn stored(self, end: u64) {
         self.end.raise_to(end);
     }
@@ -68,10 +69,10 @@ impl Drop for Claim<'_> {
 }
 
 impl Lately {
-    /// Forgets the oldest.
+    /// Removes the oldest entry.
     fn forget_first(&mut self) {
         let Some((at, key)) = self.order.pop_front() else { return };
-        // It may have been claimed again since.
+        // The key may have been claimed again in the meantime.
         if self.ends.get(&key).is_some_and(|known| known.at == at) {
             self.ends.remove(&key);
         }
@@ -83,7 +84,7 @@ impl HandedBack {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Says who stores the copy of the message at `physical` for this group.
+    /// Claims the send-back of the message at `physical` for this group.
     pub(crate) fn claim(&self, group: &str, physical: u64, now: Monotonic) -> Claimed<'_> {
         let mut lately = self.lately();
         let is_old = |oldest: &(Monotonic, Key)| now.since(oldest.0) > REMEMBERED_FOR;
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_handed_back_is_known_for_a_minute_and_to_its_group_alone() {
+    fn send_back_is_remembered_per_group_for_one_minute() {
         let handed = HandedBack::default();
         let Claimed::Ours(claim) = handed.claim("g", 7, at(5)) else { panic!("nobody has it") };
         claim.stored(100);
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_request_waits_for_the_first_and_has_its_turn_when_that_fails() {
+    fn second_request_takes_over_if_first_fails() {
         let handed = HandedBack::default();
         let first = handed.claim("g", 7, at(5));
         let Claimed::Known(end) = handed.claim("g", 7, at(6)) else { panic!("it is claimed") };
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn it_remembers_no_more_than_it_may() {
+    fn number_of_entries_is_bounded() {
         let handed = HandedBack::default();
         for physical in 0..REMEMBERED_MAX as u64 + 10 {
             let Claimed::Ours(claim) = handed.claim("g", physical, at(5)) else { panic!("new") };

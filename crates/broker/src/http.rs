@@ -1,4 +1,4 @@
-//! The port for machines that watch: `/metrics`, `/healthz`, `/readyz`.
+//! The HTTP monitoring endpoints `/metrics`, `/healthz` and `/readyz`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,14 +16,14 @@ use web::Limits;
 use crate::metrics;
 use crate::state::State;
 
-/// Who watches is few.
+/// The limits are low because only monitoring systems connect.
 const LIMITS: Limits =
     Limits { connections_max: 64, connection_time_max: Duration::from_secs(300) };
 
-/// Listens, and answers until the broker ends.
+/// Listens on `address` and serves the endpoints until the broker shuts down.
 ///
 /// # Errors
-/// The address cannot be had.
+/// Returns an error if the address cannot be bound.
 pub(crate) async fn start(
     runtime: &Runtime,
     address: &str,
@@ -48,7 +48,7 @@ async fn answer(state: &State, request: &Request<Incoming>) -> Response<Full<Byt
             let without_exporter = query.any(|it| it.eq_ignore_ascii_case("exporter=false"));
             (StatusCode::OK, metrics::page(state, without_exporter).await)
         }
-        // It answers.
+        // The broker is alive if it responds at all.
         (&Method::GET | &Method::HEAD, "/healthz") => (StatusCode::OK, "alive\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/readyz") => match hindrance(state) {
             None => (StatusCode::OK, "ready\n".to_owned()),
@@ -67,7 +67,7 @@ async fn answer(state: &State, request: &Request<Incoming>) -> Response<Full<Byt
     response
 }
 
-/// Why clients should not send here now.
+/// Returns the reason why the broker is not ready for sends, if any.
 fn hindrance(state: &State) -> Option<String> {
     if state.draining.is_stopped() {
         return Some("the broker is stopping".to_owned());

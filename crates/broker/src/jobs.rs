@@ -1,4 +1,4 @@
-//! What the broker does by the clock.
+//! The broker's background tasks.
 
 use std::io;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use crate::state::State;
 use crate::statistics::SAMPLE_INTERVAL;
 use crate::transactions;
 
-/// How often silent clients and leases that ran out are looked for.
+/// The interval between scans for expired clients and queue locks.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How soon a change of the file of accounts counts.
+/// The interval between reloads of the ACL files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Writes the committed offsets while they change. Returns when the broker ends; the last word is
-/// written by the shutdown.
+/// Periodically persists the committed offsets if they have changed. Returns at shutdown, which
+/// performs the final write.
 pub(crate) async fn keep_offsets(state: Arc<State>) {
     let interval = Duration::from_millis(state.config.flush_consumer_offset_interval_ms);
     // The file corresponds to change 0, so offsets that were lowered during startup are written too.
@@ -39,7 +39,7 @@ pub(crate) async fn keep_offsets(state: Arc<State>) {
     }
 }
 
-/// Forgets clients that sent no heartbeat for too long, and leases that nobody renewed.
+/// Periodically removes clients whose heartbeats have stopped and queue locks that have expired.
 pub(crate) async fn keep_expiring(state: Arc<State>) {
     let expiry = Duration::from_millis(state.config.client_expiry_ms);
     while pause(&state, EXPIRY_INTERVAL).await {
@@ -53,7 +53,7 @@ pub(crate) async fn keep_expiring(state: Arc<State>) {
     }
 }
 
-/// Keeps counts for later, so that there are figures a second, and by the day.
+/// Periodically samples the counters from which rates and daily totals are computed.
 pub(crate) async fn keep_counting(state: Arc<State>) {
     while pause(&state, SAMPLE_INTERVAL).await {
         let now_ms = state.clock.now_ms();
@@ -68,8 +68,8 @@ pub(crate) async fn keep_delivering(state: Arc<State>) {
     state.store.keep_delivering(&state.carried.delivered(), &state.draining).await;
 }
 
-/// Keeps `delayOffset.json` up to date, for a RocketMQ that takes this store over. Returns when the
-/// broker ends; the last word is written by the shutdown.
+/// Periodically updates `delayOffset.json`, in case RocketMQ takes over the store. Returns at
+/// shutdown, which performs the final write.
 pub(crate) async fn keep_delay_progress(state: Arc<State>) {
     let interval = Duration::from_millis(state.config.flush_delay_offset_interval_ms);
     while pause(&state, interval).await {
@@ -79,7 +79,7 @@ pub(crate) async fn keep_delay_progress(state: Arc<State>) {
     }
 }
 
-/// Writes how far the delay levels are delivered.
+/// Persists the delivery progress of the delay levels.
 pub(crate) async fn write_delay_progress(state: &State) -> io::Result<()> {
     let known = state.carried.progress();
     match state.store.delay_progress(&known).await? {
@@ -88,13 +88,13 @@ pub(crate) async fn write_delay_progress(state: &State) -> io::Result<()> {
     }
 }
 
-/// Waits for `interval`; false when the broker ends first.
+/// Sleeps for `interval`. Returns false if the broker starts shutting down first.
 pub(crate) async fn pause(state: &State, interval: Duration) -> bool {
     let ended = race(state.draining.stopped(), state.clock.sleep(interval)).await;
     ended == Either::Right(())
 }
 
-/// Looks at the file of accounts again and again, until the broker ends.
+/// Periodically reloads the ACL files until shutdown.
 pub(crate) async fn keep_accounts(state: Arc<State>) {
     while pause(&state, RELOAD_INTERVAL).await {
         if let Some(access) = &state.access {

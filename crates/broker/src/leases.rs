@@ -1,90 +1,92 @@
-//! What a group has popped and not acknowledged: each message belongs to one member for a time, and
-//! comes again to whoever pops next when that is over.
+//! The leases on messages that a group has popped but not acknowledged. A message is invisible to
+//! other consumers until its lease expires, and is then redelivered by the next pop.
 //!
-//! Pure. *Invariant:* the group's offset in the queue never passes a message that was popped and not
-//! acknowledged. It is an ordinary committed offset, so a restart of the broker repeats at most what
-//! was out, and never skips.
+//! This module performs no I/O. *Invariant:* the group's offset never passes an unacknowledged
+//! message. It is an ordinary committed offset, so a broker restart can redeliver messages but
+//! never skips any.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use runtime::Monotonic;
 
-/// How many messages of one queue a group may have out. Beyond that it gets no new ones.
+/// The maximum number of unacknowledged messages per group and queue. At the limit, no new messages
+/// are delivered.
 const OUT_MAX: usize = 10_000;
 
 /// One group's leases in one queue.
 #[derive(Debug)]
 pub(crate) struct Leases {
-    /// The first offset that nobody has popped.
+    /// The first offset that has never been popped.
     next: u64,
     out: BTreeMap<u64, Lease>,
-    /// The group's offset as it was last committed from here. Another one is an operator's.
+    /// The offset that these leases last committed. If the group's offset differs, an operator has
+    /// reset it.
     committed: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Lease {
-    /// When it was popped, in ms by the wall clock: part of the message's handle.
+    /// The wall-clock time of the pop in ms, which is part of the receipt handle.
     popped_ms: i64,
-    /// When it comes again.
+    /// The time at which the message becomes visible again.
     ends: Monotonic,
-    /// How often it was popped before.
+    /// The number of earlier deliveries.
     failures: u32,
 }
 
 impl Leases {
-    /// No lease in a queue where the group stands at `committed`.
+    /// Creates an empty set of leases for a group whose committed offset is `committed`.
     pub(crate) fn new(committed: i64) -> Self {
         Self { next: u64::try_from(committed).unwrap_or(0), out: BTreeMap::new(), committed }
     }
 
-    /// The first offset that nobody has popped.
+    /// Returns the first offset that has never been popped.
     pub(crate) fn next(&self) -> u64 {
         self.next
     }
 
-    /// Everything before this offset is looked at.
+    /// Marks all offsets before `next` as read.
     pub(crate) fn pass_to(&mut self, next: u64) {
         self.next = self.next.max(next);
     }
 
-    /// Whether new messages may be taken: not beyond the bound, and of an ordered group not before
-    /// the last ones are done with.
+    /// Returns true if new messages may be popped. An ordered group must first acknowledge all
+    /// earlier messages, and any other group must be below the in-flight limit.
     pub(crate) fn may_go_on(&self, is_ordered: bool) -> bool {
         self.out.len() < if is_ordered { 1 } else { OUT_MAX }
     }
 
-    /// The messages whose time is over, oldest first, and how often each was popped.
+    /// Returns the offset and delivery count of each message whose lease has expired, oldest first.
     pub(crate) fn due(&self, now: Monotonic) -> impl Iterator<Item = (u64, u32)> + '_ {
         let due = self.out.iter().filter(move |(_, lease)| lease.ends <= now);
         due.map(|(offset, lease)| (*offset, lease.failures + 1))
     }
 
-    /// Whether a message is out whose time is not over: an ordered group has to wait for it.
+    /// Returns true if any lease has not expired. An ordered group must wait for that lease.
     pub(crate) fn is_blocked(&self, now: Monotonic) -> bool {
         self.out.values().any(|lease| lease.ends > now)
     }
 
-    /// When the next message comes again.
+    /// Returns the time at which the next lease expires.
     pub(crate) fn next_end(&self) -> Option<Monotonic> {
         self.out.values().map(|lease| lease.ends).min()
     }
 
-    /// A member gets the message.
+    /// Leases the message at `offset` until `ends`.
     pub(crate) fn lease(&mut self, offset: u64, popped_ms: i64, ends: Monotonic) {
         let failures = self.out.get(&offset).map_or(0, |lease| lease.failures + 1);
         self.out.insert(offset, Lease { popped_ms, ends, failures });
         self.pass_to(offset + 1);
     }
 
-    /// The message is done with, or gone from the store.
+    /// Removes the lease on a message that no longer exists in the store.
     pub(crate) fn forget(&mut self, offset: u64) {
         self.out.remove(&offset);
     }
 
-    /// Takes an acknowledgement; false when the message is not out by that handle: somebody else has
-    /// got it since, or it is done with.
+    /// Acknowledges a message. Returns false if the receipt handle is stale, because the message
+    /// has been redelivered or already acknowledged.
     pub(crate) fn acknowledge(&mut self, offset: u64, popped_ms: i64) -> bool {
         let is_this = self.out.get(&offset).is_some_and(|lease| lease.popped_ms == popped_ms);
         if is_this {
@@ -93,7 +95,8 @@ impl Leases {
         is_this
     }
 
-    /// Lets a lease end at another time, under a new handle; false as for an acknowledgement.
+    /// Sets a lease to expire `invisible_time` from now, which changes its receipt handle. Returns
+    /// false if the given handle is stale.
     pub(crate) fn change(
         &mut self,
         offset: u64,
@@ -109,12 +112,13 @@ impl Leases {
         false
     }
 
-    /// Whether `committed` is what was last committed from here, so that the leases still hold.
+    /// Returns true if the leases are still valid, which requires that `committed` is the offset
+    /// they last committed.
     pub(crate) fn hold_at(&self, committed: Option<i64>) -> bool {
         committed == Some(self.committed)
     }
 
-    /// The offset to commit, if it has changed.
+    /// Returns the offset to commit, if it has changed.
     pub(crate) fn commit(&mut self) -> Option<i64> {
         let ceiling = self.out.keys().next().copied().unwrap_or(self.next) as i64;
         (ceiling != self.committed).then(|| {
@@ -123,7 +127,8 @@ impl Leases {
         })
     }
 
-    /// Whether the committed offset says everything that is known.
+    /// Returns true if the committed offset captures the whole state, so that these leases can be
+    /// dropped.
     pub(crate) fn is_idle(&self) -> bool {
         self.out.is_empty() && self.next as i64 == self.committed
     }
@@ -144,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_offset_waits_for_the_oldest_message_that_is_out() {
+    fn offset_stops_at_oldest_unacknowledged_message() {
         let mut leases = Leases::new(5);
         (5..8).for_each(|offset| leases.lease(offset, 100, at(10)));
         assert_eq!(leases.commit(), None);
@@ -157,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_comes_again_when_its_time_is_over_and_the_old_handle_is_worth_nothing() {
+    fn expired_lease_is_redelivered_and_invalidates_old_handle() {
         let mut leases = Leases::new(0);
         leases.lease(0, 100, at(10));
         assert_eq!((out(&leases, 9), out(&leases, 10)), (vec![], vec![(0, 1)]));
@@ -179,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_somebody_else_committed_ends_all_leases() {
+    fn external_commit_invalidates_leases() {
         let mut leases = Leases::new(3);
         leases.lease(3, 100, at(10));
         assert!(leases.hold_at(Some(3)) && !leases.hold_at(Some(0)) && !leases.hold_at(None));

@@ -1,17 +1,18 @@
-//! A request, served: the broker, where store and remoting meet.
+//! The broker, which serves RocketMQ's remoting requests from the message store.
 //!
 //! ```text
-//! connection ── one read ──► fast_send ── appends, one lock ──► store ──► owed ──► replies
-//!      │                         (sends of known topics)
-//!      └── the other frames ──► processor/<verb> ──► put ──► completion ──► reply
+//! connection ── one read ──► send::fast_path ──► store ──► send::pending ──► responses
+//!      │                     (sends to known topics, appended under one lock)
+//!      └── other frames ──► requests ──► a feature's handler ──► response
 //! ```
 //!
-//! The tables (topics, groups, offsets, members, locks) are pure and take the time as an argument;
-//! `tables`, `offset_file`, `carried` and `jobs` are where they meet disk and clock.
+//! Each feature directory contains that feature's state and request handlers. `broker` manages the
+//! lifecycle, `requests` routes requests, and `state` holds the shared state and passes each
+//! handler the parts that it uses.
 //!
-//! *Invariant:* this package decodes no frame and lays out no byte on disk. A change that a client
-//! was told of (a topic, a group) is on disk before it is told; a send is answered SEND_OK only
-//! through `completion::is_kept`; nothing here queues without a bound.
+//! *Invariants:* this crate defines neither the wire format nor the log format. A metadata change,
+//! such as a new topic or group, is durable before it is acknowledged. A send returns SEND_OK only
+//! after `send::ack::is_reached` holds. Every queue is bounded.
 
 mod access;
 mod admission;

@@ -1,5 +1,4 @@
-//! The configuration in force. An operator may change a part of it while the broker runs; whoever
-//! reads it has the newest.
+//! The current configuration, part of which can be updated while the broker runs.
 
 use std::ops::Deref;
 use std::sync::OnceLock;
@@ -7,24 +6,26 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::config::BrokerConfig;
 
-/// How often it may change between two starts: each version stays for those who still read it.
+/// The maximum number of updates between restarts. Old versions are never freed, because readers
+/// may still borrow them.
 const CHANGES_MAX: usize = 1_000;
 
-/// The configuration, as it is now.
+/// A configuration that dereferences to its latest version.
 pub(crate) struct LiveConfig {
     versions: Box<[OnceLock<Box<BrokerConfig>>]>,
     newest: AtomicUsize,
 }
 
 impl LiveConfig {
-    /// What the broker starts with.
+    /// Creates the dynamic configuration from the startup configuration.
     pub(crate) fn new(config: BrokerConfig) -> Self {
         let versions: Box<[OnceLock<_>]> = (0..=CHANGES_MAX).map(|_| OnceLock::new()).collect();
         versions[0].get_or_init(|| Box::new(config));
         Self { versions, newest: AtomicUsize::new(0) }
     }
 
-    /// Puts the next version in force; false when it has changed too often. One caller at a time.
+    /// Makes `config` the current version. Returns false if the update limit has been reached.
+    /// Callers must not call this concurrently.
     pub(crate) fn change(&self, config: BrokerConfig) -> bool {
         let next = self.newest.load(Ordering::Acquire) + 1;
         let Some(place) = self.versions.get(next) else { return false };
@@ -52,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readers_have_the_newest_version_and_keep_the_one_they_read() {
+    fn readers_see_latest_version_and_keep_borrowed_one() {
         let live = LiveConfig::new(BrokerConfig::new("b", StoreConfig::default()));
         let before: &BrokerConfig = &live;
         assert!(live.change(BrokerConfig { permission: 4, ..before.clone() }));

@@ -1,4 +1,4 @@
-//! Who is connected: consumers, producers, and the connections to reach them by.
+//! The registry of connected consumers and producers and of their connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ use crate::consumers::{Consumers, MemberAt};
 use crate::peer::Software;
 use crate::producers::Producers;
 
-/// The members of all groups. The locks are taken one at a time and never across a wait.
+/// The connected clients of all groups. Its locks are never nested and never held across an await.
 #[derive(Default)]
 pub(crate) struct Members {
     connections: Mutex<BTreeMap<u64, Connection>>,
@@ -24,35 +24,35 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// The consumers.
+    /// Locks the consumer table.
     pub(crate) fn consumers(&self) -> MutexGuard<'_, Consumers> {
         self.consumers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The producers.
+    /// Locks the producer table.
     pub(crate) fn producers(&self) -> MutexGuard<'_, Producers> {
         self.producers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A connection stands.
+    /// Registers a new connection.
     pub(crate) fn opened(&self, connection: &Connection) {
         self.connections().insert(connection.id(), connection.clone());
     }
 
-    /// A connection is gone; the groups that lost a consumer by it.
+    /// Removes a closed connection. Returns the groups that lost a consumer.
     pub(crate) fn closed(&self, connection: u64) -> BTreeSet<String> {
         self.connections().remove(&connection);
         self.producers().closed(connection);
         self.consumers().closed(connection)
     }
 
-    /// How many connections stand.
+    /// Returns the number of open connections.
     pub(crate) fn connection_count(&self) -> usize {
         self.connections().len()
     }
 
-    /// Tells every member of the group to rebalance. Oneway: a member that does not hear it
-    /// rebalances by itself within 20 s.
+    /// Notifies every consumer in the group to rebalance. The request is oneway, because a consumer
+    /// that misses it rebalances on its own within 20 s.
     pub(crate) fn notify_changed(&self, group: &str) {
         let members = self.consumers().connections(group);
         let connections: Vec<Connection> = {
@@ -68,7 +68,7 @@ impl Members {
         }
     }
 
-    /// The members of a consumer group and what they want; `None` while it has none.
+    /// Returns a group's consumers and subscriptions, or `None` if the group is offline.
     pub(crate) fn consumer_connection(&self, group: &str) -> Option<ConsumerConnection> {
         let (manner, members, subscription_table) = {
             let consumers = self.consumers();
@@ -84,7 +84,7 @@ impl Members {
         })
     }
 
-    /// The members of a producer group; `None` when there is none.
+    /// Returns a group's producers, or `None` if it has none.
     pub(crate) fn producer_connection(&self, group: &str) -> Option<ProducerConnection> {
         let members = self.producers().members(group);
         let described = members.iter().map(|it| (it.connection, it.client.as_str(), it.software));
@@ -92,7 +92,7 @@ impl Members {
         (!members.is_empty()).then_some(ProducerConnection { connection_set })
     }
 
-    /// All producers; `wall_ms` says when a heartbeat came.
+    /// Returns all producers. `wall_ms` converts a heartbeat time to wall-clock ms.
     pub(crate) fn producer_table(&self, wall_ms: impl Fn(Monotonic) -> i64) -> ProducerTableInfo {
         let groups = self.producers().groups();
         let info = |group: &String| {
@@ -109,7 +109,7 @@ impl Members {
         ProducerTableInfo { data: groups.iter().map(info).collect() }
     }
 
-    /// The connections of a consumer group's members, with who they are.
+    /// Returns a group's consumers with their connections.
     pub(crate) fn consumer_channels(&self, group: &str) -> Vec<(MemberAt, Connection)> {
         let members = self.consumers().members(group);
         let known = self.connections();
@@ -118,13 +118,13 @@ impl Members {
         members.into_iter().filter_map(with_connection).collect()
     }
 
-    /// The connection of a client that produces, whatever its group.
+    /// Returns the connection of a producer client in any group.
     pub(crate) fn producer_channel(&self, client: &str) -> Option<Connection> {
         let connection = self.producers().connection_of(client)?;
         self.connections().get(&connection).cloned()
     }
 
-    /// Members as tools want them.
+    /// Describes clients in the format that admin tools expect.
     fn describe<'a>(
         &self,
         members: impl Iterator<Item = (u64, &'a str, Software)>,
@@ -138,14 +138,14 @@ impl Members {
         members.map(describe).collect()
     }
 
-    /// The other end of a connection; empty when it has closed meanwhile.
+    /// Returns the peer address of a connection, or an empty string if it has closed.
     fn address(&self, connection: u64) -> String {
         let known = self.connections();
         known.get(&connection).map(|it| it.peer_addr().to_string()).unwrap_or_default()
     }
 
-    /// Sends `command` to one producer of the group, another one for each `turn`; false when none can
-    /// be reached.
+    /// Sends `command` to one producer of the group, rotating by `turn`. Returns false if no
+    /// producer is reachable.
     pub(crate) fn tell_a_producer(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! `consumerOffset.json`.
+//! Loads and persists the committed offsets in `consumerOffset.json`.
 
 use std::io;
 
@@ -13,14 +13,14 @@ use crate::{transactions, undecided};
 
 const OFFSETS_FILE: &str = "consumerOffset.json";
 
-/// Reads it; without a file nobody has committed anything. A damaged one is an error: forgetting
-/// every offset in silence would make all groups start over or skip.
+/// Loads the committed offsets, which are empty if the file is missing. A corrupt file is an error,
+/// because silently losing the offsets would make every group repeat or skip messages.
 pub(crate) async fn read(disk: &Disk, config: &BrokerConfig) -> Result<Offsets, StartError> {
     let path = config.table_path(OFFSETS_FILE);
     Ok(config_file::load(disk, &path, Offsets::from_json).await?.unwrap_or_default())
 }
 
-/// Where it stands.
+/// Returns the path of the file.
 pub(crate) fn path(config: &BrokerConfig) -> String {
     config.table_path(OFFSETS_FILE)
 }

@@ -1,8 +1,7 @@
-//! How far each group has consumed each queue.
+//! The table of committed consumer offsets and its `consumerOffset.json` format.
 //!
-//! Pure: a table, and the text of `consumerOffset.json`. A commit is taken as it comes, also
-//! backwards, because a reset is a commit too. Nothing here invents an offset: what was never
-//! committed is absent, not 0.
+//! This module performs no I/O. A commit may move an offset backwards, because a reset is also a
+//! commit. An offset that was never committed is absent rather than 0.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +12,18 @@ use protocol::body::{BodyError, ConsumerOffsetSerializeWrapper};
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     stored: ConsumerOffsetSerializeWrapper,
-    /// Rises with every change, so that an unchanged table is not written again.
+    /// Incremented on every change, so that an unchanged table is not rewritten.
     changes: u64,
 }
 
 impl Offsets {
-    /// The offset `group` committed for the queue, if it ever did.
+    /// Returns the offset that `group` committed for the queue, if any.
     pub(crate) fn get(&self, topic: &str, group: &str, queue_id: i32) -> Option<i64> {
         self.stored.offset_table.get(&key(topic, group))?.get(&queue_id).copied()
     }
 
-    /// Takes a commit. A negative one is how some clients say "none yet" and is no commit.
+    /// Records a commit. A negative offset is ignored, because some clients use it to mean "no
+    /// offset yet".
     pub(crate) fn commit(&mut self, topic: &str, group: &str, queue_id: i32, offset: i64) {
         if offset < 0 || queue_id < 0 {
             return;
@@ -34,18 +34,18 @@ impl Offsets {
         }
     }
 
-    /// Everything a group has committed in a topic, by queue.
+    /// Returns a group's committed offsets in a topic, by queue ID.
     pub(crate) fn of(&self, topic: &str, group: &str) -> BTreeMap<i32, i64> {
         self.stored.offset_table.get(&key(topic, group)).cloned().unwrap_or_default()
     }
 
-    /// The topics where a group has committed.
+    /// Returns the topics in which a group has committed offsets.
     pub(crate) fn topics_of(&self, group: &str) -> Vec<String> {
         let keys = self.stored.offset_table.keys().filter_map(|key| split(key));
         keys.filter(|(_, of)| *of == group).map(|(topic, _)| topic.to_owned()).collect()
     }
 
-    /// The same of all groups, in one pass.
+    /// Returns the topics with committed offsets for every group, in one pass.
     pub(crate) fn topics_by_group(&self) -> BTreeMap<String, Vec<String>> {
         let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (topic, group) in self.stored.offset_table.keys().filter_map(|key| split(key)) {
@@ -54,20 +54,20 @@ impl Offsets {
         all
     }
 
-    /// The groups that have committed in a topic.
+    /// Returns the groups that have committed offsets in a topic.
     pub(crate) fn groups_of(&self, topic: &str) -> Vec<String> {
-        // Those of one topic stand together.
+        // The keys of one topic are adjacent in sort order.
         let keys = self.stored.offset_table.range(key(topic, "")..).map(|(key, _)| split(key));
         let same = keys.map_while(|key| key.filter(|(of, _)| *of == topic));
         same.map(|(_, group)| group.to_owned()).collect()
     }
 
-    /// Forgets what a group has committed.
+    /// Removes all offsets of a group.
     pub(crate) fn forget_group(&mut self, group: &str) {
         self.retain(|_, of| of != group);
     }
 
-    /// Forgets what was committed in a topic.
+    /// Removes all offsets in a topic.
     pub(crate) fn forget_topic(&mut self, topic: &str) {
         self.retain(|of, _| of != topic);
     }
@@ -79,16 +79,16 @@ impl Offsets {
         self.changes += u64::from(self.stored.offset_table.len() != before);
     }
 
-    /// How often the table has changed.
+    /// Returns a counter that increases whenever the table changes.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Lowers every offset above the end of its queue to that end, and says how many there were.
+    /// Clamps every offset to the end of its queue, and returns the number of offsets that were
+    /// lowered.
     ///
-    /// Scenario: 1. under ASYNC_FLUSH a consumer commits offset 9 of a queue; 2. a power failure
-    /// takes the last four messages, so the queue ends at 5; 3. four new ones are appended as 5 to
-    /// 8. Had the commit stayed at 9, the group would never see them.
+    /// Under ASYNC_FLUSH, a consumer may commit offset 9 before a power failure truncates the queue
+    /// to 5. If the offset stayed at 9, the group would skip the new messages 5 to 8.
     pub(crate) fn lower_to(&mut self, end_of: impl Fn(&str, i32) -> i64) -> usize {
         let mut lowered = 0;
         for (key, queues) in &mut self.stored.offset_table {
@@ -105,7 +105,7 @@ impl Offsets {
         lowered
     }
 
-    /// The text of `consumerOffset.json`; it is also the body of GET_ALL_CONSUMER_OFFSET.
+    /// Encodes `consumerOffset.json`, which is also the response body of GET_ALL_CONSUMER_OFFSET.
     pub(crate) fn to_json(&self) -> Bytes {
         self.stored.encode()
     }
@@ -117,7 +117,7 @@ impl Offsets {
 }
 
 impl Offsets {
-    /// Raises what `further` has further. Offsets do not fall by this.
+    /// Merges `further` into this table, keeping the higher offset for each queue.
     pub(crate) fn raise_to(&mut self, further: &Offsets) {
         for (key, queues) in &further.stored.offset_table {
             let own = self.stored.offset_table.entry(key.clone()).or_default();
@@ -130,7 +130,8 @@ impl Offsets {
         }
     }
 
-    /// Becomes a master's table, but for what was committed here and the master does not know yet.
+    /// Replaces this table with the master's, but keeps the local commits that the master does not
+    /// have yet.
     pub(crate) fn take_over(
         &mut self,
         text: &[u8],
@@ -151,11 +152,11 @@ impl Offsets {
     }
 }
 
-/// What was committed at a slave, until its master's table has it.
+/// The offsets committed on a slave that the master's table does not contain yet.
 #[derive(Debug, Default)]
 pub(crate) struct CommittedHere {
     offsets: Offsets,
-    /// The count of changes that the master was told.
+    /// The change counter at the time of the last report to the master.
     told: u64,
 }
 
@@ -164,7 +165,8 @@ impl CommittedHere {
         self.offsets.commit(topic, group, queue_id, offset);
     }
 
-    /// What the master has to be told, if it was not yet, or is to be told `again`.
+    /// Returns the commits to send to the master if they have changed since the last call, or if
+    /// `again` is set.
     pub(crate) fn news(&mut self, again: bool) -> Option<Bytes> {
         let changes = self.offsets.changes();
         let is_news = std::mem::replace(&mut self.told, changes) != changes;
@@ -177,7 +179,8 @@ fn key(topic: &str, group: &str) -> String {
     format!("{topic}@{group}")
 }
 
-/// Topic and group of a key. No topic holds an `@`; a group of RocketMQ's may.
+/// Splits a key into topic and group. A topic never contains `@`, but a group created by RocketMQ
+/// may.
 fn split(key: &str) -> Option<(&str, &str)> {
     key.split_once('@')
 }
@@ -187,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_never_committed_is_absent_and_not_zero() {
+    fn uncommitted_offset_is_absent() {
         let mut offsets = Offsets::default();
         offsets.commit("T", "g", 0, 7);
         assert_eq!(offsets.get("T", "g", 0), Some(7));
@@ -196,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unchanged_commit_is_no_change_and_a_reset_is_one() {
+    fn only_a_different_offset_counts_as_a_change() {
         let mut offsets = Offsets::default();
         offsets.commit("T", "g", 0, 7);
         offsets.commit("T", "g", 0, 7);
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_reads_back() {
+    fn file_round_trips() {
         let mut offsets = Offsets::default();
         offsets.commit("T", "g", 10, 3);
         offsets.commit("T", "g", 2, 5);
@@ -234,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_committed_at_a_slave_stays_until_its_master_has_it() {
+    fn slave_keeps_local_commits_until_master_has_them() {
         let (mut offsets, mut here) = (Offsets::default(), CommittedHere::default());
         assert_eq!(here.news(true), None);
         here.commit("T", "g", 0, 9);
@@ -245,7 +248,7 @@ mod tests {
         offsets.take_over(br#"{"offsetTable":{"T@g":{0:5,1:3},"T@h":{0:1}}}"#, &mut here).unwrap();
         let all = |offsets: &Offsets| ["g", "h"].map(|group| offsets.get("T", group, 0));
         assert_eq!((all(&offsets), offsets.get("T", "g", 1)), ([Some(9), Some(1)], Some(3)));
-        // The master has it, and resets the group afterwards.
+        // The master receives the commit, and the group is then reset on the master.
         offsets.take_over(br#"{"offsetTable":{"T@g":{0:9}}}"#, &mut here).unwrap();
         offsets.take_over(br#"{"offsetTable":{"T@g":{0:4}}}"#, &mut here).unwrap();
         assert_eq!(offsets.get("T", "g", 0), Some(4));
@@ -256,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_and_groups_find_each_other_and_are_forgotten_alone() {
+    fn looks_up_and_removes_by_topic_and_group() {
         let mut offsets = Offsets::default();
         for (topic, group) in [("T", "g"), ("T", "g@home"), ("T-2", "g"), ("T%", "h"), ("U", "h")] {
             offsets.commit(topic, group, 0, 4);

@@ -1,7 +1,7 @@
-//! The completion queue of one connection: replies owed once the log is as durable as promised.
+//! A connection's queue of send responses that are waiting for the durability guarantee.
 //!
-//! Ordered by the end of the record, so that only its front need be looked at; woken by the
-//! watermark, once per flush and not per message.
+//! The queue is ordered by record end offset, so only its front needs to be checked. The store's
+//! watermark wakes it once per flush rather than once per message.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -23,10 +23,10 @@ use crate::send_times::Stages;
 use crate::state::State;
 use crate::{completion, put};
 
-/// Replies given at one go, so that they can be written in between.
+/// The maximum number of responses encoded in one batch, so that the socket is written in between.
 const BATCH_MAX: usize = 1024;
 
-/// What of a request its answer must match.
+/// The request fields that a response must echo.
 #[derive(Clone, Copy)]
 pub(crate) struct Ticket {
     pub(crate) opaque: i32,
@@ -34,7 +34,7 @@ pub(crate) struct Ticket {
 }
 
 impl Ticket {
-    /// As much of the request as its answer must match.
+    /// Returns a placeholder request from which a matching response can be built.
     fn request(self, code: RequestCode) -> RemotingCommand {
         RemotingCommand {
             opaque: self.opaque,
@@ -44,48 +44,50 @@ impl Ticket {
     }
 }
 
-/// What an answer is about.
+/// The kind of request that a pending response belongs to.
 pub(crate) enum Subject {
-    /// A message, in this queue.
+    /// A single message, with its queue ID.
     Message(u32),
-    /// The messages of a batch, in this queue. It counts as a send at work.
+    /// A batch, with its queue ID, the location of each message, and its in-flight permit.
     Batch(u32, Box<(Vec<Appended>, Inside)>),
-    /// A half message, with its unique key.
+    /// A half message, with its queue ID and unique key.
     Half(u32, Box<str>),
-    /// A message for this queue that waits until it is due, with what takes it back.
+    /// A delayed message, with its destination queue ID and recall handle.
     Delayed(u32, Box<str>),
-    /// The end of a transaction. Nothing says "decided, but": it is answered when the promise holds,
-    /// however late.
+    /// A transaction commit or rollback. It has no timeout response code, so the response waits for
+    /// the durability guarantee indefinitely.
     Decision,
 }
 
-/// One reply owed.
+/// A response that is waiting for the durability guarantee.
 pub(crate) struct Owed {
-    /// Where the message is.
+    /// The location of the stored record.
     pub(crate) place: Appended,
     pub(crate) ticket: Ticket,
     pub(crate) subject: Subject,
-    /// When it is answered FLUSH_DISK_TIMEOUT.
+    /// The deadline after which the send returns a timeout code such as FLUSH_DISK_TIMEOUT.
     pub(crate) due: Monotonic,
 }
 
-/// The queue.
+/// The pending responses of one connection.
 pub(crate) struct OwedReplies {
     state: Arc<State>,
     store_host: SocketAddr,
     queue: VecDeque<Owed>,
-    /// Decisions that were not kept in time; all end before those in `queue`.
+    /// The commits and rollbacks that have passed their deadline. They all precede the records in
+    /// `queue`.
     late: VecDeque<Owed>,
-    /// For each read with sends in `queue`: the end of its last one, how many they are, and their times.
+    /// For each socket read with sends in `queue`: the end offset of its last send, the number of
+    /// sends, and their timestamps.
     reads: VecDeque<(u64, u64, Stages)>,
-    /// The wait for the front's end, and that end.
+    /// The end offset of the front record, and the watermark wait for that offset.
     wait: Option<(u64, Wait)>,
-    /// Fires at the due time of what was the front when it was set, or of a later front.
+    /// Fires at the deadline of the response that was at the front when the timer was set.
     timer: Option<Boxed<'static, ()>>,
 }
 
 impl OwedReplies {
-    /// Nothing owed; message ids will name `store_host`.
+    /// Creates an empty queue. Message IDs will contain `store_host`.
     pub(crate) fn new(state: Arc<State>, store_host: SocketAddr) -> Self {
         Self {
             state,
@@ -98,27 +100,27 @@ impl OwedReplies {
         }
     }
 
-    /// How many are owed.
+    /// Returns the number of pending responses.
     pub(crate) fn len(&self) -> usize {
         self.queue.len() + self.late.len()
     }
 
-    /// Owes a reply until the promise for its message holds.
+    /// Queues a response until its message may be acknowledged.
     pub(crate) fn owe(&mut self, owed: Owed) {
         let in_order = self.queue.back().is_none_or(|last| last.place.end < owed.place.end);
         assert!(in_order, "only the front is looked at, so the queue is ordered by end");
         self.queue.push_back(owed);
     }
 
-    /// Notes the times of the last `count` sends that are pending.
+    /// Records the stage timestamps of the last `count` queued sends.
     pub(crate) fn time(&mut self, count: usize, stages: Stages) {
         if let Some(last) = self.queue.back().filter(|_| count > 0) {
             self.reads.push_back((last.place.end, count as u64, stages));
         }
     }
 
-    /// Gives a reply that waits for no promise, once the append lock is given back: only then its message
-    /// stands in the log, or the store has failed.
+    /// Responds to a `WAIT=false` send. Call it after releasing the append lock, because only then
+    /// has the message been written or the store marked as failed.
     pub(crate) fn answer_appended(&mut self, owed: Owed, out: &mut Outbox) {
         let appended = self.state.store.appended();
         match appended.closed() {
@@ -129,7 +131,8 @@ impl OwedReplies {
         }
     }
 
-    /// Gives the replies whose promise holds, as many as go at once; whether there were any.
+    /// Writes a batch of responses for messages that can now be acknowledged. Returns true if it
+    /// wrote any.
     pub(crate) fn answer_kept(&mut self, out: &mut Outbox) -> bool {
         let state = self.state.clone();
         let is_kept = |owed: &Owed| completion::is_kept(owed.place.end, state.store.promised());
@@ -140,7 +143,7 @@ impl OwedReplies {
         self.answer_while(ResponseCode::SUCCESS, out, is_kept) | (self.late.len() < late)
     }
 
-    /// As `remoting::FastPath::poll_owed`.
+    /// Implements `remoting::FastPath::poll_owed`.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>, out: &mut Outbox) -> Poll<()> {
         loop {
             if self.answer_kept(out) {
@@ -195,12 +198,14 @@ impl OwedReplies {
                 runtime::sometimes!("broker: a fast send was not flushed in time");
                 return Poll::Ready(());
             }
-            // The timer was an earlier front's; this one's time has not come.
+            // The timer belonged to an earlier response, and the current front has not reached its
+            // deadline.
             due = self.queue.front().map_or(due, |front| front.due);
         }
     }
 
-    /// Gives `code` to those at the front that `is_due` names; whether there were any.
+    /// Responds with `code` while `is_due` holds for the front of the queue. Returns true if it
+    /// removed any entry.
     fn answer_while(
         &mut self,
         code: ResponseCode,
@@ -211,7 +216,8 @@ impl OwedReplies {
         while given < BATCH_MAX
             && let Some(owed) = self.queue.pop_front_if(|owed| is_due(owed))
         {
-            // A master without slaves says so, except of what has no such answer.
+            // Refine the code with the replication state. Commits and rollbacks check replication
+            // later.
             let code = match (&owed.subject, code) {
                 (Subject::Decision, code) => code,
                 (_, ResponseCode::SUCCESS) => self.state.code_when_kept(owed.place.end),
@@ -227,7 +233,8 @@ impl OwedReplies {
         given > 0
     }
 
-    /// The store has failed: nothing in the queue will ever be known to be kept.
+    /// Fails every pending response, because the store has failed and can no longer confirm
+    /// durability.
     fn answer_all_broken(&mut self, closed: &Closed, out: &mut Outbox) {
         for owed in self.late.drain(..).chain(self.queue.drain(..)) {
             answer_broken(owed.ticket, closed, out);
@@ -249,7 +256,7 @@ impl OwedReplies {
                     Ok(()) => RemotingCommand::response_to(&request, code),
                     Err(refusal) => refusal.reply_to(&request),
                 };
-                // An answer without header and body fits any frame.
+                // A response without a header and body always fits in a frame.
                 let _ = out.push_command(&answer, Vec::new());
                 return;
             }
@@ -278,14 +285,14 @@ impl OwedReplies {
     }
 }
 
-/// Answers a message that was appended, or half of it, before the store failed.
+/// Responds to a message that was wholly or partly appended before the store failed.
 fn answer_broken(ticket: Ticket, closed: &Closed, out: &mut Outbox) {
     answer_refused(ticket, &completion::broken(&closed.reason), out);
 }
 
-/// Answers a send with a refusal.
+/// Responds to a send with an error.
 pub(crate) fn answer_refused(ticket: Ticket, refusal: &Refusal, out: &mut Outbox) {
     let request = ticket.request(RequestCode::SEND_MESSAGE_V2);
-    // A remark of some hundred bytes fits any frame.
+    // A remark of a few hundred bytes always fits in a frame.
     let _ = out.push_command(&refusal.reply_to(&request), Vec::new());
 }

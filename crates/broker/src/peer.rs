@@ -1,8 +1,8 @@
-//! What a client says of itself with every command.
+//! The client language and version that every request carries.
 
 use protocol::{Language, RemotingCommand};
 
-/// The language and the release of a client.
+/// The language and version of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Software {
     pub(crate) language: Language,
@@ -11,7 +11,7 @@ pub(crate) struct Software {
 }
 
 impl Software {
-    /// That of whoever sent `request`.
+    /// Returns the language and version of the client that sent `request`.
     pub(crate) fn of(request: &RemotingCommand) -> Self {
         Self { language: request.language, version: request.version }
     }

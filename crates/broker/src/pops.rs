@@ -1,4 +1,4 @@
-//! Who has popped what, by topic and group.
+//! The pop leases and waiting pop requests of every topic and consumer group.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,56 +7,58 @@ use tokio::sync::Notify;
 
 use crate::leases::Leases;
 
-/// What is out, of all groups.
+/// The pop state of all groups, keyed by topic and group.
 #[derive(Default)]
 pub(crate) struct Pops(Mutex<BTreeMap<(String, String), Arc<Popped>>>);
 
-/// What one group has out of one topic.
+/// The pop state of one group in one topic.
 #[derive(Default)]
 pub(crate) struct Popped {
-    /// By queue. Held while messages are read, so that no two members get one.
+    /// The leases by queue ID. The lock is held while messages are read, so that no two consumers
+    /// receive the same message.
     pub(crate) queues: tokio::sync::Mutex<BTreeMap<u32, Leases>>,
-    /// Tells those who wait that a message may be free before its time.
+    /// Wakes waiting requests when a message may have become available earlier than expected.
     pub(crate) freed: Notify,
-    /// How many requests wait, by the queue that they name.
+    /// The number of waiting requests, by requested queue ID.
     waiting: Mutex<BTreeMap<i32, u32>>,
 }
 
-/// One request that waits, until this is dropped.
+/// Counts one waiting request until it is dropped.
 pub(crate) struct Waiting<'a> {
     popped: &'a Popped,
     queue_id: i32,
 }
 
 impl Pops {
-    /// What the group has out of the topic.
+    /// Returns the group's pop state in the topic, creating it if necessary.
     pub(crate) fn of(&self, topic: &str, group: &str) -> Arc<Popped> {
         self.all().entry((topic.to_owned(), group.to_owned())).or_default().clone()
     }
 
-    /// Forgets a group that has nothing out and for which nobody is at work.
+    /// Releases a reference, and removes the entry if it has no leases and no other request is
+    /// using it.
     pub(crate) fn done(&self, topic: &str, group: &str, popped: Arc<Popped>) {
         let mut all = self.all();
         let is_idle = popped.queues.try_lock().is_ok_and(|queues| queues.is_empty());
-        // The table's own and ours.
+        // The two references are the table's and the caller's.
         if is_idle && Arc::strong_count(&popped) == 2 {
             all.remove(&(topic.to_owned(), group.to_owned()));
         }
     }
 
-    /// Whether the group has messages out, or waits for some.
+    /// Returns true if the group has leases or pop requests in progress in the topic.
     pub(crate) fn has(&self, topic: &str, group: &str) -> bool {
         self.all().contains_key(&(topic.to_owned(), group.to_owned()))
     }
 
-    /// Wakes the group's requests that wait: its offsets were changed.
+    /// Wakes the group's waiting requests after its offsets were changed.
     pub(crate) fn wake(&self, topic: &str, group: &str) {
         if let Some(popped) = self.all().get(&(topic.to_owned(), group.to_owned())) {
             popped.freed.notify_waiters();
         }
     }
 
-    /// How many requests of the group wait for that queue.
+    /// Returns the number of the group's requests that are waiting on the queue.
     pub(crate) fn waiting(&self, topic: &str, group: &str, queue_id: i32) -> u32 {
         let all = self.all();
         let popped = all.get(&(topic.to_owned(), group.to_owned()));
@@ -69,7 +71,7 @@ impl Pops {
 }
 
 impl Popped {
-    /// One more request waits.
+    /// Counts a waiting request until the returned guard is dropped.
     pub(crate) fn wait(&self, queue_id: i32) -> Waiting<'_> {
         *self.waiting().entry(queue_id).or_default() += 1;
         Waiting { popped: self, queue_id }
@@ -97,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_without_anything_out_is_forgotten_once_nobody_is_at_work_for_it() {
+    fn idle_group_is_removed_after_last_request() {
         let pops = Pops::default();
         let (one, other) = (pops.of("T", "g"), pops.of("T", "g"));
         pops.done("T", "g", one);
@@ -112,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_that_wait_are_counted_by_queue() {
+    fn waiting_requests_are_counted_by_queue() {
         let pops = Pops::default();
         let popped = pops.of("T", "g");
         let (_one, two) = (popped.wait(-1), popped.wait(-1));

@@ -1,6 +1,6 @@
-//! Which connections speak for which producer group.
+//! The membership of producer groups.
 //!
-//! Pure: connections are numbers and time is an argument.
+//! This module performs no I/O: connections are IDs and time is an argument.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ pub(crate) struct Producers {
     groups: BTreeMap<String, BTreeMap<u64, Member>>,
 }
 
-/// One producer, as its last heartbeat had it.
+/// A producer as of its last heartbeat.
 #[derive(Debug)]
 struct Member {
     client: String,
@@ -23,18 +23,18 @@ struct Member {
     heard: Monotonic,
 }
 
-/// A producer, by one of its connections.
+/// A producer and one of its connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProducerAt {
     pub(crate) connection: u64,
     pub(crate) client: String,
     pub(crate) software: Software,
-    /// Its last heartbeat.
+    /// The time of the producer's last heartbeat.
     pub(crate) heard: Monotonic,
 }
 
 impl Producers {
-    /// Takes a heartbeat.
+    /// Applies a heartbeat.
     pub(crate) fn heartbeat(
         &mut self,
         group: &str,
@@ -46,7 +46,7 @@ impl Producers {
         self.groups.entry(group.to_owned()).or_default().insert(connection, member);
     }
 
-    /// A client says that it leaves.
+    /// Removes a client from a group at its own request.
     pub(crate) fn unregister(&mut self, group: &str, connection: u64, client: &str) {
         if let Some(members) = self.groups.get_mut(group) {
             members.retain(|id, member| *id != connection || member.client != client);
@@ -54,7 +54,7 @@ impl Producers {
         self.groups.retain(|_, members| !members.is_empty());
     }
 
-    /// A connection is gone, with every client on it.
+    /// Removes all producers on a closed connection.
     pub(crate) fn closed(&mut self, connection: u64) {
         self.groups.retain(|_, members| {
             members.remove(&connection);
@@ -62,7 +62,7 @@ impl Producers {
         });
     }
 
-    /// Forgets those silent for `expiry` or longer.
+    /// Removes producers that have sent no heartbeat for `expiry`.
     pub(crate) fn expire(&mut self, now: Monotonic, expiry: Duration) {
         self.groups.retain(|_, members| {
             members.retain(|_, member| now.since(member.heard) < expiry);
@@ -70,12 +70,12 @@ impl Producers {
         });
     }
 
-    /// The connections of a group, oldest first.
+    /// Returns the connections of a group, oldest first.
     pub(crate) fn connections(&self, group: &str) -> Vec<u64> {
         self.groups.get(group).map(|members| members.keys().copied().collect()).unwrap_or_default()
     }
 
-    /// The producers of a group, oldest connection first.
+    /// Returns the producers of a group, oldest connection first.
     pub(crate) fn members(&self, group: &str) -> Vec<ProducerAt> {
         let members = self.groups.get(group).into_iter().flatten();
         members
@@ -88,18 +88,18 @@ impl Producers {
             .collect()
     }
 
-    /// The connection of a client, whatever its group.
+    /// Returns a connection of the client in any group.
     pub(crate) fn connection_of(&self, client: &str) -> Option<u64> {
         let mut members = self.groups.values().flatten();
         members.find(|(_, member)| member.client == client).map(|(connection, _)| *connection)
     }
 
-    /// The groups that have a producer.
+    /// Returns the groups that have at least one producer.
     pub(crate) fn groups(&self) -> Vec<String> {
         self.groups.keys().cloned().collect()
     }
 
-    /// How many groups have a producer.
+    /// Returns the number of groups that have at least one producer.
     pub(crate) fn group_count(&self) -> usize {
         self.groups.len()
     }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_closes_takes_its_producers_with_it() {
+    fn closing_a_connection_removes_its_producers() {
         let mut producers = Producers::default();
         producers.heartbeat("p", 1, ("c", Software::default()), at(0));
         producers.heartbeat("p", 2, ("d", Software::default()), at(0));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_producer_is_forgotten() {
+    fn producer_without_heartbeats_expires() {
         let mut producers = Producers::default();
         producers.heartbeat("p", 1, ("c", Software::default()), at(0));
         producers.heartbeat("p", 2, ("d", Software::default()), at(60));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_leaves_is_forgotten_at_once() {
+    fn unregistered_client_is_removed_immediately() {
         let mut producers = Producers::default();
         producers.heartbeat("p", 1, ("c", Software::default()), at(0));
         producers.unregister("p", 1, "someone else");

@@ -1,8 +1,8 @@
-//! The properties of a message on their way in: one pass over the bytes, nothing decoded.
+//! Reads and edits the encoded properties of a message without decoding them into a map.
 //!
-//! The received byte string is kept as it came, in its order, because a client's order is what
-//! RocketMQ stores. Two changes: `WAIT` is an instruction to the broker and is taken out of a
-//! single message, and `CLUSTER` is added.
+//! As in RocketMQ, properties are stored in the order in which the client sent them. The broker
+//! makes two changes to every single message: it removes `WAIT`, which is an instruction to the
+//! broker, and it adds `CLUSTER`.
 
 use memchr::memchr;
 
@@ -11,19 +11,19 @@ const NAME_END: u8 = 1;
 /// Separates a pair from the next.
 const PAIR_END: u8 = 2;
 
-/// What the properties ask of the broker.
+/// The send options that a message's properties specify.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Asked {
-    /// `WAIT=false`: answer without waiting for the flush.
+    /// `WAIT=false`: respond without waiting for the flush.
     pub(crate) no_wait: bool,
-    /// The message may be meant for later: [`crate::delay`] says when.
+    /// True if the message may be delayed. [`crate::delay`] computes the due time.
     pub(crate) delayed: bool,
-    /// `TRAN_MSG=true`: half of a transaction.
+    /// `TRAN_MSG=true`: the message is a half message.
     pub(crate) transactional: bool,
 }
 
 impl Asked {
-    /// Reads one pair.
+    /// Updates the options from one property.
     fn note(&mut self, name: &[u8], value: &[u8]) {
         match name {
             b"WAIT" => self.no_wait = value.eq_ignore_ascii_case(b"false"),
@@ -38,7 +38,8 @@ impl Asked {
     }
 }
 
-/// Appends to `to` what is stored of a single message's properties `raw`, and says what they ask.
+/// Appends the stored form of a single message's properties `raw` to `to`, and returns their send
+/// options.
 pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> Asked {
     let start = to.len();
     let mut asked = Asked::default();
@@ -58,8 +59,8 @@ pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> Asked
     asked
 }
 
-/// Appends to `to` what is stored of one message of a batch: its own properties, `CLUSTER`, and
-/// those of the whole request, `WAIT` included.
+/// Appends the stored properties of one message of a batch to `to`: its own properties, `CLUSTER`,
+/// and the request's properties including `WAIT`.
 pub(crate) fn store_batched(own: &[u8], request: &[u8], cluster: &str, to: &mut Vec<u8>) {
     let start = to.len();
     to.extend_from_slice(own);
@@ -70,7 +71,7 @@ pub(crate) fn store_batched(own: &[u8], request: &[u8], cluster: &str, to: &mut 
     }
 }
 
-/// What the properties ask, without storing anything.
+/// Returns the send options that the properties specify.
 pub(crate) fn asked(raw: &[u8]) -> Asked {
     let mut asked = Asked::default();
     for pair in pairs(raw) {
@@ -80,7 +81,7 @@ pub(crate) fn asked(raw: &[u8]) -> Asked {
     asked
 }
 
-/// The pairs, with an empty one where a separator ends them.
+/// Iterates over the encoded name-value pairs. A trailing separator yields an empty pair.
 pub(crate) fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(raw);
     std::iter::from_fn(move || {
@@ -102,7 +103,7 @@ fn append_cluster(start: usize, cluster: &str, to: &mut Vec<u8>) {
     append(start, "CLUSTER", cluster, to);
 }
 
-/// Appends one more property to those that were written to `to` since `start`.
+/// Appends a property to the properties that begin at `start` in `to`.
 pub(crate) fn append(start: usize, name: &str, value: &str, to: &mut Vec<u8>) {
     separate(start, to);
     to.extend_from_slice(name.as_bytes());
@@ -110,16 +111,16 @@ pub(crate) fn append(start: usize, name: &str, value: &str, to: &mut Vec<u8>) {
     to.extend_from_slice(value.as_bytes());
 }
 
-/// Puts the separator of pairs between what was written since `start` and what follows. 5.x
-/// clients end with one, 4.9 clients do not.
+/// Appends a pair separator unless the properties from `start` on are empty or already end with
+/// one. 5.x clients send a trailing separator, and 4.9 clients do not.
 fn separate(start: usize, to: &mut Vec<u8>) {
     if to.len() > start && to.last() != Some(&PAIR_END) {
         to.push(PAIR_END);
     }
 }
 
-/// Whether the value is a number above 0. What is no number counts as one: better refused than
-/// delivered at a time that nobody meant.
+/// Returns true if the value is a positive number. A malformed value also returns true, so that the
+/// message is later rejected instead of being delivered at the wrong time.
 fn is_positive(value: &[u8]) -> bool {
     match std::str::from_utf8(value).ok().and_then(|text| text.trim().parse::<i64>().ok()) {
         Some(number) => number > 0,
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn order_stays_wait_leaves_and_cluster_comes() {
+    fn keeps_order_removes_wait_and_adds_cluster() {
         let (stored, asked) = single("KEYS\x01k\x02WAIT\x01true\x02TAGS\x01TagA");
         assert_eq!(stored, "KEYS\x01k\x02TAGS\x01TagA\x02CLUSTER\x01C");
         assert_eq!(asked, Asked::default());
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_of_the_broker_is_seen() {
+    fn parses_send_options() {
         assert!(single("WAIT\x01false").1.no_wait);
         assert!(!single("WAIT\x01true").1.no_wait);
         assert!(single("DELAY\x013").1.delayed);

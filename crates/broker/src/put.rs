@@ -1,4 +1,4 @@
-//! The one way a message enters the store on the ordinary path.
+//! Appends messages to the store and waits for the durability guarantee.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use crate::refusal::Refusal;
 use crate::send_times::Stages;
 use crate::state::State;
 
-/// How long a send waits for a segment that is still being made. Producers give up after 3 s unless
-/// told otherwise, and send again: what is appended later than that is stored twice.
+/// Maximum time that a send waits for the next segment to be allocated. By default producers time
+/// out and resend after 3 s, so a later append would store the message twice.
 const SEGMENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// What a record has besides body, topic and properties: 91 bytes, 12 more for each IPv6 host, one
-/// more for a long topic.
+/// The maximum size of a record without its body, topic and properties: 91 bytes, plus 12 for each
+/// IPv6 host and 1 for a long topic.
 const RECORD_HEAD_MAX: u64 = 116;
 
-/// One message that passed every check.
+/// A validated message that is ready to be appended.
 pub(crate) struct Put<'a> {
     pub(crate) queue: &'a QueueHandle,
     pub(crate) flag: i32,
@@ -30,23 +30,23 @@ pub(crate) struct Put<'a> {
     pub(crate) born_host: SocketAddr,
     pub(crate) store_host: SocketAddr,
     pub(crate) reconsume_times: u32,
-    /// Of a committed transaction: where its half message stands.
+    /// The physical offset of the half message, if this message commits a transaction.
     pub(crate) prepared_transaction_offset: PhysicalOffset,
     pub(crate) body: &'a [u8],
     /// [`message::record::body_crc`] of the body.
     pub(crate) body_crc: u32,
-    /// As they are stored.
+    /// The properties in their stored form.
     pub(crate) properties: &'a [u8],
 }
 
 impl Put<'_> {
-    /// The length of its record in bytes, or a little more.
+    /// Returns an upper bound on the record's length in bytes.
     fn record_len_max(&self) -> u64 {
         let variable = self.body.len() + self.properties.len() + self.queue.topic().len();
         variable as u64 + RECORD_HEAD_MAX
     }
 
-    /// Appends it under `appender`.
+    /// Appends the message under the lock that `appender` holds.
     pub(crate) fn append(&self, appender: &mut Appender<'_>) -> Result<Appended, AppendError> {
         appender.append(&Append {
             queue: self.queue,
@@ -64,24 +64,26 @@ impl Put<'_> {
     }
 }
 
-/// Where messages were stored, and how far the promise for them holds.
+/// The locations of stored messages and their acknowledgement status.
 #[derive(Debug)]
 pub(crate) struct Stored {
-    /// SUCCESS, or a code that says "stored, but".
+    /// SUCCESS, or a code that means "stored, but the durability guarantee is not met".
     pub(crate) code: ResponseCode,
-    /// In the order in which they were put.
+    /// The location of each message, in input order.
     pub(crate) places: Vec<Appended>,
-    /// The queue that has them, when an earlier send stored them and this one nothing.
+    /// The queue ID of the original messages, if this send was a duplicate and stored nothing.
     pub(crate) earlier_queue: Option<u32>,
 }
 
-/// Appends `messages` one behind the other, then waits until they are as durable as promised;
-/// `no_wait` leaves the second step out.
+/// Appends `messages` consecutively and, unless `no_wait` is set, waits for the durability
+/// guarantee.
 ///
-/// All of them or none: room for the whole batch is there before its first byte is written.
+/// The append is all-or-nothing, because space for the whole batch is checked before the first byte
+/// is written.
 ///
 /// # Errors
-/// Nothing was appended, except when the code is SYSTEM_ERROR of [`completion::broken`].
+/// After an error nothing was appended, unless the error is [`ack::store_failed`] or
+/// [`ack::quorum_timeout`].
 pub(crate) async fn put(
     state: &State,
     messages: &[Put<'_>],
@@ -90,8 +92,8 @@ pub(crate) async fn put(
     put_then(state, messages, no_wait, |_| ()).await
 }
 
-/// The same; `then` is told the places while the append lock is held: what it notes down is in the
-/// order of the log.
+/// Like [`put`], but calls `then` with the locations under the append lock, so that callers observe
+/// them in log order.
 pub(crate) async fn put_then(
     state: &State,
     messages: &[Put<'_>],
@@ -125,7 +127,7 @@ pub(crate) async fn put_then(
     let places = append(state, attempt).await?;
     let end = places.iter().map(|place| place.end).max().unwrap_or(0);
     let code = match no_wait {
-        // It stands in the log, or the store has failed.
+        // Wait only until the message has been written or the store has failed.
         true => {
             completion::kept(end, state.store.appended()).await.map(|()| ResponseCode::SUCCESS)?
         }
@@ -139,8 +141,8 @@ pub(crate) async fn put_then(
     Ok(Stored { code, places, earlier_queue })
 }
 
-/// The same, for what has no answer that says "stored, but": comes back when the promise holds, with
-/// the end of the last message.
+/// Like [`put_then`], but waits for the durability guarantee without a timeout. Returns the end
+/// offset of the last message.
 pub(crate) async fn put_kept(
     state: &State,
     messages: &[Put<'_>],
@@ -152,7 +154,8 @@ pub(crate) async fn put_kept(
     Ok(end)
 }
 
-/// Calls `attempt` under the append lock, and again each time that it needs a segment that is not ready yet.
+/// Calls `attempt` under the append lock, and retries whenever it needs a segment that is not ready
+/// yet.
 async fn append(
     state: &State,
     mut attempt: impl FnMut(&mut Appender<'_>) -> Result<Option<Vec<Appended>>, Refusal> + Send,
@@ -175,15 +178,16 @@ async fn append(
     }
 }
 
-/// Appends all of them or none; `None` when the next segment must be waited for. Only a disk that
-/// fails in mid-write leaves a part of them behind, and then nobody says that they were rejected:
-/// an append that finds no room behind another one would break what `has_room` says.
+/// Appends all messages or none. Returns `None` if the caller must wait for the next segment.
+///
+/// Only a disk failure in mid-write can leave a partial batch, and the error then reports an
+/// unknown outcome. Running out of space within the batch would violate the contract of `has_room`.
 pub(crate) fn append_all(
     appender: &mut Appender<'_>,
     messages: &[Put<'_>],
     then: &mut impl FnMut(&[Appended]),
 ) -> Result<Option<Vec<Appended>>, Refusal> {
-    // One message goes in whole or not at all by itself; only a batch must ask.
+    // A single append is atomic, so only a batch needs to reserve space.
     let room = match messages {
         [_] => 0,
         batch => batch.iter().map(Put::record_len_max).sum(),
@@ -210,7 +214,7 @@ pub(crate) fn append_all(
     }
     let queue = |at: usize| (messages[at].queue.topic(), messages[at].queue.queue_id());
     let follow = |(at, pair): (usize, &[Appended])| {
-        // The delayed messages of a batch wait elsewhere.
+        // The delayed messages of a batch go to other queues.
         queue(at) != queue(at + 1) || pair[0].queue_offset.0 + 1 == pair[1].queue_offset.0
     };
     let without_gap = places.windows(2).enumerate().all(follow);
@@ -219,11 +223,11 @@ pub(crate) fn append_all(
     Ok(Some(places))
 }
 
-/// What a client is told when its message was not appended.
+/// Converts an append error to the error that the client receives.
 ///
-/// The code decides whether a producer tries another broker: those of Java before 5.0, Go and Node
-/// do so after SERVICE_NOT_AVAILABLE and SYSTEM_ERROR, and not after SYSTEM_BUSY. So a lack that
-/// this broker alone has, of room on its disk, is never called busy.
+/// The code determines whether a producer tries another broker. Java clients before 5.0 and the Go
+/// and Node clients do so after SERVICE_NOT_AVAILABLE and SYSTEM_ERROR, but not after SYSTEM_BUSY.
+/// A full disk affects only this broker, so it is never reported as SYSTEM_BUSY.
 pub(crate) fn refuse(error: &AppendError) -> Refusal {
     let code = match error {
         AppendError::Busy { cause: cause @ Busy::Disk, .. } => {
@@ -246,7 +250,7 @@ pub(crate) fn refuse(error: &AppendError) -> Refusal {
     Refusal::new(code, format!("the message was not stored: {error}"))
 }
 
-/// The offset message ids of stored messages, with commas between them.
+/// Returns the comma-separated offset message IDs of the stored messages.
 pub(crate) fn message_ids(store_host: SocketAddr, places: &[Appended]) -> String {
     let mut ids = String::with_capacity(places.len() * (message_id::LEN_MAX + 1));
     for place in places {
@@ -265,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_append_tells_what_to_do_by_its_code() {
+    fn append_errors_map_to_response_codes() {
         let closed = Closed { reason: "a sync failed".into() };
         let cases = [
             (AppendError::TooLarge { part: "body", len: 9, max: 8 }, ResponseCode::MESSAGE_ILLEGAL),
@@ -280,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn flow_control_names_its_cause_and_when_to_come_back() {
+    fn flow_control_reports_cause_and_retry_delay() {
         let why = "9 bytes wait for their flush".into();
         let refused = refuse(&AppendError::Busy { cause: Busy::Flush, why });
         assert_eq!(refused.code, ResponseCode::SYSTEM_BUSY);

@@ -1,8 +1,9 @@
-//! Who may consume a queue in order: leases of (group, queue) held by a client.
+//! Queue locks for ordered consumption. A lock is a lease that one client holds on a queue for its
+//! consumer group.
 //!
-//! Pure: time is an argument, and it is the monotonic one, so no jump of the wall clock frees a
-//! queue or holds it for ever. The leases live in memory only; a restarted broker grants anew,
-//! which is why a client trusts its lock for half the lease.
+//! Leases use the monotonic clock, so a wall-clock jump can neither release nor extend them. They
+//! are kept only in memory, and a restarted broker grants them again. A client therefore trusts its
+//! lock for only half the lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use runtime::Monotonic;
 
 /// The leases of all groups.
 pub(crate) struct QueueLocks {
-    /// How long a lease lasts that nobody renews.
+    /// How long a lease lasts unless it is renewed.
     lease: Duration,
     held: BTreeMap<String, BTreeMap<MessageQueue, Lease>>,
 }
@@ -23,12 +24,13 @@ struct Lease {
 }
 
 impl QueueLocks {
-    /// No lease held; each granted lasts `lease` from its last renewal.
+    /// Creates an empty table whose leases last for `lease` after their last renewal.
     pub(crate) fn new(lease: Duration) -> Self {
         Self { lease, held: BTreeMap::new() }
     }
 
-    /// Takes or renews what is free or already `client`'s; returns those of `wanted` it now holds.
+    /// Acquires or renews each queue in `wanted` that is free or already held by `client`, and
+    /// returns those queues.
     pub(crate) fn lock(
         &mut self,
         group: &str,
@@ -51,7 +53,7 @@ impl QueueLocks {
         granted
     }
 
-    /// Gives back those of `queues` that `client` holds; others' leases stay.
+    /// Releases the queues in `queues` that `client` holds. Other clients' leases are unaffected.
     pub(crate) fn unlock(&mut self, group: &str, client: &str, queues: &[MessageQueue]) {
         let Some(held) = self.held.get_mut(group) else { return };
         for queue in queues {
@@ -64,7 +66,7 @@ impl QueueLocks {
         }
     }
 
-    /// Forgets the leases that ran out, so that groups long gone take no memory.
+    /// Removes expired leases to free their memory.
     pub(crate) fn expire(&mut self, now: Monotonic) {
         let lease = self.lease;
         self.held.retain(|_, held| {
@@ -91,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_held_queue_is_granted_to_nobody_else_and_to_its_holder_again() {
+    fn locked_queue_is_granted_only_to_its_holder() {
         let mut locks = locks();
         assert_eq!(locks.lock("g", "a", vec![queue(0), queue(1)], at(0)).len(), 2);
         assert_eq!(locks.lock("g", "b", vec![queue(0), queue(2)], at(1)), [queue(2)]);
@@ -115,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_holder_gives_a_queue_back() {
+    fn only_the_holder_can_unlock() {
         let mut locks = locks();
         locks.lock("g", "a", vec![queue(0)], at(0));
         locks.unlock("g", "b", &[queue(0)]);

@@ -1,36 +1,38 @@
-//! Why a request is not served: a code and a sentence for the client.
+//! The results of request handlers, and their conversion to responses.
 
 use protocol::{BodyError, HeaderError, RemotingCommand, ResponseCode};
 
-/// An answer other than the wanted one.
+/// An error response: a code and a remark for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) code: ResponseCode,
     pub(crate) remark: String,
-    /// When another try may succeed, in ms: with flow control only.
+    /// The suggested retry delay in ms. It is set only by flow control.
     pub(crate) retry_after_ms: Option<u64>,
-    /// The client would take any answer for one that this is not: it gets none, and asks again.
+    /// If true, no response is sent, because the client would misinterpret an error but retries
+    /// after a timeout.
     pub(crate) is_silence: bool,
 }
 
-/// The field of an answer that says when to try again, in ms; the remark says it, too.
+/// The response field that carries the suggested retry delay in ms.
 const RETRY_AFTER: &str = "retryAfterMs";
-/// When another try may find room among the requests at work, in ms: some group commits later.
+/// The suggested retry delay in ms after an in-flight limit was reached. It spans a few group
+/// commits.
 pub(crate) const RETRY_AFTER_OVERLOAD_MS: u64 = 100;
 
 impl Refusal {
-    /// A refusal with its reason.
+    /// Creates an error with this code and remark.
     pub(crate) fn new(code: ResponseCode, remark: impl Into<String>) -> Self {
         Self { code, remark: remark.into(), retry_after_ms: None, is_silence: false }
     }
 
-    /// Flow control: SYSTEM_BUSY, and when to try again. Nothing was done.
+    /// Creates a flow control error: SYSTEM_BUSY with a retry delay. The request had no effect.
     pub(crate) fn busy(remark: impl Into<String>, retry_after_ms: u64) -> Self {
         let retry_after_ms = Some(retry_after_ms);
         Self { retry_after_ms, ..Self::new(ResponseCode::SYSTEM_BUSY, remark) }
     }
 
-    /// The answer to `request` that this is.
+    /// Returns this error as a response to `request`.
     pub(crate) fn reply_to(&self, request: &RemotingCommand) -> RemotingCommand {
         let mut reply = RemotingCommand::response_to(request, self.code).with_remark(&*self.remark);
         if let Some(ms) = self.retry_after_ms {

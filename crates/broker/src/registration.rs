@@ -1,4 +1,4 @@
-//! Telling every name server, each on its own, that this broker lives and what it serves.
+//! Registers the broker and its topics with each name server independently.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,19 +18,19 @@ use runtime::sync::{Either, race};
 use crate::replication;
 use crate::state::State;
 
-/// The first pause after a registration that failed; it doubles up to the ordinary interval.
+/// The initial backoff after a failed registration. It doubles up to the registration interval.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Bytes of topics in one registration. A frame holds 16 MiB, and a larger one ends the connection;
-/// a table beyond this goes in parts, which the name server puts together.
+/// The maximum size in bytes of the topics in one registration. A frame above 16 MiB closes the
+/// connection, so a larger table is sent in parts, which the name server merges.
 const PART_BYTES_MAX: usize = 8 << 20;
 
-/// How long leaving may take for one name server.
+/// The timeout for unregistering from one name server.
 const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Registers with the name server `number` for as long as the broker lives: every 30 s, at once
-/// when a topic changed, and at once when the connection broke, because a name server that
-/// restarted knows nothing.
+/// Keeps the broker registered with name server `number` until shutdown. Registers periodically
+/// (every 30 s by default), whenever a topic changes, and whenever the connection breaks, because a
+/// restarted name server has no state.
 pub(crate) async fn keep_registered(state: Arc<State>, client: Client, number: usize) {
     let address = &state.config.namesrv[number];
     let interval = Duration::from_millis(state.config.register_interval_ms);
@@ -42,7 +42,7 @@ pub(crate) async fn keep_registered(state: Arc<State>, client: Client, number: u
     loop {
         let changes = state.tables.topics_changed().reached();
         let registering = async {
-            // Another member may lead by now, and be registered in this one's place.
+            // Without a quorum, another replica may already be registered as the leader.
             while state.lacks_majority().is_some() {
                 state.clock.sleep(first_retry).await;
             }
@@ -66,7 +66,7 @@ pub(crate) async fn keep_registered(state: Arc<State>, client: Client, number: u
                 if let Either::Right(others) =
                     race(race(state.draining.stopped(), changed), others_silent).await
                 {
-                    // Although the topics are the same.
+                    // Force a full registration even though the topics are unchanged.
                     (registered_over, silent) = (None, others);
                 }
                 Duration::ZERO
@@ -86,7 +86,8 @@ pub(crate) async fn keep_registered(state: Arc<State>, client: Client, number: u
     }
 }
 
-/// Of an elected leader with write names: the broker ids of the members that do not follow it, with commas.
+/// On an elected leader with `dLegerWriteNames`, returns the comma-separated broker IDs of the
+/// replicas that are not following it.
 fn silent_members(state: &State) -> Option<String> {
     let has_write_names = state.config.peers.as_ref()?.write_names;
     let status = state.ha.as_ref()?.status();
@@ -96,8 +97,9 @@ fn silent_members(state: &State) -> Option<String> {
     (has_write_names && status.leads).then(|| silent.join(","))
 }
 
-/// Returns the silent members once they are others than a name server was `told`. By two looks in a row: after
-/// each election nobody follows for a moment.
+/// Waits until the set of unreachable replicas differs from `reported`, and returns the new set.
+/// The set must be the same in two consecutive polls, because no replica is connected right after
+/// an election.
 async fn others_are_silent(state: &State, told: &str) -> String {
     let mut last = None;
     while let Some(silent) = silent_members(state) {
@@ -110,7 +112,7 @@ async fn others_are_silent(state: &State, told: &str) -> String {
     std::future::pending().await
 }
 
-/// Why a registration did not happen.
+/// The reason why a registration failed.
 #[derive(Debug, thiserror::Error)]
 enum RegisterError {
     #[error(transparent)]
@@ -119,10 +121,11 @@ enum RegisterError {
     Refused { code: ResponseCode, remark: String },
 }
 
-/// Registers with the name server `number`; `registered_over` is the connection of the last time.
+/// Registers with name server `number`. `registered_over` is the connection used by the previous
+/// registration.
 ///
-/// The connection in the result is the one over which it began. A name server forgets a broker with
-/// its connection: had that ended meanwhile, all has to be registered again, also what came over it.
+/// Returns the connection on which this registration started. A name server drops a broker when its
+/// connection closes, so everything must be registered again once that connection has closed.
 async fn register(
     state: &State,
     client: &Client,
@@ -158,7 +161,7 @@ async fn register(
             enable_acting_master: None,
         };
         let mut request = RemotingCommand::request(RequestCode::REGISTER_BROKER, &header);
-        // RocketMQ's name servers leave both out of account.
+        // RocketMQ's name servers ignore these extra fields.
         let epoch = state.ha.as_ref().map_or(0, |ha| ha.epoch());
         if epoch > 0 {
             request.ext_fields.insert("epoch", epoch.to_string());
@@ -180,7 +183,7 @@ async fn register(
         if let (Some(ha), Ok(known)) = (&state.ha, reply.header::<RegisterBrokerResponseHeader>()) {
             ha.hear_of_master(known.ha_server_addr.as_deref().unwrap_or_default());
         }
-        // Name servers should agree on which topics are ordered; where not, the first one rules.
+        // If name servers disagree about which topics are ordered, the first name server wins.
         if number == 0 && !reply.body.is_empty() {
             take_orders(state, &reply).await;
         }
@@ -188,8 +191,8 @@ async fn register(
     Ok(connection)
 }
 
-/// Takes over which topics are ordered. That is an operator's word about the whole cluster, and no
-/// reason to count as not registered.
+/// Applies the name server's cluster-wide list of ordered topics. A failure does not fail the
+/// registration.
 async fn take_orders(state: &State, reply: &RemotingCommand) {
     let set = match KvTable::decode(&reply.body) {
         Ok(ordered) => state.tables.set_orders(&ordered).await,
@@ -200,7 +203,8 @@ async fn take_orders(state: &State, reply: &RemotingCommand) {
     }
 }
 
-/// Whether the name server has exactly these topics of this broker; asking is a sign of life.
+/// Returns true if the name server has this version of the broker's topics. The query also acts as
+/// a heartbeat.
 async fn is_known(
     state: &State,
     client: &Client,
@@ -219,11 +223,11 @@ async fn is_known(
     Ok(header.is_ok_and(|header| !header.changed))
 }
 
-/// The topics as they are registered: without what the broker's own `permission` lacks, and in as
-/// many parts as keep each below `bytes_max`.
+/// Masks the topics' permissions with the broker's `permission`, and splits the table into parts of
+/// at most `bytes_max`.
 ///
-/// A name server looks into a registration only if its version is another one than before, and
-/// takes no topic away that is missing. So each part but the last has a version that no table has.
+/// A name server processes a registration only if its version has changed, and never removes topics
+/// that are missing from it. Every part except the last therefore has a unique placeholder version.
 fn parts(
     mut topics: TopicConfigSerializeWrapper,
     permission: u32,
@@ -234,7 +238,7 @@ fn parts(
             topic.perm &= permission;
         }
     }
-    // The key, the value and what separates them.
+    // The size of the key, the value and the JSON punctuation.
     let len = |topic: &TopicConfig| topic.encode().len() + topic.topic_name.len() + 4;
     let mut parts = vec![TopicConfigSerializeWrapper::default()];
     let mut bytes = 0;
@@ -263,18 +267,17 @@ fn timeout(state: &State) -> Duration {
     Duration::from_millis(state.config.register_timeout_ms)
 }
 
-/// Takes leave of one name server. A broker without a file of topics does so before it registers
-/// for the first time, for whoever had its address, name and id before.
+/// Unregisters from one name server. A broker without a topic file does this before its first
+/// registration, to clear any predecessor with the same address, name and ID.
 ///
-/// A registration takes no topic away, because it may carry only what changed. Scenario: 1. a
-/// broker's disk is replaced, and its topics are gone; 2. one name server lives through that, and
-/// keeps them; 3. another is started since, and has never heard of them; 4. members of a group ask
-/// the one or the other, deal by two routes for ever, and a queue has two owners.
+/// A registration never removes topics, because it may be incremental. After a disk replacement, a
+/// long-running name server would therefore keep the old topics while a restarted one would not.
+/// Consumers would then rebalance against different routes, and a queue could have two owners.
 async fn take_leave(state: &State, client: &Client, address: &str) -> Result<(), RegisterError> {
     ask(client, address, leave(state), UNREGISTER_TIMEOUT).await.map(drop)
 }
 
-/// That this broker leaves.
+/// Builds the UNREGISTER_BROKER request.
 fn leave(state: &State) -> RemotingCommand {
     let header = UnregisterBrokerRequestHeader {
         broker_name: state.config.name.clone(),
@@ -299,8 +302,8 @@ async fn ask(
     Ok(response)
 }
 
-/// Tells every name server that this broker leaves, each within a bound. One that does not hear it
-/// finds out by the closed connection.
+/// Unregisters from every name server, each with a timeout. A name server that misses the request
+/// notices the closed connection instead.
 pub(crate) async fn unregister(state: &Arc<State>, client: &Client, tasks: &runtime::Tasks) {
     let leaving: Vec<runtime::Task> = (0..state.config.namesrv.len())
         .map(|number| {
@@ -326,7 +329,8 @@ pub(crate) fn advertised(state: &State) -> String {
     }
 }
 
-/// Where slaves would replicate from: RocketMQ's convention is the port above.
+/// Returns the replication address to register. Without replication, it is the port after the
+/// advertised one, as in RocketMQ.
 fn ha_address(state: &State) -> String {
     if state.ha.is_some() {
         return replication::addresses(&state.config).1;
@@ -352,13 +356,13 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_fits_goes_in_one_part_as_it_is() {
+    fn small_table_is_sent_in_one_part() {
         assert_eq!(parts(table(3), 6, PART_BYTES_MAX), [table(3)]);
         assert_eq!(parts(table(0), 6, PART_BYTES_MAX), [table(0)]);
     }
 
     #[test]
-    fn parts_are_small_enough_and_make_up_the_table_and_each_is_news() {
+    fn large_table_is_split_into_parts_with_distinct_versions() {
         let parts = parts(table(1_000), 6, 10_000);
         assert!(parts.len() > 10);
         let mut all = TopicConfigSerializeWrapper::default();
@@ -374,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drained_broker_says_so_in_the_permission_of_every_topic() {
+    fn broker_permission_masks_every_topic() {
         let perms = |permission| {
             let parts = parts(table(2), permission, PART_BYTES_MAX);
             parts[0].topic_config_table.values().map(|topic| topic.perm).collect::<Vec<_>>()

@@ -1,4 +1,5 @@
-//! The broker as a member of its name: the seat it takes, and its tables as slaves need them.
+//! Connects the broker to the `ha` crate: determines the replication role at startup, and
+//! replicates the metadata tables to slaves.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -22,10 +23,10 @@ use crate::transactions;
 
 const MEMORY_FILE: &str = "replication.json";
 const ELECTION_FILE: &str = "election.json";
-/// For an answer about the master of a slave.
+/// The timeout for queries that locate or identify a master.
 const ASK_MAX: Duration = Duration::from_secs(1);
 
-/// Begins to elect, where the brokers of this name do.
+/// Starts the leader election, if this broker belongs to an elected replica group.
 pub(crate) async fn elect(
     runtime: &Runtime,
     config: &BrokerConfig,
@@ -55,9 +56,9 @@ pub(crate) async fn elect(
     })
 }
 
-/// What the broker remembers of its copies; and its configuration becomes what it is by now: a promoted
-/// slave is a master, and a master that finds another one in its place is a slave. `None` where there
-/// are no copies.
+/// Loads the persisted replication state and updates `config` to the broker's actual role. A
+/// promoted slave becomes a master, and a master that has been replaced becomes a slave. Returns
+/// `None` if replication is disabled.
 pub(crate) async fn take_seat(
     runtime: &Runtime,
     config: &mut BrokerConfig,
@@ -83,7 +84,7 @@ pub(crate) async fn take_seat(
         Some(seat) => *seat == Seat::Master,
         None => config.role != Role::Slave,
     };
-    // Whoever was promoted just now was told so by an operator who had looked.
+    // Skip the search for another master right after a promotion, which an operator has requested.
     if leads && !memory.promoting {
         let own = (config.cluster.as_str(), config.name.as_str(), config.id);
         // A master on a new disk remembers no replicas, although one of them may have replaced it.
@@ -165,7 +166,7 @@ fn handles(runtime: &Runtime) -> Handles {
     }
 }
 
-/// Where clients reach the broker, and where other members do.
+/// Returns the broker's client address and its replication address.
 pub(crate) fn addresses(config: &BrokerConfig) -> (String, String) {
     let listen = config.ha_listen.as_deref().unwrap_or_default();
     let known = config.peers.as_ref().and_then(|peers| peers.addresses.get(&peers.own));
@@ -177,8 +178,8 @@ pub(crate) fn addresses(config: &BrokerConfig) -> (String, String) {
     (address, ha_address)
 }
 
-/// Makes an open store that of a member. A master has its epoch when this returns; `None` when another
-/// one has taken its place meanwhile.
+/// Starts replication on an open store. When this returns, a master has begun its epoch. Returns
+/// `None` if another broker has become the master in the meantime.
 pub(crate) async fn start(
     runtime: &Runtime,
     config: &BrokerConfig,
@@ -263,7 +264,8 @@ async fn find_master(client: &Client, config: &BrokerConfig) -> Option<String> {
     None
 }
 
-/// Whether a master is RocketMQ's: only hotfire says who has how much of its log in hotfire's words.
+/// Determines whether a master is RocketMQ or hotfire. Only hotfire's replication status has the
+/// key `hotfire`.
 async fn what_is(state: &State, master: &str) -> Foreign {
     let Ok(reply) = ask(state, master, RequestCode::GET_BROKER_HA_STATUS).await else {
         return Foreign::Unknown;
@@ -284,12 +286,12 @@ async fn what_is(state: &State, master: &str) -> Foreign {
     }
 }
 
-/// The broker's tables. They are there once the broker is.
+/// Gives the `ha` crate access to the broker's metadata tables once the broker has started.
 #[derive(Default)]
 pub(crate) struct SlaveTables(OnceLock<Weak<State>>);
 
 impl SlaveTables {
-    /// Those of this broker, which ends although they know it.
+    /// Attaches the broker's state. The reference is weak, to avoid a reference cycle.
     pub(crate) fn set(&self, state: &Arc<State>) {
         let _ = self.0.set(Arc::downgrade(state));
     }
@@ -386,7 +388,7 @@ impl ha::Tables for SlaveTables {
                     let (code, remark) = (reply.code, reply.remark.unwrap_or_default());
                     return Err(format!("{master} answered {code} to {table:?}: {remark}"));
                 }
-                // A broker that never delivered a delayed message has none.
+                // The body is empty if the master has never delivered a delayed message.
                 if !reply.body.is_empty() {
                     self.take(table, reply.body).await?;
                 }

@@ -1,6 +1,5 @@
-//! `messageRequestMode.json`: which groups pop the messages of which topics; all others pull.
-//!
-//! Pure: the table and its text, as RocketMQ 5 keeps it.
+//! The table of groups that pop rather than pull a topic, in RocketMQ 5's `messageRequestMode.json`
+//! format. This module performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::durable_table::Table;
 
-/// Its name in the directory of tables.
+/// The name of the file in the metadata directory.
 pub(crate) const FILE: &str = "messageRequestMode.json";
 
 /// Modes by topic and group.
@@ -21,20 +20,20 @@ pub(crate) struct RequestModes {
 }
 
 impl RequestModes {
-    /// Reads the file.
+    /// Parses the file's contents.
     pub(crate) fn from_json(text: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(text)
     }
 
-    /// How many of the next members share the queues of each who pops; `None`: the group pulls. 0
-    /// means that everybody has all queues.
+    /// Returns the number of other consumers whose queues each pop consumer shares, or `None` if
+    /// the group pulls. 0 means that every consumer pops from all queues.
     pub(crate) fn shared_by(&self, topic: &str, group: &str) -> Option<usize> {
         let mode = self.message_request_mode_map.get(topic)?.get(group)?;
         (mode.mode == MessageQueueAssignment::POP)
             .then(|| usize::try_from(mode.pop_share_queue_num).unwrap_or(0))
     }
 
-    /// Takes a mode over.
+    /// Sets the mode of one group in one topic.
     pub(crate) fn set(&mut self, mode: SetMessageRequestModeRequestBody) {
         let groups = self.message_request_mode_map.entry(mode.topic.clone()).or_default();
         groups.insert(mode.consumer_group.clone(), mode);
@@ -53,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_pops_is_written_as_rocketmq_does_and_read_again() {
+    fn modes_round_trip_in_rocketmq_format() {
         let mut modes = RequestModes::default();
         assert_eq!(modes.shared_by("T", "g"), None);
         for (group, mode, pop_share_queue_num) in [("g", "POP", 2), ("h", "PULL", 0)] {

@@ -1,4 +1,4 @@
-//! Messages that a consumer has failed on: how often they are tried, and where they end.
+//! Retries and dead letters for messages that a consumer failed to process.
 
 use std::sync::Arc;
 
@@ -9,17 +9,17 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::{admission, topics};
 
-/// How often a message is tried again when neither client nor group says: RocketMQ's number.
+/// RocketMQ's default number of retries.
 const ATTEMPTS_DEFAULT: i32 = 16;
 
-/// After how many failures a message is a dead letter: as the client asks, else as its group is
-/// configured. A negative number stands for the default.
+/// Returns the number of retries after which a message becomes a dead letter. The client's value
+/// takes precedence over the group's, and a negative value selects the default.
 pub(crate) fn attempts_max(asked: Option<i32>, group: &SubscriptionGroupConfig) -> i32 {
     let attempts = asked.unwrap_or(group.retry_max_times);
     if attempts < 0 { ATTEMPTS_DEFAULT } else { attempts }
 }
 
-/// The topic of a group's dead letters, made if there is none.
+/// Returns a group's dead letter topic, creating it if necessary.
 pub(crate) async fn dead_letters(state: &State, group: &str) -> Result<Arc<TopicConfig>, Refusal> {
     let name = topic::dead_letter(group);
     let made = state.tables.topic_or(&name, |_| Some(topics::plain(&name, 1, 6))).await?;
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_client_decides_before_its_group_and_a_negative_number_is_the_default() {
+    fn client_limit_overrides_group_and_negative_selects_default() {
         let group = |retry_max_times| SubscriptionGroupConfig {
             retry_max_times,
             ..SubscriptionGroupConfig::default()

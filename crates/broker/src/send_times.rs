@@ -1,4 +1,5 @@
-//! How long sends take, stage by stage. The fast path reads the clock for each read, not for each message.
+//! Send latency histograms by stage. The fast path reads the clock per socket read rather than per
+//! message.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -7,44 +8,45 @@ use std::time::Duration;
 use runtime::Monotonic;
 use store::{Histogram, Store};
 
-/// The exporter's figures are about the last minute.
+/// The window that rocketmq-exporter's metrics cover.
 const RECENT: Duration = Duration::from_secs(60);
 
-/// When a send passed its stages.
+/// The times at which a send completed each stage.
 #[derive(Clone, Copy)]
 pub(crate) struct Stages {
-    /// It was read from its connection; `None` on the ordinary path, which is timed from `decoded` on.
+    /// When the request was read from its connection. It is `None` on the ordinary path, which is
+    /// timed from `decoded`.
     pub(crate) read: Option<Monotonic>,
-    /// Signature, header and checksum are done.
+    /// When the signature, header and checksum had been processed.
     pub(crate) decoded: Monotonic,
-    /// It is in the log.
+    /// When the message had been appended to the log.
     pub(crate) appended: Monotonic,
 }
 
-/// All sends since startup that were stored and waited for their answer.
+/// The latencies of all sends since startup that were stored and waited for acknowledgement.
 #[derive(Default)]
 pub(crate) struct SendTimes {
     pub(crate) decode: Histogram,
-    /// The wait for the append lock, and the write.
+    /// The time spent waiting for the append lock and writing.
     pub(crate) append: Histogram,
-    /// For the flush and for other copies.
+    /// The time spent waiting for the flush and for replication.
     pub(crate) wait: Histogram,
     pub(crate) total: Histogram,
-    /// Oldest first; the first one is about [`RECENT`] old.
+    /// Snapshots of the counters, oldest first. The first snapshot is about [`RECENT`] old.
     samples: Mutex<VecDeque<(Monotonic, Sample)>>,
 }
 
-/// What was sent until some moment, or between two.
+/// The send counters at one point in time, or the difference between two points.
 #[derive(Clone, Default)]
 pub(crate) struct Sample {
-    /// As [`SendTimes::total`] counts them.
+    /// The bucket counts of [`SendTimes::total`].
     pub(crate) sends: [u64; Histogram::BUCKETS],
-    /// By topic.
+    /// The appended bytes by topic.
     pub(crate) bytes: BTreeMap<String, u64>,
 }
 
 impl SendTimes {
-    /// Counts sends that are answered `now`.
+    /// Records `count` sends whose responses are sent at `now`.
     pub(crate) fn record(&self, stages: Stages, now: Monotonic, count: u64) {
         let Stages { read, decoded, appended } = stages;
         if let Some(read) = read {
@@ -55,7 +57,7 @@ impl SendTimes {
         self.total.record(now.since(read.unwrap_or(decoded)), count);
     }
 
-    /// What was sent since startup.
+    /// Returns the counters since startup.
     pub(crate) fn until_now(&self, store: &Store) -> Sample {
         let mut bytes = BTreeMap::new();
         for queue in store.queues().iter().filter(|queue| queue.appended_bytes() > 0) {
@@ -64,7 +66,7 @@ impl SendTimes {
         Sample { sends: self.total.counts(), bytes }
     }
 
-    /// Keeps the counts of `now` for [`SendTimes::recent`].
+    /// Saves a snapshot for [`SendTimes::recent`].
     pub(crate) fn sample(&self, store: &Store, now: Monotonic) {
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         samples.push_back((now, self.until_now(store)));
@@ -73,7 +75,7 @@ impl SendTimes {
         }
     }
 
-    /// What was sent in about the last minute, and since when exactly.
+    /// Returns the start of a window of about one minute, and the counters within that window.
     pub(crate) fn recent(&self, store: &Store) -> Option<(Monotonic, Sample)> {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let ((since, before), mut recent) = (samples.front()?, self.until_now(store));

@@ -1,4 +1,4 @@
-//! What the broker does with its connections.
+//! The broker's implementation of the remoting `Service` trait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::fast_send::FastSend;
 use crate::processor;
 use crate::state::State;
 
-/// The broker, as remoting sees it.
+/// Connects the remoting server to the broker's fast path and request handlers.
 pub(crate) struct Serving(pub(crate) Arc<State>);
 
 impl Service for Serving {

@@ -1,14 +1,15 @@
-//! The settings that may change while the broker runs, by RocketMQ's names.
+//! The settings that can be changed at runtime, under their RocketMQ names.
 //!
-//! Pure: what a change makes of a configuration. `processor/update_config.rs` puts it in force.
+//! This module only computes the new configuration. [`update`](super::update) persists and applies
+//! it.
 
 use crate::config::BrokerConfig;
 
-/// One of them.
+/// The accessors of one dynamic setting.
 struct Setting {
     name: &'static str,
     get: fn(&BrokerConfig) -> String,
-    /// Takes the value over, if it is one.
+    /// Parses and stores the value. Returns `None` if the value is malformed.
     set: fn(&mut BrokerConfig, &str) -> Option<()>,
 }
 
@@ -54,10 +55,10 @@ const SETTINGS: [Setting; 25] = settings![
     "waitTimeMillsInTransactionQueue" transaction_wait_ms_max,
 ];
 
-/// The configuration after a change.
+/// Returns `config` with one setting changed.
 ///
 /// # Errors
-/// Why the setting cannot have that value now, and what to do.
+/// Returns a message if the setting is unknown or requires a restart, or if the value is invalid.
 pub(crate) fn change(
     config: &BrokerConfig,
     name: &str,
@@ -85,7 +86,7 @@ pub(crate) fn change(
     Ok(next)
 }
 
-/// Those of now.
+/// Returns the name and current value of every dynamic setting.
 pub(crate) fn all(config: &BrokerConfig) -> impl Iterator<Item = (&'static str, String)> {
     SETTINGS.iter().map(|setting| (setting.name, (setting.get)(config)))
 }
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_setting_changes_alone_and_reads_back() {
+    fn change_affects_only_the_named_setting() {
         let config = BrokerConfig::new("b", StoreConfig::default());
         for (name, value) in all(&config) {
             let same = change(&config, name, &value).expect("it has this value");
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_the_reason() {
+    fn invalid_changes_are_rejected_with_a_reason() {
         let properties = vec![("flushDiskType".to_owned(), "SYNC_FLUSH".to_owned())];
         let config = BrokerConfig { properties, ..BrokerConfig::new("b", StoreConfig::default()) };
         for (name, value, why) in [

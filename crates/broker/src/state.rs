@@ -1,4 +1,5 @@
-//! What every request of one broker works on.
+//! The state that all requests of one broker share, and the per-feature views of it that handlers
+//! receive.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -31,63 +32,64 @@ use crate::statistics::Statistics;
 use crate::tables::Tables;
 use crate::undecided::Transactions;
 
-/// One broker, as its processors see it.
+/// The shared state of one broker.
 pub(crate) struct State {
     pub(crate) config: Arc<LiveConfig>,
-    /// What operators changed of it while a broker ran. Held while a change is written.
+    /// The settings that operators changed at runtime. The lock is held while a change is written.
     pub(crate) changed_settings: tokio::sync::Mutex<KvTable>,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
-    /// Chooses the queue where a producer leaves it open.
+    /// Chooses a queue when the request does not specify one.
     pub(crate) rng: Rng,
     pub(crate) store: Store,
-    /// Who may use it; `None`: everybody.
+    /// The access control state, or `None` if access control is disabled.
     pub(crate) access: Option<Access>,
-    /// Topics and groups.
+    /// The topics and subscription groups.
     pub(crate) tables: Tables,
-    /// How far groups have consumed.
+    /// The committed consumer offsets.
     pub(crate) offsets: Mutex<Offsets>,
-    /// The other members of this broker's name, if it may have any.
+    /// The replication service, or `None` if replication is disabled.
     pub(crate) ha: Option<Ha>,
-    /// Of a slave: what was committed here and is not known to be in its master's table.
+    /// On a slave, the local offset commits that the master may not have yet.
     pub(crate) committed_here: Mutex<CommittedHere>,
-    /// What RocketMQ left for services that this broker does not have yet.
+    /// The files that keep the store compatible with RocketMQ.
     pub(crate) carried: Carried,
-    /// Who is connected.
+    /// The connected producers and consumers.
     pub(crate) members: Members,
-    /// Who consumes a queue in order.
+    /// The queue locks of ordered consumers.
     pub(crate) locks: Mutex<QueueLocks>,
-    /// Sends at work on the ordinary path, and all batches.
+    /// Limits in-flight batches, forwarded sends and sends on the ordinary path.
     pub(crate) sends: Gate,
-    /// Pulls at work or held.
+    /// Limits in-flight pulls and pops.
     pub(crate) pulls: Gate,
-    /// What clients dial and message ids carry; known once the broker listens.
+    /// The address in routes and message IDs. It is set by the time the broker has started.
     pub(crate) advertised: OnceLock<SocketAddr>,
-    /// Connections to name servers; there once the broker listens.
+    /// The client for requests to name servers and other brokers. It is set once the broker
+    /// listens.
     pub(crate) outbound: OnceLock<remoting::Client>,
-    /// For each name server, the count of topic changes that it has heard of.
+    /// For each name server, the version of the topic table that is registered there.
     pub(crate) registered: Vec<Watermark>,
-    /// What groups have popped.
+    /// The leases on popped messages.
     pub(crate) pops: Pops,
-    /// Which groups pop.
+    /// The groups that pop rather than pull.
     pub(crate) request_modes: DurableTable<RequestModes>,
-    /// What producers sent lately, where repetitions are stored once.
+    /// The index of recent sends, if deduplication is enabled.
     pub(crate) duplicates: Option<Duplicates>,
-    /// What consumers handed back lately.
+    /// The recent send-backs, for deduplication.
     pub(crate) handed_back: HandedBack,
-    /// Messages whose producers have not decided yet.
+    /// The pending transactions.
     pub(crate) transactions: Transactions,
-    /// What passed through.
+    /// The message counters.
     pub(crate) statistics: Mutex<Statistics>,
-    /// How long sends took.
+    /// The send latency histograms.
     pub(crate) send_times: SendTimes,
-    /// When it started, and where its log ended then.
+    /// The time and the log end at startup.
     pub(crate) began: Began,
-    /// Raised when the broker ends: what is held is answered, what waits for work stops.
+    /// Signalled at shutdown, so that held requests respond and background tasks stop.
     pub(crate) draining: Stop,
 }
 
-/// The start of a broker.
+/// The time and the log end offset at startup.
 #[derive(Clone, Copy)]
 pub(crate) struct Began {
     pub(crate) wall_ms: u64,

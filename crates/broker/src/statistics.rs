@@ -1,8 +1,8 @@
-//! What is counted: messages stored, by topic; messages given, by topic and group; over the last
-//! minute, hour and day.
+//! Message counters over the last minute, hour and day: stored messages by topic, and delivered
+//! messages by topic and group.
 //!
-//! What producers store costs them nothing here: it is read off the ends of the queues. Pure: time
-//! is an argument.
+//! Stored messages are counted from the queue end offsets, so counting adds no cost to sends. This
+//! module performs no I/O, and time is an argument.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use protocol::body::{BrokerStatsData, BrokerStatsItem};
 use runtime::Monotonic;
 
-/// How often the counts are looked at.
+/// The interval between samples of the counters.
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -18,18 +18,19 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const DAY_MS: i64 = 86_400_000;
 
-/// The times over which is counted, and how often a count is kept for each: one more than fill it.
+/// Each reporting window and its sampling interval. A window keeps one more sample than it takes to
+/// cover it.
 const SPANS: [(Duration, Duration); 3] =
     [(MINUTE, SAMPLE_INTERVAL), (HOUR, Duration::from_secs(600)), (DAY, HOUR)];
 
-/// Tasks wake a little late or early: a count that is due within this time is taken now.
+/// The tolerance for timer jitter. A sample that is due within this time is taken immediately.
 const EARLY_MAX: Duration = Duration::from_secs(2);
 
-/// Something that is counted, and what it was at earlier times.
+/// A counter and its earlier samples.
 #[derive(Clone, Debug)]
 pub(crate) struct Count {
     now: Sample,
-    /// For each of [`SPANS`], oldest first.
+    /// The samples for each of [`SPANS`], oldest first.
     earlier: [VecDeque<Sample>; SPANS.len()],
 }
 
@@ -37,36 +38,36 @@ pub(crate) struct Count {
 struct Sample {
     at: Monotonic,
     sum: u64,
-    /// In how many steps it was counted.
+    /// The number of increments.
     times: u64,
 }
 
 impl Count {
-    /// Nothing counted, from `at` on.
+    /// Creates a counter that is zero at time `at`.
     pub(crate) fn new(at: Monotonic) -> Self {
         let now = Sample { at, sum: 0, times: 0 };
         Self { now, earlier: std::array::from_fn(|_| [now].into()) }
     }
 
-    /// Counts `more`, in `times` steps.
+    /// Adds `more` to the sum and `times` to the number of increments.
     pub(crate) fn add(&mut self, more: u64, times: u64) {
         self.now.sum += more;
         self.now.times += times;
     }
 
-    /// Counts what `other` counted at the same times, too.
+    /// Adds the sums of `other`, which must have been sampled at the same times.
     pub(crate) fn join(&mut self, other: &Self) {
         let (own, others) = (self.earlier.iter_mut().flatten(), other.earlier.iter().flatten());
         let pairs = own.zip(others).chain([(&mut self.now, &other.now)]);
         pairs.for_each(|(own, other)| own.sum += other.sum);
     }
 
-    /// Everything that was counted.
+    /// Returns the total.
     pub(crate) fn sum(&self) -> u64 {
         self.now.sum
     }
 
-    /// Keeps the count of now for later, where that is due.
+    /// Saves a sample for each window whose sampling interval has elapsed.
     fn sample(&mut self, at: Monotonic) {
         self.now.at = at;
         for ((span, interval), earlier) in SPANS.iter().zip(&mut self.earlier) {
@@ -79,7 +80,7 @@ impl Count {
         }
     }
 
-    /// What was counted over each of [`SPANS`].
+    /// Returns the sum and the rate over each of [`SPANS`].
     pub(crate) fn data(&self, at: Monotonic) -> BrokerStatsData {
         let item = |earlier: &VecDeque<Sample>| {
             let Some(first) = earlier.front() else { return BrokerStatsItem::default() };
@@ -93,7 +94,7 @@ impl Count {
         BrokerStatsData { stats_day, stats_hour, stats_minute }
     }
 
-    /// How much was counted a second, over about the last `span`.
+    /// Returns the rate per second over approximately the last `span`.
     fn rate(&self, span: Duration, at: Monotonic) -> f64 {
         let samples = || self.earlier.iter().flatten();
         let is_old = |sample: &&Sample| at.since(sample.at) + EARLY_MAX >= span;
@@ -104,56 +105,56 @@ impl Count {
         if seconds > 0.0 { (self.now.sum - from.sum) as f64 / seconds } else { 0.0 }
     }
 
-    /// RocketMQ's triple: a second, over the last 10 s, minute and ten minutes.
+    /// Formats the rates per second over the last 10 s, 1 min and 10 min, as RocketMQ does.
     pub(crate) fn rates(&self, at: Monotonic) -> String {
         let rate = |seconds| self.rate(Duration::from_secs(seconds), at);
         format!("{:?} {:?} {:?}", rate(10), rate(60), rate(600))
     }
 }
 
-/// Messages of a topic that a group was given.
+/// The counters of what one group received from one topic.
 #[derive(Debug)]
 struct Given {
     messages: Count,
     bytes: Count,
 }
 
-/// How much was stored and given until a morning.
+/// The totals of stored and delivered messages at one point in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     pub(crate) stored: u64,
     pub(crate) given: u64,
 }
 
-/// All counts of a broker, from its start on.
+/// All message counters of a broker since startup.
 #[derive(Debug)]
 pub(crate) struct Statistics {
-    /// Messages stored, by topic: how many stood in its queues at the start, and what came since.
+    /// For each topic, the sum of its queue ends at startup and the messages stored since then.
     stored: BTreeMap<String, (u64, Count)>,
-    /// Messages given, by group and topic.
+    /// The delivered messages, by group and topic.
     given: BTreeMap<String, BTreeMap<String, Given>>,
-    /// Messages handed back, by group and topic.
+    /// The messages sent back for retry, by group and topic.
     handed_back: BTreeMap<String, BTreeMap<String, Count>>,
-    /// All messages stored.
+    /// The stored messages of all topics.
     pub(crate) stored_total: Count,
-    /// All messages given.
+    /// The delivered messages of all groups.
     pub(crate) given_total: Count,
     /// Pulls that found a message.
     pub(crate) pulls_found: Count,
-    /// Pulls that found none.
+    /// Pulls that found no message.
     pub(crate) pulls_missed: Count,
-    /// The last count of the queues.
+    /// The time at which the queue ends were last read.
     counted: Monotonic,
-    /// The local day of `this_morning`, counted from 1970.
+    /// The current local day, in days since 1970.
     day: Option<i64>,
-    /// At the start of the day before `day`.
+    /// The totals at the start of the day before `day`.
     pub(crate) yesterday_morning: Totals,
-    /// At the start of `day`.
+    /// The totals at the start of `day`.
     pub(crate) this_morning: Totals,
 }
 
 impl Statistics {
-    /// Begins to count. `queues`: topic and end of every queue there is, in the order of topics.
+    /// Creates the counters. `queues` yields the topic and end offset of every queue.
     pub(crate) fn new<'a>(queues: impl Iterator<Item = (&'a str, u64)>, at: Monotonic) -> Self {
         let sums = sums(queues).into_iter();
         Self {
@@ -171,7 +172,7 @@ impl Statistics {
         }
     }
 
-    /// Counts what was stored since the last time, from the ends of all queues.
+    /// Counts the messages stored since the last call, given the end offsets of all queues.
     pub(crate) fn count_stored<'a>(
         &mut self,
         queues: impl Iterator<Item = (&'a str, u64)>,
@@ -187,7 +188,7 @@ impl Statistics {
                     self.stored.entry((*topic).to_owned()).or_insert((0, Count::new(self.counted)))
                 }
             };
-            // A topic that was deleted and made again begins again.
+            // The queue ends can decrease if the topic was deleted and recreated.
             *base = (*base).min(*sum);
             let new = (*sum - *base).saturating_sub(count.sum());
             count.add(new, new);
@@ -198,7 +199,7 @@ impl Statistics {
         self.counted = at;
     }
 
-    /// Counts messages that a group was given.
+    /// Counts messages delivered to a group.
     pub(crate) fn gave(
         &mut self,
         group: &str,
@@ -226,14 +227,13 @@ impl Statistics {
         self.pulls_missed.add(1, 1);
     }
 
-    /// Counts a message that a consumer handed back.
+    /// Counts a message that a consumer sent back for retry.
     pub(crate) fn handed_back(&mut self, group: &str, topic: &str, at: Monotonic) {
         let topics = self.handed_back.entry(group.to_owned()).or_default();
         topics.entry(topic.to_owned()).or_insert_with(|| Count::new(at)).add(1, 1);
     }
 
-    /// Keeps the counts of now for later, and notes how much there was when a day began. `now_ms` is
-    /// local time.
+    /// Samples all counters, and saves the totals when a new day begins. `now_ms` is local time.
     pub(crate) fn sample(&mut self, now_ms: i64, at: Monotonic) {
         let given = self.given.values_mut().flat_map(BTreeMap::values_mut);
         let given = given.flat_map(|given| [&mut given.messages, &mut given.bytes]);
@@ -254,18 +254,18 @@ impl Statistics {
         }
     }
 
-    /// Everything stored and given since the start.
+    /// Returns the totals since startup.
     pub(crate) fn totals(&self) -> Totals {
         Totals { stored: self.stored_total.sum(), given: self.given_total.sum() }
     }
 
-    /// One statistic by RocketMQ's name and key; `None` when nothing of the kind was counted.
+    /// Returns one statistic by its RocketMQ name and key, or `None` if it was never recorded.
     pub(crate) fn view(&self, name: &str, key: &str, at: Monotonic) -> Option<BrokerStatsData> {
         if name == "TOPIC_PUT_NUMS" {
             let (_, count) = self.stored.get(key)?;
             return (count.sum() > 0).then(|| count.data(at));
         }
-        // No topic holds an `@`; a group may.
+        // A topic never contains `@`, but a group may.
         let (topic, group) = key.split_once('@')?;
         if name == "SNDBCK_PUT_NUMS" {
             return Some(self.handed_back.get(group)?.get(topic)?.data(at));
@@ -278,37 +278,38 @@ impl Statistics {
         }
     }
 
-    /// Messages of a topic that were stored since the start.
+    /// Returns the number of messages stored in a topic since startup.
     pub(crate) fn stored_of(&self, topic: &str) -> u64 {
         self.stored.get(topic).map_or(0, |(_, count)| count.sum())
     }
 
-    /// Messages of a topic that a group was given since the start.
+    /// Returns the number of a topic's messages delivered to a group since startup.
     pub(crate) fn given_of(&self, group: &str, topic: &str) -> u64 {
         let given = self.given.get(group).and_then(|topics| topics.get(topic));
         given.map_or(0, |given| given.messages.sum())
     }
 
-    /// Messages of the topic that the group was given a second, over the last minute.
+    /// Returns the rate per second at which a topic's messages were delivered to a group over the
+    /// last minute.
     pub(crate) fn given_tps(&self, group: &str, topic: &str, at: Monotonic) -> f64 {
         let given = self.given.get(group).and_then(|topics| topics.get(topic));
         given.map_or(0.0, |given| given.messages.data(at).stats_minute.tps)
     }
 
-    /// Forgets what a group was given.
+    /// Removes the counters of a group.
     pub(crate) fn forget_group(&mut self, group: &str) {
         self.given.remove(group);
         self.handed_back.remove(group);
     }
 
-    /// Forgets what was given of a topic.
+    /// Removes the delivery and send-back counters of a topic.
     pub(crate) fn forget_topic(&mut self, topic: &str) {
         self.given.values_mut().for_each(|topics| drop(topics.remove(topic)));
         self.handed_back.values_mut().for_each(|topics| drop(topics.remove(topic)));
     }
 }
 
-/// The sum of the ends of each topic's queues.
+/// Returns the sum of the queue end offsets for each topic.
 fn sums<'a>(queues: impl Iterator<Item = (&'a str, u64)>) -> BTreeMap<&'a str, u64> {
     let mut sums = BTreeMap::new();
     for (topic, end) in queues {
@@ -326,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stood_there_at_the_start_does_not_count_and_what_came_does() {
+    fn counts_only_messages_stored_since_startup() {
         let mut statistics = Statistics::new([("T", 5), ("T", 2)].into_iter(), at(0));
         assert_eq!(statistics.view("TOPIC_PUT_NUMS", "T", at(0)), None);
         statistics.count_stored([("T", 8), ("T", 2), ("U", 4)].into_iter(), at(10));
@@ -340,11 +341,11 @@ mod tests {
     }
 
     #[test]
-    fn each_span_has_what_came_within_it() {
+    fn each_window_counts_its_own_messages() {
         let mut statistics = Statistics::new(std::iter::empty(), at(0));
         statistics.gave("g", "T", (0, 0), at(0));
         for second in (10..=7_200).step_by(10) {
-            // One a second, and after an hour two.
+            // One message per second for the first hour, then two.
             let messages = if second <= 3_600 { 10 } else { 20 };
             statistics.gave("g", "T", (messages, 5), at(second));
             statistics.sample(0, at(second));
@@ -362,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_morning_keeps_what_there_was() {
+    fn totals_are_saved_at_start_of_day() {
         let mut statistics = Statistics::new(std::iter::empty(), at(0));
         statistics.sample(DAY_MS - 1, at(1));
         statistics.gave("g", "T", (3, 5), at(2));
@@ -375,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_gone_and_made_again_counts_on() {
+    fn counting_continues_after_topic_is_recreated() {
         let mut statistics = Statistics::new([("T", 5)].into_iter(), at(0));
         statistics.count_stored(std::iter::empty(), at(10));
         statistics.count_stored([("T", 2)].into_iter(), at(20));

@@ -1,4 +1,4 @@
-//! Which messages of a topic a consumer wants.
+//! Tag and SQL92 message filters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,17 +10,17 @@ use protocol::body::SubscriptionData;
 
 use crate::refusal::Refusal;
 
-/// How a consumer selects messages of a topic.
+/// A consumer's message filter for one topic.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Filter {
-    /// By their tags.
+    /// Selects messages by tag.
     Tags(TagFilter),
-    /// By a condition on their properties.
+    /// Selects messages by an SQL92 expression on their properties.
     Properties(Arc<Expression>),
 }
 
 impl Filter {
-    /// Reads an expression of that type; absent and empty are tags.
+    /// Parses an expression of the given type. An absent or empty type means a tag expression.
     pub(crate) fn parse(kind: Option<&str>, expression: &str) -> Result<Self, Refusal> {
         let parse_failed = |remark| Refusal::new(ResponseCode::SUBSCRIPTION_PARSE_FAILED, remark);
         match kind {
@@ -35,7 +35,7 @@ impl Filter {
         }
     }
 
-    /// Whether a message with this tags code may be wanted.
+    /// Returns true if a message with this tags code may match.
     pub(crate) fn wants(&self, tags_code: i64) -> bool {
         match self {
             Self::Tags(tags) => tags.wants(tags_code),
@@ -43,7 +43,7 @@ impl Filter {
         }
     }
 
-    /// Whether the record has to be looked at, too.
+    /// Returns true if the filter must also inspect the record.
     pub(crate) fn looks_at_records(&self) -> bool {
         match self {
             Self::Tags(tags) => tags.looks_at_records(),
@@ -51,7 +51,7 @@ impl Filter {
         }
     }
 
-    /// Whether a message whose code is wanted is wanted.
+    /// Returns true if the record matches, given that its tags code does.
     pub(crate) fn wants_record(&self, record: &View<'_>) -> bool {
         match self {
             Self::Tags(tags) => tags.wants_record(record),
@@ -62,33 +62,34 @@ impl Filter {
     }
 }
 
-/// As RocketMQ says it while `enablePropertyFilter` is off.
+/// Returns RocketMQ's error for an unsupported or disabled filter type.
 pub(crate) fn unsupported(kind: &str) -> Refusal {
     let remark = format!("The broker does not support consumer to filter message by {kind}");
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 
-/// Decides by the tags code that stands in the queue entry, and then, because two tags may have the
-/// same code, by the tag of the record. None that is wanted is ever held back.
+/// Filters by the tags code in the queue entry, and then by the record's tag, because two tags can
+/// have the same code. A matching message is never dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TagFilter {
-    /// Every message.
+    /// Matches every message.
     All,
-    /// Those with one of these codes and, where they are known, one of these tags.
+    /// Matches messages with one of these codes and, if the tags are known, one of these tags.
     Tags {
         /// Java's hash codes of the tags.
         codes: BTreeSet<i32>,
-        /// The tags; none when the client named only codes.
+        /// The tags. The set is empty if the client sent only codes.
         tags: BTreeSet<String>,
     },
 }
 
-/// An expression that names no tag, such as `||`.
+/// The error for an expression that contains no tag, such as `||`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unparsable;
 
 impl TagFilter {
-    /// Reads a tag expression: `*` or nothing is everything, `TagA || TagB` either.
+    /// Parses a tag expression. `*` and the empty string match everything, and `TagA || TagB`
+    /// matches either tag.
     pub(crate) fn parse(expression: &str) -> Result<Self, Unparsable> {
         if expression.is_empty() || expression == "*" {
             return Ok(Self::All);
@@ -103,8 +104,8 @@ impl TagFilter {
         if tags.is_empty() { Err(Unparsable) } else { Ok(Self::Tags { codes, tags }) }
     }
 
-    /// What a heartbeat's subscription says: its codes, unless it names none, and its tags, unless
-    /// they are others than those of the codes.
+    /// Builds the filter from a heartbeat's subscription. It matches everything if there are no
+    /// codes, and ignores the tags if they do not hash to the codes.
     pub(crate) fn of_subscription(
         expression: &str,
         codes: BTreeSet<i32>,
@@ -117,7 +118,7 @@ impl TagFilter {
         Self::Tags { tags: if of_tags == codes { tags } else { BTreeSet::new() }, codes }
     }
 
-    /// Whether a message with this tags code is wanted.
+    /// Returns true if a message with this tags code may match.
     pub(crate) fn wants(&self, tags_code: i64) -> bool {
         match self {
             Self::All => true,
@@ -125,12 +126,12 @@ impl TagFilter {
         }
     }
 
-    /// Whether the record has to be looked at, too.
+    /// Returns true if the filter must also inspect the record.
     pub(crate) fn looks_at_records(&self) -> bool {
         matches!(self, Self::Tags { tags, .. } if !tags.is_empty())
     }
 
-    /// Whether a message whose code is wanted is wanted by its tag.
+    /// Returns true if the record's tag matches, given that its tags code does.
     pub(crate) fn wants_record(&self, record: &View<'_>) -> bool {
         match self {
             Self::Tags { tags, .. } if !tags.is_empty() => {
@@ -142,7 +143,7 @@ impl TagFilter {
     }
 }
 
-/// Whether an expression type is the tag filter; absent and empty are.
+/// Returns true if the expression type is absent, empty or `TAG`.
 pub(crate) fn is_tag_type(expression_type: Option<&str>) -> bool {
     expression_type.is_none_or(|name| name.is_empty() || name == "TAG")
 }
@@ -155,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tag_expression_wants_its_tags_and_no_others() {
+    fn tag_expression_matches_only_its_tags() {
         let filter = TagFilter::parse(" TagA || TagB||").expect("it names tags");
         assert!(filter.wants(2_598_919));
         assert!(filter.wants(2_598_920));
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_and_nothing_want_all() {
+    fn star_and_empty_expression_match_all() {
         assert_eq!(TagFilter::parse("*"), Ok(TagFilter::All));
         assert_eq!(TagFilter::parse(""), Ok(TagFilter::All));
         assert!(TagFilter::All.wants(7));
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_is_read_as_its_type_says() {
+    fn expression_is_parsed_according_to_its_type() {
         assert!(matches!(Filter::parse(None, "A || B"), Ok(Filter::Tags(_))));
         let sql = Filter::parse(Some("SQL92"), "a > 5").expect("a condition");
         assert!(sql.wants(7) && sql.looks_at_records());
@@ -194,13 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_without_codes_wants_all() {
+    fn subscription_without_codes_matches_all() {
         assert_eq!(TagFilter::of_subscription("TagA", [].into(), [].into()), TagFilter::All);
         assert_eq!(TagFilter::of_subscription("*", [1].into(), [].into()), TagFilter::All);
     }
 
     #[test]
-    fn a_tag_with_the_same_code_is_told_apart_by_the_record() {
+    fn hash_collision_is_resolved_by_record_tag() {
         // Java's hash codes of these two are equal.
         assert_eq!(message::java_hash("Aa"), message::java_hash("BB"));
         let record = |properties: &[u8]| {

@@ -1,8 +1,7 @@
-//! The topics and groups in force, and their files.
+//! The current topics and subscription groups, and their files.
 //!
-//! A change is written before it is in force: scenario 1. a send creates topic T; 2. the message
-//! is flushed and acknowledged; 3. power fails. Had `topics.json` not been durable before the
-//! message was, T would be unknown afterwards and its acknowledged message out of reach.
+//! A change is durable before it takes effect. Otherwise a send could create a topic and be
+//! acknowledged, and a power failure could then lose the topic and make the message unreachable.
 
 use std::io;
 use std::sync::Arc;
@@ -22,24 +21,24 @@ use crate::live::LiveConfig;
 use crate::refusal::Refusal;
 use crate::topics::{self, Topics};
 
-/// The topics' file.
+/// The name of the topic file.
 pub(crate) const TOPICS_FILE: &str = "topics.json";
-/// The groups' file.
+/// The name of the subscription group file.
 pub(crate) const GROUPS_FILE: &str = "subscriptionGroup.json";
 
-/// The tables in force.
+/// The topic table and the subscription group table.
 pub(crate) struct Tables {
     clock: Clock,
     config: Arc<LiveConfig>,
     topics: DurableTable<Topics>,
     groups: DurableTable<Groups>,
-    /// Whether there was no file of topics at the start.
+    /// True if the topic file did not exist at startup.
     are_new: bool,
 }
 
 impl Tables {
-    /// Reads both files; missing ones are empty tables, unreadable ones an error, because a broker
-    /// that forgets its topics refuses the sends of producers that know them.
+    /// Loads both files. A missing file yields an empty table. An unreadable file is an error,
+    /// because a broker that lost its topics would reject their producers.
     pub(crate) async fn open(
         disk: &Disk,
         clock: &Clock,
@@ -62,38 +61,40 @@ impl Tables {
         })
     }
 
-    /// The topics in force.
+    /// Returns the current topics.
     pub(crate) fn topics(&self) -> Arc<Topics> {
         self.topics.current()
     }
 
-    /// The groups in force.
+    /// Returns the current groups.
     pub(crate) fn groups(&self) -> Arc<Groups> {
         self.groups.current()
     }
 
-    /// Whether this broker began without a file of topics: its first start, or that on a new disk.
+    /// Returns true if the broker started without a topic file, either for the first time or on a
+    /// new disk.
     pub(crate) fn are_new(&self) -> bool {
         self.are_new
     }
 
-    /// Rises with every change of the topics: caches of connections compare it, registrations wait
-    /// for it.
+    /// Returns the version of the topic table. Connections use it to invalidate their caches, and
+    /// registration waits on it.
     pub(crate) fn topics_changed(&self) -> &Watermark {
         self.topics.versions()
     }
 
-    /// Rises with every change of the groups.
+    /// Returns the version of the group table.
     pub(crate) fn groups_changed(&self) -> &Watermark {
         self.groups.versions()
     }
 
-    /// The text of the topics' file, or of the groups'.
+    /// Encodes the topic table if `topics` is true, and otherwise the group table.
     pub(crate) fn text(&self, topics: bool) -> Bytes {
         if topics { self.topics().encode() } else { self.groups().encode() }
     }
 
-    /// Replaces the topics, or the groups, by a master's; in force and durable when it returns.
+    /// Durably replaces the topic table if `topics` is true, and otherwise the group table, with
+    /// the master's.
     pub(crate) async fn take_over(&self, topics: bool, text: &[u8]) -> Result<(), Refusal> {
         if topics {
             let table = Arc::new(Topics::from_json(text)?);
@@ -103,16 +104,16 @@ impl Tables {
         self.groups.change(|groups| (*groups = table, true)).await
     }
 
-    /// A topic, if it exists.
+    /// Returns a topic's configuration, if the topic exists.
     pub(crate) fn topic(&self, topic: &str) -> Option<Arc<TopicConfig>> {
         self.topics().get(topic)
     }
 
-    /// Adds or changes a topic; in force and durable when it returns.
+    /// Durably adds or updates a topic.
     pub(crate) async fn put_topic(&self, config: TopicConfig) -> Result<(), Refusal> {
         let now_ms = self.clock.now_ms();
         let put = |topics: &mut Arc<Topics>| {
-            // Which topics are ordered is said by the name servers.
+            // The name servers determine which topics are ordered, so keep the current flag.
             let order = topics.get(&config.topic_name).is_some_and(|held| held.order);
             Arc::make_mut(topics).put(TopicConfig { order, ..config }, now_ms);
             ((), true)
@@ -120,7 +121,7 @@ impl Tables {
         self.topics.change(put).await
     }
 
-    /// Lets the name servers be told of all topics again.
+    /// Increments the version of the topic table, which triggers a new registration.
     pub(crate) async fn renew_topics(&self) -> Result<(), Refusal> {
         let now_ms = self.clock.now_ms();
         let renew = |topics: &mut Arc<Topics>| {
@@ -130,22 +131,22 @@ impl Tables {
         self.topics.change(renew).await
     }
 
-    /// Takes a topic out; durable when it returns.
+    /// Durably removes a topic.
     pub(crate) async fn remove_topic(&self, topic: &str) -> Result<(), Refusal> {
         let now_ms = self.clock.now_ms();
         let remove = |topics: &mut Arc<Topics>| ((), Arc::make_mut(topics).remove(topic, now_ms));
         self.topics.change(remove).await
     }
 
-    /// Takes a group out; durable when it returns.
+    /// Durably removes a group.
     pub(crate) async fn remove_group(&self, group: &str) -> Result<(), Refusal> {
         let now_ms = self.clock.now_ms();
         let remove = |groups: &mut Arc<Groups>| ((), Arc::make_mut(groups).remove(group, now_ms));
         self.groups.change(remove).await
     }
 
-    /// The topic, made as `make` says if there is none; in force and durable when it returns.
-    /// `None` when there is none and `make` gives none.
+    /// Returns the topic, durably creating it with `make` if it does not exist. Returns `None` if
+    /// it does not exist and `make` returns `None`.
     pub(crate) async fn topic_or(
         &self,
         topic: &str,
@@ -156,7 +157,7 @@ impl Tables {
         }
         let now_ms = self.clock.now_ms();
         let find_or_make = |topics: &mut Arc<Topics>| {
-            // Another request may have made it a moment ago, and wait for the disk.
+            // Another request may have just created the topic and be waiting for the write.
             if let Some(known) = topics.get(topic) {
                 return (Some(known), false);
             }
@@ -167,7 +168,7 @@ impl Tables {
         self.topics.change(find_or_make).await
     }
 
-    /// Takes over which topics are ordered, as a name server says it.
+    /// Applies a name server's list of ordered topics.
     pub(crate) async fn set_orders(&self, ordered: &KvTable) -> Result<(), Refusal> {
         let is_ordered = |topic: &str| ordered.table.contains_key(topic);
         let now_ms = self.clock.now_ms();
@@ -184,7 +185,7 @@ impl Tables {
         self.topics.change(set).await
     }
 
-    /// Adds or changes a group; in force and durable when it returns.
+    /// Durably adds or updates a group.
     pub(crate) async fn put_group(&self, config: SubscriptionGroupConfig) -> Result<(), Refusal> {
         let known = self.groups().get(&config.group_name);
         if known.is_none() {
@@ -200,8 +201,8 @@ impl Tables {
         self.groups.change(put).await
     }
 
-    /// The group, made with the defaults if there is none and the operator allows it; durable when
-    /// it returns.
+    /// Returns the group. If it does not exist and automatic creation is allowed, durably creates
+    /// it with default settings.
     pub(crate) async fn group_or_default(
         &self,
         name: &str,
@@ -224,8 +225,8 @@ impl Tables {
         self.groups.change(find_or_make).await
     }
 
-    /// Makes the retry topic of a group, with as many queues as the group's settings say; `unit`
-    /// when its members are of a unit.
+    /// Returns a group's retry topic, creating it with the group's `retryQueueNums` if necessary.
+    /// `unit` is true if the consumers run in RocketMQ's unit mode.
     pub(crate) async fn retry_topic(
         &self,
         group: &SubscriptionGroupConfig,
@@ -244,14 +245,14 @@ impl Tables {
         self.topic_or(&name, make).await
     }
 
-    /// Writes both files as they are, so that a first start leaves them behind.
+    /// Writes both tables, so that their files exist after the first startup.
     pub(crate) async fn persist(&self) -> io::Result<()> {
         self.topics.persist().await?;
         self.groups.persist().await
     }
 }
 
-/// The bit of `topicSysFlag` of a topic that units subscribe to.
+/// The `topicSysFlag` bit of a topic that has subscribers in unit mode.
 const SUBSCRIBED_BY_UNITS: u32 = 2;
 
 fn check_group(name: &str) -> Result<(), Refusal> {

@@ -1,19 +1,19 @@
-//! Attributes of topics (5.x): `+message.type=FIFO,-message.type`.
+//! Parses and validates RocketMQ 5 topic attributes, such as `+message.type=FIFO,-queue.type`.
 //!
-//! Pure. What this broker would not act upon is refused by name, instead of kept without effect.
+//! An attribute that this broker does not implement is rejected rather than silently ignored.
 
 use std::collections::BTreeMap;
 
-/// The kind of messages that a topic is for; proxies and dashboards look at it.
+/// The attribute that declares a topic's message type. Proxies and dashboards read it.
 const MESSAGE_TYPE: &str = "message.type";
 const MESSAGE_TYPES: [&str; 6] = ["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "MIXED"];
-/// Attributes that have one value here, RocketMQ's default.
+/// The attributes for which only RocketMQ's default value is supported.
 const FIXED: [(&str, &str); 2] = [("queue.type", "SimpleCQ"), ("cleanup.policy", "DELETE")];
 
-/// The attributes that `changes` makes of the `current` ones.
+/// Returns the attributes that result from applying `changes` to `current`.
 ///
 /// # Errors
-/// What is wrong with `changes`, for who sent them.
+/// Returns a message for the client if a change is malformed or unsupported.
 pub(crate) fn alter(
     current: &BTreeMap<String, String>,
     changes: &str,
@@ -35,7 +35,7 @@ pub(crate) fn alter(
     Ok(next)
 }
 
-/// Whether this broker does what the attribute says.
+/// Checks that this broker supports the attribute and its value.
 pub(crate) fn check(name: &str, value: &str) -> Result<(), String> {
     if name == MESSAGE_TYPE {
         let is_known = MESSAGE_TYPES.contains(&value);
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attributes_are_added_changed_and_taken_away() {
+    fn attributes_can_be_added_changed_and_removed() {
         let none = BTreeMap::new();
         let fifo =
             alter(&none, "+message.type=FIFO, +queue.type=SimpleCQ").expect("both are known");
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_have_no_effect_is_refused_by_name() {
+    fn unsupported_attributes_are_rejected() {
         for (changes, named) in [
             ("+reserve.time=5", "reserve.time"),
             ("+cleanup.policy=COMPACTION", "COMPACTION"),

@@ -1,7 +1,7 @@
-//! Which topics there are, and what each allows.
+//! The table of topics and their settings.
 //!
-//! Pure: a table is a value. `durable_table.rs` writes each new version before it is in force, so
-//! what a client was told survives.
+//! This module performs no I/O. [`DurableTable`](super::durable_table::DurableTable) persists each
+//! new version before it takes effect, so acknowledged changes survive a crash.
 
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use protocol::body::{BodyError, DataVersion, TopicConfig, TopicConfigSerializeWr
 use crate::config::BrokerConfig;
 use crate::durable_table::Table;
 
-/// The topics at one moment.
+/// A snapshot of the topics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Topics {
     configs: IndexMap<String, Arc<TopicConfig>, BuildHasherDefault<DefaultHasher>>,
@@ -23,29 +23,29 @@ pub(crate) struct Topics {
 }
 
 impl Topics {
-    /// The topic's settings, if it exists.
+    /// Returns the topic's settings, if the topic exists.
     pub(crate) fn get(&self, topic: &str) -> Option<Arc<TopicConfig>> {
         self.configs.get(topic).cloned()
     }
 
-    /// What changes whenever a topic does; name servers compare it.
+    /// Returns the table's version, which name servers compare to detect changes.
     pub(crate) fn data_version(&self) -> DataVersion {
         self.data_version
     }
 
-    /// Adds or changes a topic. That is a new version even where the settings are the same: who
-    /// sets them again wants them to be in force, also at a name server that was told otherwise.
+    /// Adds or updates a topic. The version changes even if the settings do not, so that reapplying
+    /// the settings also restores them on a name server that was changed directly.
     pub(crate) fn put(&mut self, config: TopicConfig, now_ms: u64) {
         self.configs.insert(config.topic_name.clone(), Arc::new(config));
         self.data_version = self.data_version.next(now_ms as i64);
     }
 
-    /// Makes this a new version of the same topics.
+    /// Increments the version without changing any topic.
     pub(crate) fn renew(&mut self, now_ms: u64) {
         self.data_version = self.data_version.next(now_ms as i64);
     }
 
-    /// Takes a topic out; whether it was there.
+    /// Removes a topic. Returns true if it existed.
     pub(crate) fn remove(&mut self, topic: &str, now_ms: u64) -> bool {
         let was_there = self.configs.shift_remove(topic).is_some();
         if was_there {
@@ -54,8 +54,8 @@ impl Topics {
         was_there
     }
 
-    /// The table in which exactly the topics that `is_ordered` names are ordered; `None` when it is
-    /// this one.
+    /// Returns a table in which exactly the topics selected by `is_ordered` are ordered, or `None`
+    /// if nothing would change.
     pub(crate) fn with_orders(
         &self,
         is_ordered: impl Fn(&str) -> bool,
@@ -73,7 +73,7 @@ impl Topics {
         Some(next)
     }
 
-    /// The table with the topics that every broker has, unless an operator changed them.
+    /// Adds the system topics that are missing. Existing settings are kept.
     pub(crate) fn with_system_topics(mut self, config: &BrokerConfig, now_ms: u64) -> Self {
         let before = self.configs.len();
         for system in system_topics(config) {
@@ -85,8 +85,9 @@ impl Topics {
         self
     }
 
-    /// The settings that a send to the unknown `topic` gives it: those of the template, with no
-    /// more queues than the client asked for. `None` when the template allows no inheritance.
+    /// Returns the settings for an automatically created topic: those of the template, with no more
+    /// queues than the client requested. Returns `None` if the template is missing or not
+    /// inheritable.
     pub(crate) fn derive(
         &self,
         topic: &str,
@@ -107,7 +108,8 @@ impl Topics {
         })
     }
 
-    /// `topics.json`, also the body of GET_ALL_TOPIC_CONFIG and of a registration.
+    /// Returns the contents of `topics.json`, which are also used by GET_ALL_TOPIC_CONFIG and by
+    /// registration.
     pub(crate) fn to_wrapper(&self) -> TopicConfigSerializeWrapper {
         TopicConfigSerializeWrapper {
             topic_config_table: self
@@ -136,7 +138,7 @@ impl Table for Topics {
     }
 }
 
-/// A topic with as many queues to read as to write.
+/// Returns a topic configuration with equal numbers of read and write queues.
 pub(crate) fn plain(topic: &str, queue_nums: u32, perm: u32) -> TopicConfig {
     TopicConfig {
         topic_name: topic.to_owned(),
@@ -147,12 +149,12 @@ pub(crate) fn plain(topic: &str, queue_nums: u32, perm: u32) -> TopicConfig {
     }
 }
 
-/// What a message's system flag has from its topic.
+/// Returns the system flag bits that messages inherit from their topic.
 pub(crate) fn sys_flag(topic: &TopicConfig) -> u32 {
     if topic.topic_filter_type == TopicConfig::MULTI_TAG { SysFlag::MULTI_TAGS } else { 0 }
 }
 
-/// What a broker of 4.9.8 has from the start.
+/// Returns the topics that a RocketMQ 4.9.8 broker creates at startup.
 fn system_topics(config: &BrokerConfig) -> Vec<TopicConfig> {
     let read_write = permission::READ | permission::WRITE;
     let inherited = read_write | permission::INHERIT;
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_is_a_new_version_also_when_it_repeats_what_was() {
+    fn every_put_creates_a_new_version() {
         let mut topics = Topics::default();
         let versions = [(4, 9), (4, 9), (5, 9)].map(|(queue_nums, now)| {
             topics.put(plain("T", queue_nums, 6), now);
@@ -223,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn name_servers_say_which_topics_are_ordered() {
+    fn applies_ordered_topics_from_name_server() {
         let mut topics = Topics::default();
         topics.put(plain("T", 4, 6), 1);
         topics.put(plain("U", 4, 6), 1);
@@ -235,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_reads_back() {
+    fn file_round_trips() {
         let topics = Topics::default().with_system_topics(&config(), 5);
         let json = topics.to_wrapper().encode();
         assert_eq!(Topics::from_json(&json).expect("it is its own text"), topics);

@@ -1,4 +1,5 @@
-//! What a broker knows about its undecided transactions: see [`crate::transactions`].
+//! The shared state of a broker's pending transactions. See [`crate::transactions`] for an
+//! overview.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -13,35 +14,35 @@ use crate::config::BrokerConfig;
 use crate::halves::Halves;
 use crate::offsets::Offsets;
 
-/// The queue of the half topic, and that of the op topic.
+/// The ID of the only queue in the half message topic and in the op topic.
 pub(crate) const QUEUE: u32 = 0;
 
-/// By the queue offset of a half message, how often producers were asked about it.
+/// The number of transaction checks of each half message, by queue offset.
 pub(crate) type Checks = BTreeMap<u64, u32>;
 
 /// The transactions of one broker.
 pub(crate) struct Transactions {
     halves: Mutex<Halves>,
-    /// Half messages with a lower queue offset were there before the start: they are known once
+    /// The end of the half message queue at startup. Earlier half messages are known only once
     /// `loaded` is 1.
     pub(crate) found_to: u64,
-    /// The end of the op records from before the start.
+    /// The end of the op queue at startup.
     pub(crate) ops_found_to: u64,
     /// The end of the log at startup, including records that a master recovered from a slave.
     pub(crate) log_end_at_startup: u64,
     pub(crate) loaded: Watermark,
-    /// Rises when a check may be due earlier than all before it.
+    /// Advances to wake the check task when a check may be due earlier than planned.
     pub(crate) changed: Watermark,
-    /// How often producers were asked before the start, by queue offset.
+    /// The check counts that were loaded at startup.
     pub(crate) asked_before: Checks,
-    /// The same, as it was last written.
+    /// The check counts as they were last persisted.
     written: Mutex<Checks>,
-    /// How often it was.
+    /// The number of times that the check counts were persisted.
     pub(crate) writes: AtomicU64,
 }
 
 impl Transactions {
-    /// The transactions of a store that has just been opened.
+    /// Creates the state for a store that has just been opened.
     pub(crate) fn new(store: &Store, asked_before: Checks) -> Self {
         let end = |topic| store.find_queue(topic, QUEUE).map_or(0, |queue| queue.known_end().0);
         let (found_to, ops_found_to) = (end(topic::TRANS_HALF), end(topic::TRANS_OP_HALF));
@@ -58,30 +59,30 @@ impl Transactions {
         }
     }
 
-    /// The half messages.
+    /// Locks the table of half messages.
     pub(crate) fn halves(&self) -> MutexGuard<'_, Halves> {
         self.halves.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How often producers were asked, as it was last written.
+    /// Locks the check counts as they were last persisted.
     pub(crate) fn written(&self) -> MutexGuard<'_, Checks> {
         self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A producer of the group is connected.
+    /// Triggers the checks that were waiting for a producer of this group.
     pub(crate) fn producer_came(&self, group: &str, now_ms: u64) {
         if self.halves().producer_came(group, now_ms) {
             self.wake();
         }
     }
 
-    /// Lets the checks look again when the next is due.
+    /// Wakes the check task, so that it recomputes its next deadline.
     pub(crate) fn wake(&self) {
         self.changed.raise_to(self.changed.reached() + 1);
     }
 
-    /// Sets the progress by which RocketMQ and the next start find what is undecided, given how much
-    /// of the log is durable.
+    /// Commits the offsets from which RocketMQ or the next startup scans for pending transactions,
+    /// given that the log is durable up to `durable_to`.
     pub(crate) fn note_progress(&self, durable_to: u64, offsets: &mut Offsets) {
         if self.loaded.reached() == 0 {
             return;
@@ -91,7 +92,7 @@ impl Transactions {
             return;
         }
         let (half, op) = self.halves().progress(durable_to);
-        // A broker without transactions leaves the table as it is.
+        // Leave the offset table unchanged on a broker that has never had a transaction.
         if (half, op) == (0, 0) {
             return;
         }
@@ -109,13 +110,13 @@ pub(crate) fn rewind_progress(offsets: &mut Offsets) {
     }
 }
 
-/// The time by which checks are due, in ms: it begins with the process and never jumps. A wall clock that
-/// is set back by an hour would keep producers from being asked for that hour.
+/// Returns the monotonic time in ms by which checks are scheduled. With the wall clock, setting the
+/// time back by an hour would suspend the checks for that hour.
 pub(crate) fn steady_ms(clock: &Clock) -> u64 {
     clock.monotonic().0.as_millis() as u64
 }
 
-/// How long after its store time a producer is first asked about a half message, in ms.
+/// Returns the time in ms between storing a half message and its first transaction check.
 pub(crate) fn immunity_ms(config: &BrokerConfig, properties: &[u8]) -> u64 {
     let asked = property::find(properties, property::CHECK_IMMUNITY_TIME_IN_SECONDS);
     let asked = asked.and_then(|text| std::str::from_utf8(text).ok()?.trim().parse::<u64>().ok());

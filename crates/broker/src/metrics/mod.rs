@@ -1,7 +1,7 @@
-//! What Prometheus reads: the figures of rocketmq-exporter and of RocketMQ 5 under their names, so
-//! that boards and alerts that exist work, and a few of our own.
+//! Collects the Prometheus metrics. It uses the metric names of rocketmq-exporter and RocketMQ 5,
+//! so that existing dashboards and alerts work, and adds a few `hotfire_` metrics.
 //!
-//! A figure that is unknown is left out: it is never 0.
+//! A metric whose value is unknown is omitted rather than reported as 0.
 
 mod names;
 mod page;
@@ -17,12 +17,12 @@ use crate::send_times::Sample;
 use crate::state::State;
 use page::Page;
 
-/// `msgModel` of a group whose members share its messages, and of one whose members get all.
+/// The values of the `msgModel` label for clustering and broadcasting groups.
 const CLUSTERING: &str = "1";
 const BROADCASTING: &str = "0";
 
-/// All figures of now; `without_exporter` leaves out those of rocketmq-exporter, whose names and labels do not
-/// follow Prometheus' conventions.
+/// Renders all metrics. `without_exporter` omits those of rocketmq-exporter, whose names and labels
+/// do not follow Prometheus conventions.
 pub(crate) async fn page(state: &State, without_exporter: bool) -> String {
     let mut page = Page::new(without_exporter);
     durations(state, &mut page);
@@ -54,14 +54,14 @@ fn durations(state: &State, page: &mut Page) {
     page.put_histogram("hotfire_delay_lateness_seconds", &labels, &store.lateness);
 }
 
-/// A number that is a text of request 28: the word at `place` of it.
+/// Parses the word at `index` of a GET_BROKER_RUNTIME_INFO value as a number.
 fn word(figures: &BTreeMap<String, String>, figure: &str, place: usize) -> Option<f64> {
     let value: f64 = figures.get(figure)?.split_whitespace().nth(place)?.parse().ok()?;
-    // RocketMQ's word for unknown is -1.
+    // RocketMQ reports an unknown value as -1.
     (value >= 0.0).then_some(value)
 }
 
-/// What `brokerStatus` shows.
+/// Adds the metrics that `mqadmin brokerStatus` shows.
 async fn runtime(state: &State, page: &mut Page) {
     let figures = runtime_figures(state).await;
     let address = state.advertised.get().map(ToString::to_string).unwrap_or_default();
@@ -98,7 +98,7 @@ async fn runtime(state: &State, page: &mut Page) {
     page.put("rocketmq_brokeruntime_remain_howmanydata_toflush", &labels, to_flush);
 }
 
-/// Bytes that are appended and not durable.
+/// Returns the number of bytes that are appended but not yet durable.
 fn unflushed(state: &State) -> u64 {
     state.store.appended().reached().saturating_sub(state.store.flushed().reached())
 }
@@ -143,7 +143,7 @@ fn of_the_broker(state: &State, page: &mut Page) {
     }
 }
 
-/// The labels that every figure of RocketMQ 5 has.
+/// Returns the labels that every RocketMQ 5 metric has.
 fn node(state: &State) -> [(&'static str, &str); 3] {
     let config = &state.config;
     [("cluster", &config.cluster), ("node_type", "broker"), ("node_id", &config.name)]
@@ -197,7 +197,7 @@ fn of_producers(state: &State, page: &mut Page) {
     }
 }
 
-/// How far this broker's slaves are behind.
+/// Adds the replication role and the lag of each slave.
 fn of_replicas(state: &State, page: &mut Page) {
     let Some(ha) = &state.ha else { return };
     let cluster = ("cluster", state.config.cluster.as_str());
@@ -215,12 +215,13 @@ fn of_replicas(state: &State, page: &mut Page) {
     }
 }
 
-/// How far a group is behind in one topic.
+/// A consumer group's lag in one topic.
 struct Lag {
     messages: u64,
     /// Sum of the committed offsets.
     committed: u64,
-    /// How long the oldest message that it has not consumed has waited; `None` when there is none.
+    /// The age in ms of the oldest unconsumed message, or `None` if there is none or its age is
+    /// unknown.
     ms: Option<u64>,
 }
 
@@ -270,7 +271,7 @@ async fn of_group(state: &State, group: &str, page: &mut Page) {
         drop(statistics);
         page.put("rocketmq_consumer_offset", &labels, lag.committed as f64);
         page.put("rocketmq_group_consume_total_offset", &labels, lag.committed as f64);
-        // Nothing waits, or it is unknown since when.
+        // Report 0 if there is no lag, and nothing if the age of the oldest message is unknown.
         let waits = lag.ms.or((lag.messages == 0).then_some(0));
         if let Some(waits) = waits {
             page.put("rocketmq_group_get_latency_by_storetime", &labels, waits as f64);
@@ -294,7 +295,7 @@ async fn lag(state: &State, group: &str, topic: &str, queues: u32) -> Lag {
         let committed = u64::try_from(committed).unwrap_or(0);
         lag.committed += committed;
         let Some(queue) = state.store.find_queue(topic, id) else { continue };
-        // What retention took waits for nobody.
+        // Messages deleted by retention do not count as lag.
         let next = committed.max(queue.min_offset().0);
         let waiting = queue.max_offset().0.saturating_sub(next);
         lag.messages += waiting;

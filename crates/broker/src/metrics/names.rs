@@ -1,6 +1,7 @@
-//! Names of figures, and what each means.
+//! Metric names and their help strings.
 
-/// Figures that request 28 knows as texts: our name, its name, and which word of the text it is.
+/// The metrics derived from GET_BROKER_RUNTIME_INFO: the metric name, the runtime info key, and the
+/// index of the word within the value.
 pub(super) const RUNTIME: &[(&str, &str, usize)] = &[
     ("rocketmq_brokeruntime_msg_put_total_today_now", "msgPutTotalTodayNow", 0),
     ("rocketmq_brokeruntime_msg_gettotal_today_now", "msgGetTotalTodayNow", 0),
@@ -55,7 +56,7 @@ pub(super) const RUNTIME: &[(&str, &str, usize)] = &[
     ("rocketmq_brokeruntime_gettransfered_tps600", "getTransferedTps", 2),
 ];
 
-/// The exporter's buckets for the time of a send, each with its upper bound in ms.
+/// The send latency buckets of rocketmq-exporter, each with its upper bound in ms.
 pub(super) const SEND_TIMES: &[(&str, u64)] = &[
     ("rocketmq_brokeruntime_pmdt_0ms", 1),
     ("rocketmq_brokeruntime_pmdt_0to10ms", 10),
@@ -72,7 +73,7 @@ pub(super) const SEND_TIMES: &[(&str, u64)] = &[
     ("rocketmq_brokeruntime_pmdt_10stomore", u64::MAX),
 ];
 
-/// What the other names mean.
+/// The help strings of all other metrics.
 const MEANINGS: &[(&str, &str)] = &[
     ("hotfire_connections", "Open connections of clients."),
     ("hotfire_delay_lateness_seconds", "From when a delayed message was due until it was stored."),
@@ -130,7 +131,7 @@ const MEANINGS: &[(&str, &str)] = &[
     ("rocketmq_topic_retry_offset", "Failed messages of a group, ever."),
 ];
 
-/// What a figure means.
+/// Returns the help string of a metric.
 pub(super) fn about(name: &str) -> String {
     let meaning = MEANINGS.iter().find(|(known, _)| *known == name);
     let runtime = || RUNTIME.iter().find(|(known, ..)| *known == name);

@@ -1,4 +1,4 @@
-//! The text that Prometheus reads: <https://prometheus.io/docs/instrumenting/exposition_formats/>.
+//! The Prometheus text format: <https://prometheus.io/docs/instrumenting/exposition_formats/>.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -7,12 +7,12 @@ use store::Histogram;
 
 use super::names::about;
 
-/// Figures, those of one name together.
+/// A page of samples, grouped by metric name.
 #[derive(Default)]
 pub(super) struct Page {
-    /// By name: the type, and the lines.
+    /// The type and the sample lines of each metric.
     families: BTreeMap<&'static str, (&'static str, String)>,
-    /// Whether figures with rocketmq-exporter's names and labels are left out.
+    /// Whether to omit the metrics that use rocketmq-exporter's names and labels.
     without_exporter: bool,
 }
 
@@ -21,9 +21,9 @@ impl Page {
         Self { without_exporter, ..Self::default() }
     }
 
-    /// Adds a figure; labels say whose it is.
+    /// Adds a sample of a counter or gauge.
     pub(super) fn put(&mut self, name: &'static str, labels: &[(&str, &str)], value: f64) {
-        // All others have RocketMQ 5's labels.
+        // Every metric that is not from rocketmq-exporter has RocketMQ 5's `node_id` label.
         if !self.without_exporter || labels.iter().any(|(label, _)| *label == "node_id") {
             let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
             self.line((name, kind), "", labels, value);
@@ -75,7 +75,7 @@ impl Page {
         writeln!(lines, "{end} {value}").expect("memory takes it");
     }
 
-    /// All of it, with what each name means.
+    /// Renders the page, with a HELP and a TYPE line for each metric.
     pub(super) fn text(self) -> String {
         let mut text = String::new();
         for (name, (kind, lines)) in self.families {
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_called_their_groups_stays_text() {
+    fn label_values_are_escaped() {
         let mut page = Page::default();
         page.put("rocketmq_group_diff", &[("group", "a\"} 1\n\\b"), ("topic", "t")], 3.0);
         page.put("rocketmq_half_messages", &[], 0.5);

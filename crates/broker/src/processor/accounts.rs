@@ -1,4 +1,5 @@
-//! Accounts, changed by tools: codes 50 to 54 of RocketMQ 4.9, and 3001 to 3010 of 5.3.
+//! Account administration: request codes 50 to 54 of RocketMQ 4.9, and 3001 to 3010 of RocketMQ
+//! 5.3.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +43,7 @@ async fn file(state: &State) -> Result<AclFile, Refusal> {
     Ok(access(state)?.files(&state.disk).await.map_err(refused)?.joined())
 }
 
-/// As `mqadmin` 4.9 asks.
+/// Serves the ACL requests of `mqadmin` 4.9.
 pub(super) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     match request.request_code() {
         RequestCode::UPDATE_AND_CREATE_ACL_CONFIG => {
@@ -93,7 +94,7 @@ pub(super) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).into())
 }
 
-/// As `mqadmin` 5.3 and its dashboard ask.
+/// Serves the user and ACL requests of `mqadmin` 5.3 and its dashboard.
 pub(super) async fn serve_users(state: &State, request: &RemotingCommand) -> Answer {
     let user: UserRequestHeader = request.header()?;
     let rules: AclRequestHeader = request.header()?;

@@ -1,8 +1,8 @@
-//! ACK_MESSAGE (200051), BATCH_ACK_MESSAGE (200151), CHANGE_MESSAGE_INVISIBLETIME (200053) and
-//! POLLING_INFO (200055): what becomes of popped messages.
+//! Requests about popped messages: ACK_MESSAGE (200051), BATCH_ACK_MESSAGE (200151),
+//! CHANGE_MESSAGE_INVISIBLETIME (200053) and POLLING_INFO (200055).
 //!
-//! An acknowledgement lifts the group's offset, as a commit does, and is as durable: what was
-//! acknowledged within the last seconds before the broker dies may come again.
+//! An acknowledgement advances the group's offset and is only as durable as an offset commit.
+//! Messages acknowledged in the last seconds before a broker crash may be redelivered.
 
 use protocol::body::{BatchAck, BatchAckMessageRequestBody};
 use protocol::header::{
@@ -18,7 +18,7 @@ use crate::leases::Leases;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// A message is done with.
+/// Acknowledges one message.
 pub(crate) async fn one(state: &State, request: &RemotingCommand) -> Answer {
     let header: AckMessageRequestHeader = request.header()?;
     let place = Place::of(state, &header.topic, &header.consumer_group, header.queue_id)?;
@@ -30,7 +30,7 @@ pub(crate) async fn one(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).into())
 }
 
-/// Many messages are done with. Those of a topic that is gone are.
+/// Acknowledges a batch of messages. Entries for unknown topics or queues are ignored.
 pub(crate) async fn many(state: &State, request: &RemotingCommand) -> Answer {
     let body = BatchAckMessageRequestBody::decode(&request.body)?;
     if body.acks.is_empty() {
@@ -48,7 +48,7 @@ pub(crate) async fn many(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).into())
 }
 
-/// A message stays with its member for longer, or comes again sooner.
+/// Extends or shortens the invisible time of a popped message.
 pub(crate) async fn change_time(state: &State, request: &RemotingCommand) -> Answer {
     let header: ChangeInvisibleTimeRequestHeader = request.header()?;
     let place = Place::of(state, &header.topic, &header.consumer_group, header.queue_id)?;
@@ -57,7 +57,7 @@ pub(crate) async fn change_time(state: &State, request: &RemotingCommand) -> Ans
     let now = (state.clock.now_ms() as i64, state.clock.monotonic());
     let lasts = millis(header.invisible_time);
     let change = |leases: &mut Leases| leases.change(offset, handle.popped_ms, now, lasts);
-    // Who waits may have to wake earlier than it meant to.
+    // Wake waiting requests, because the lease may now expire sooner.
     if !place.change(state, true, change).await {
         let remark = "somebody else has got the message since, or it is done with";
         return Err(Refusal::new(ResponseCode::NO_MESSAGE, remark));
@@ -70,7 +70,7 @@ pub(crate) async fn change_time(state: &State, request: &RemotingCommand) -> Ans
     Ok(success(request).with_header(&answer).into())
 }
 
-/// How many requests wait for a queue.
+/// Returns the number of pop requests that are waiting on a queue.
 pub(crate) fn polling_info(state: &State, request: &RemotingCommand) -> Answer {
     let header: PollingInfoRequestHeader = request.header()?;
     known_topic(state, &header.topic)?;
@@ -79,8 +79,9 @@ pub(crate) fn polling_info(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_header(&answer).into())
 }
 
-/// The handle of a popped message, as clients make it: `FIRST POPPED LASTS PLACE KIND BROKER QUEUE
-/// OFFSET`.
+/// The receipt handle of a popped message. Clients build it from eight fields separated by spaces:
+/// start offset, pop time, invisible time, revive queue ID, retry flag, broker name, queue ID and
+/// offset.
 struct Handle {
     popped_ms: i64,
     is_ordered: bool,
@@ -101,7 +102,7 @@ impl Handle {
     }
 }
 
-/// A queue of a group.
+/// A queue as consumed by one group.
 struct Place<'a> {
     topic: &'a str,
     group: &'a str,
@@ -122,7 +123,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// The offset, if such a message may be stored.
+    /// Checks that the offset is within the queue's stored range.
     fn stored(&self, state: &State, offset: i64) -> Result<u64, Refusal> {
         let queue = state.store.queue(self.topic, self.queue_id);
         let (min, end) = (queue.min_offset().0, queue.known_end().0);
@@ -134,8 +135,8 @@ impl<'a> Place<'a> {
         })
     }
 
-    /// Changes the group's leases, and commits where it stands then. `frees`: somebody who waits may
-    /// get a message by it.
+    /// Applies `change` to the group's leases and commits the resulting offset. Set `frees` if the
+    /// change may make a message available to a waiting request.
     async fn change(
         &self,
         state: &State,
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handle_of_rocketmqs_clients_reads() {
+    fn parses_receipt_handles_of_rocketmq_clients() {
         let handle = Handle::read("5 1795166152475 60000 999 0 broker-a 3 7").expect("it is one");
         assert_eq!((handle.popped_ms, handle.is_ordered), (1_795_166_152_475, true));
         assert!(!Handle::read("5 17 60000 0 0 b 3 7").expect("it is one").is_ordered);

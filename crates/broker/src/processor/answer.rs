@@ -5,15 +5,15 @@ use remoting::Reply;
 
 use crate::refusal::Refusal;
 
-/// An answer, or why there is none other.
+/// The result of a request handler.
 pub(super) type Answer = Result<Reply, Refusal>;
 
-/// SUCCESS, to be given a header or a body.
+/// Returns a SUCCESS response to `request`, without a header or body.
 pub(super) fn success(request: &RemotingCommand) -> RemotingCommand {
     RemotingCommand::response_to(request, ResponseCode::SUCCESS)
 }
 
-/// The answer that a refusal is.
+/// Returns the error response to `request`.
 pub(super) fn refuse(request: &RemotingCommand, refusal: &Refusal) -> Reply {
     refusal.reply_to(request).into()
 }

@@ -1,6 +1,6 @@
-//! Questions that the broker passes on to a consumer: GET_CONSUMER_RUNNING_INFO (307),
-//! CONSUME_MESSAGE_DIRECTLY (309) and INVOKE_BROKER_TO_GET_CONSUMER_STATUS (223), which it asks as
-//! GET_CONSUMER_STATUS_FROM_CLIENT (221).
+//! Admin requests that the broker relays to a consumer: GET_CONSUMER_RUNNING_INFO (307),
+//! CONSUME_MESSAGE_DIRECTLY (309), and INVOKE_BROKER_TO_GET_CONSUMER_STATUS (223), which is relayed
+//! as GET_CONSUMER_STATUS_FROM_CLIENT (221).
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ use super::view_message::visible_message;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// How long a client may take for its answer.
+/// The timeout for a consumer's response.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long each member may take to say where it is.
+/// The timeout for each consumer to report its offsets.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Asks a member for its inner state.
+/// Queries a consumer for its internal state.
 pub(crate) async fn running_info(
     state: &State,
     connection: &Connection,
@@ -37,7 +37,7 @@ pub(crate) async fn running_info(
     ask(state, connection, request, (&header.consumer_group, &header.client_id), question).await
 }
 
-/// Hands a member one message, whatever its offset is, and says how it went.
+/// Makes a consumer process one message regardless of its offsets, and returns the result.
 pub(crate) async fn consume_directly(
     state: &State,
     connection: &Connection,
@@ -61,7 +61,7 @@ pub(crate) async fn consume_directly(
     ask(state, connection, request, (&header.consumer_group, &client), question).await
 }
 
-/// Asks the members of a group for their offsets.
+/// Queries a group's consumers for their offsets.
 pub(crate) async fn status(
     state: &State,
     connection: &Connection,
@@ -101,7 +101,7 @@ pub(crate) async fn status(
     Ok(success(request).with_body(body.encode()).into())
 }
 
-/// Sends a question to a member of a group, and its answer to who asked.
+/// Sends a request to one consumer and returns its response to the caller.
 async fn ask(
     state: &State,
     connection: &Connection,
@@ -133,6 +133,6 @@ async fn ask(
         ext_fields: answer.ext_fields.clone(),
         ..RemotingCommand::response_to(request, answer.response_code())
     };
-    // Unread: each language writes it in its own way, and the tool that asked knows them.
+    // Relay the body unparsed, because its format depends on the client's language.
     Ok(reply.with_body(answer.body).into())
 }

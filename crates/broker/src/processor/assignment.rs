@@ -1,7 +1,8 @@
-//! QUERY_ASSIGNMENT (400) and SET_MESSAGE_REQUEST_MODE (401): the broker deals the queues of a topic to
-//! the members of a group, for clients of 5.x with `clientRebalance=false`.
+//! Broker-side rebalancing for 5.x clients with `clientRebalance=false`: QUERY_ASSIGNMENT (400) and
+//! SET_MESSAGE_REQUEST_MODE (401).
 //!
-//! Every broker comes to the same answer, as it has the same members and the same route.
+//! Every broker computes the same assignment, because all brokers see the same consumers and the
+//! same route.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,10 +20,10 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// How long a name server may take for a route.
+/// The timeout for a route query to a name server.
 const ROUTE_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Says which queues a client has.
+/// Returns the queues that are assigned to a client.
 pub(crate) async fn query(state: &State, request: &RemotingCommand) -> Answer {
     let body = QueryAssignmentRequestBody::decode(&request.body)?;
     let queues = queues(state, &body.topic).await?;
@@ -31,7 +32,7 @@ pub(crate) async fn query(state: &State, request: &RemotingCommand) -> Answer {
     let (strategy, client) = (body.strategy_name.as_str(), body.client_id.as_str());
     let dealt = match (body.message_model, shared_by) {
         (MessageModel::Broadcasting, _) => Some(numbered(queues)),
-        // A client that is no member yet keeps what it has.
+        // If the group has no registered consumers yet, the client keeps its current assignment.
         _ if members.is_empty() => None,
         (MessageModel::Clustering, None) => deal(strategy, &queues, &members, client).map(numbered),
         (MessageModel::Clustering, Some(shared_by)) => {
@@ -52,7 +53,7 @@ pub(crate) async fn query(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_body(body.encode()).into())
 }
 
-/// Says whether a group pulls or pops the messages of a topic.
+/// Sets whether a group pulls or pops the messages of a topic.
 pub(crate) async fn set_mode(state: &State, request: &RemotingCommand) -> Answer {
     let body = SetMessageRequestModeRequestBody::decode(&request.body)?;
     if topic::is_retry(&body.topic) {
@@ -72,8 +73,8 @@ pub(crate) async fn set_mode(state: &State, request: &RemotingCommand) -> Answer
     Ok(success(request).into())
 }
 
-/// All queues of the topic that can be read, over all brokers, in order. Without a name server that
-/// answers they are unknown.
+/// Returns the topic's readable queues on all brokers, in sorted order. Fails if no name server
+/// responds.
 async fn queues(state: &State, topic: &str) -> Result<Vec<MessageQueue>, Refusal> {
     let header = GetRouteInfoRequestHeader { topic: topic.to_owned(), ..Default::default() };
     let question = RemotingCommand::request(RequestCode::GET_ROUTEINFO_BY_TOPIC, &header);
@@ -104,7 +105,8 @@ async fn queues(state: &State, topic: &str) -> Result<Vec<MessageQueue>, Refusal
     Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark))
 }
 
-/// The part of `me`, by RocketMQ's name of a strategy; `None` for one that is unknown here.
+/// Returns the queues that the named RocketMQ strategy allocates to `me`, or `None` if the strategy
+/// is unknown.
 fn deal(
     strategy: &str,
     queues: &[MessageQueue],
@@ -130,8 +132,9 @@ fn deal(
     }
 }
 
-/// The part of `me` when the group pops: with `shared_by` = 0, or nearly all others, every queue, as
-/// one place for each broker; else what would be mine and what would be that of the next members.
+/// Returns the queues of `me` in pop mode: its own allocation plus those of the next `shared_by`
+/// consumers. If `shared_by` is 0 or covers all other consumers, returns one entry per broker with
+/// queue ID -1, which means all queues.
 fn share(
     strategy: &str,
     queues: &[MessageQueue],
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_pop_share_queues() {
+    fn pop_consumers_share_queues() {
         let queues: Vec<_> = ["a", "b"]
             .iter()
             .flat_map(|at| (0..2).map(|id| MessageQueue::new("T", *at, id)))

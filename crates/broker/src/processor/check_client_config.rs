@@ -7,7 +7,8 @@ use super::answer::{Answer, success};
 use crate::state::State;
 use crate::subscription::{Filter, is_tag_type, unsupported};
 
-/// Says whether a consumer may select like this, and otherwise what is wrong with its expression.
+/// Serves CHECK_CLIENT_CONFIG (46), with which a consumer validates a non-tag filter expression
+/// before it starts.
 pub(crate) fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let data = CheckClientRequestBody::decode(&request.body)?.subscription_data;
     if !is_tag_type(Some(&data.expression_type)) {

@@ -1,5 +1,5 @@
-//! DELETE_EXPIRED_COMMITLOG (329), CLEAN_EXPIRED_CONSUMEQUEUE (306) and CLEAN_UNUSED_TOPIC (316):
-//! an operator's wishes about old data. None of them has a header or a body, either way.
+//! Manual cleanup of old data: DELETE_EXPIRED_COMMITLOG (329), CLEAN_EXPIRED_CONSUMEQUEUE (306) and
+//! CLEAN_UNUSED_TOPIC (316). These requests and their responses have no header or body.
 
 use message::topic;
 use protocol::{RemotingCommand, ResponseCode};
@@ -9,14 +9,14 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Lets the cleaner delete what is expired, whatever the hour. Answered before anything is deleted,
-/// as RocketMQ does.
+/// Triggers the deletion of expired segments regardless of the time of day. As in RocketMQ, the
+/// response is sent before anything is deleted.
 pub(crate) fn delete_expired(state: &State, request: &RemotingCommand) -> Reply {
     state.store.delete_expired();
     success(request).into()
 }
 
-/// Lets the queues follow the log's lowest offset.
+/// Removes the queue entries that point below the start of the log.
 pub(crate) async fn clean_queues(state: &State, request: &RemotingCommand) -> Answer {
     let cleaned = state.store.clean_queues().await;
     cleaned.map_err(|closed| {
@@ -25,8 +25,8 @@ pub(crate) async fn clean_queues(state: &State, request: &RemotingCommand) -> An
     Ok(success(request).into())
 }
 
-/// Deletes the messages of topics that are stored and not configured: whoever deleted them did so while the
-/// broker was away. What the system stores for itself stays.
+/// Deletes the messages of topics that exist in the store but not in the topic table, for example
+/// because they were removed while the broker was down. System topics are kept.
 pub(crate) async fn unused_topics(state: &State, request: &RemotingCommand) -> Answer {
     let is_used = |topic: &str| state.tables.topic(topic).is_some();
     let mut unused: Vec<String> = state.store.queues().iter().map(|q| q.topic().into()).collect();

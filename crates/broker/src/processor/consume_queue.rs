@@ -1,4 +1,4 @@
-//! QUERY_CONSUME_QUEUE (321): entries of a queue, for an operator who looks for a message.
+//! QUERY_CONSUME_QUEUE (321), which lets an operator inspect the entries of a queue.
 
 use message::QueueOffset;
 use protocol::body::{ConsumeQueueData, QueryConsumeQueueResponseBody};
@@ -10,10 +10,10 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// The most entries of one answer.
+/// The maximum number of entries in a response.
 const COUNT_MAX: u64 = 10_000;
 
-/// Lists them.
+/// Returns the requested range of queue entries.
 pub(crate) async fn query(state: &State, request: &RemotingCommand) -> Answer {
     let header: QueryConsumeQueueRequestHeader = request.header()?;
     let (topic, id, index) = (&header.topic, header.queue_id, header.index);

@@ -8,7 +8,7 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Lists each client once.
+/// Returns the distinct client IDs of a consumer group, which clients use to rebalance.
 pub(crate) fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let header: GetConsumerListByGroupRequestHeader = request.header()?;
     let clients = state.members.consumers().clients(&header.consumer_group);

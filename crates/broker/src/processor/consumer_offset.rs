@@ -17,16 +17,16 @@ use crate::commit;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// How long the question where a new group begins waits for a queue that is still being read after
-/// a restart. No client waits longer than that for its answer.
+/// Maximum time that a new group's offset query waits for its queue to be recovered after a
+/// restart. No client waits longer for a response.
 const NEW_GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Where a group stands in a queue.
+/// Returns a group's committed offset in a queue.
 ///
-/// Scenario: 1. a broker restarts, and reads its store for some seconds; 2. a new group asks where
-/// it stands, and is told that the broker is busy; 3. clients of Java before 5.0, C++ and Node take
-/// every error for "no offset", and begin at the end of the queue; 4. what was sent before is never
-/// consumed. After a timeout they ask again, so the answer comes late or not at all.
+/// While the queue is being recovered after a restart, a new group receives a late response or
+/// none, but never an error. Java clients before 5.0 and the C++ and Node clients treat any error
+/// as "no offset" and start at the end of the queue, which skips all earlier messages. After a
+/// timeout, they repeat the query.
 pub(crate) async fn query(
     state: &State,
     connection: &Connection,
@@ -49,12 +49,12 @@ pub(crate) async fn query(
     Ok(success(request).with_header(&QueryConsumerOffsetResponseHeader { offset }).into())
 }
 
-/// Whether the queue still has its very first message, and not far behind the log's end: a new
-/// group begins at the beginning of such a queue, whatever its policy says, so that what was sent
-/// before its first heartbeat is not missed.
+/// Returns true if the queue still has its first message and that message is close to the end of
+/// the log. A new group starts at the beginning of such a queue regardless of its policy, so that
+/// it does not miss messages sent before its first heartbeat.
 ///
 /// # Errors
-/// Silence, when that cannot be said in time.
+/// Returns an error that suppresses the response if the queue is not recovered in time.
 async fn is_young(
     state: &State,
     connection: &Connection,
@@ -74,7 +74,7 @@ async fn is_young(
     Ok(starts_young(state, &queue).await)
 }
 
-/// The same of a queue that is known whole.
+/// Performs the test of [`is_young`] on a fully recovered queue.
 pub(super) async fn starts_young(state: &State, queue: &QueueHandle) -> bool {
     if queue.min_offset().0 > 0 {
         return false;
@@ -83,7 +83,7 @@ pub(super) async fn starts_young(state: &State, queue: &QueueHandle) -> bool {
     first.is_none_or(|first| state.bytes_behind(first) <= state.config.young_queue_bytes_max)
 }
 
-/// Where the queue's first message stands in the log.
+/// Returns the physical offset of the queue's first message.
 async fn first_record(state: &State, queue: &QueueHandle) -> Option<PhysicalOffset> {
     let request =
         GetRequest { queue, from: QueueOffset(0), count_max: 1, bytes_max: 1, filter: &|_| true };
@@ -92,19 +92,19 @@ async fn first_record(state: &State, queue: &QueueHandle) -> Option<PhysicalOffs
     View::parse(record).ok().map(|view| view.physical_offset)
 }
 
-/// Takes a commit that did not come the way of `commit::take_in_order`.
+/// Applies an offset commit that the connection's task left to the ordinary path.
 pub(crate) fn update(state: &State, request: &RemotingCommand) -> Answer {
     commit::take(state, request)?;
     Ok(success(request).into())
 }
 
-/// All committed offsets, as a slave asks for them.
+/// Returns all committed offsets. Slaves use this request to replicate them.
 pub(crate) fn all(state: &State, request: &RemotingCommand) -> Reply {
     let table = state.offsets().to_json();
     success(request).with_body(table).into()
 }
 
-/// How far the delay levels are, as a slave asks for it.
+/// Returns the progress of the delay levels. Slaves use this request to replicate it.
 pub(crate) fn delays(state: &State, request: &RemotingCommand) -> Reply {
     success(request).with_body(state.carried.delays().encode()).into()
 }

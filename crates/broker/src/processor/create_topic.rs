@@ -1,5 +1,5 @@
-//! UPDATE_AND_CREATE_TOPIC (17), the same for a list (18), GET_ALL_TOPIC_CONFIG (21),
-//! GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305) and GET_TOPIC_CONFIG (351).
+//! Topic administration: UPDATE_AND_CREATE_TOPIC (17), UPDATE_AND_CREATE_TOPIC_LIST (18),
+//! GET_ALL_TOPIC_CONFIG (21), GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305) and GET_TOPIC_CONFIG (351).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,14 +15,15 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::topic_attributes;
 
-/// How long the answer waits for name servers that do not answer; tools wait 5 s for it.
+/// Maximum time that a response waits for unresponsive name servers. Admin tools time out after 5
+/// s.
 const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The most queues a topic may have: RocketMQ's own largest topic has 1,024.
+/// The maximum number of queues in a topic. RocketMQ's largest built-in topic has 1,024.
 pub(super) const QUEUE_NUMS_MAX: u32 = 16_384;
 
-/// Creates or changes a topic: durable, and known to the name servers that can be reached, when
-/// the answer leaves, because tools ask for the route at once.
+/// Creates or updates a topic. Responds once the change is durable and registered with the
+/// reachable name servers, because tools query the route immediately afterwards.
 pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let header: CreateTopicRequestHeader = request.header()?;
     let known = state.tables.topic(&header.topic);
@@ -32,7 +33,7 @@ pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).into())
 }
 
-/// The same for several topics: none is changed when one of them cannot be.
+/// Creates or updates several topics. Changes nothing if any of them is invalid.
 pub(crate) async fn serve_list(state: &State, request: &RemotingCommand) -> Answer {
     let list = CreateTopicListRequestBody::decode(&request.body)?.topic_config_list;
     list.iter().try_for_each(check)?;
@@ -43,12 +44,12 @@ pub(crate) async fn serve_list(state: &State, request: &RemotingCommand) -> Answ
     Ok(success(request).into())
 }
 
-/// Returns when every name server that can be reached has heard of the topics of now.
+/// Waits, up to a timeout, until the current topics are registered with every name server.
 pub(super) async fn registered(state: &State) {
     let changes = state.tables.topics_changed().reached();
     let all = async {
         for registered in &state.registered {
-            // Closed only at the end of the broker.
+            // The watermark is closed only at shutdown.
             let _ = registered.wait(changes).await;
         }
     };
@@ -58,7 +59,7 @@ pub(super) async fn registered(state: &State) {
     }
 }
 
-/// The settings asked for, if a topic can have them.
+/// Builds and validates the topic configuration that the request specifies.
 fn wanted(
     header: CreateTopicRequestHeader,
     current: &BTreeMap<String, String>,
@@ -83,7 +84,7 @@ fn number(name: &str, value: i32) -> Result<u32, Refusal> {
     number.ok_or_else(|| error(format!("{name} is {value}; send 0 to {QUEUE_NUMS_MAX}")))
 }
 
-/// Whether a topic can be like this.
+/// Validates a topic configuration.
 fn check(config: &TopicConfig) -> Result<(), Refusal> {
     check_name(&config.topic_name)?;
     let kind = &config.topic_filter_type;
@@ -105,7 +106,7 @@ fn check(config: &TopicConfig) -> Result<(), Refusal> {
     attributes.try_for_each(|(name, value)| topic_attributes::check(name, value)).map_err(error)
 }
 
-/// Whether an operator may make, change and delete a topic of this name.
+/// Checks that an operator may create, update or delete a topic with this name.
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     topic::validate(name).map_err(|cause| error(cause.to_string()))?;
     if topic::is_system(name) {
@@ -118,7 +119,7 @@ fn error(remark: String) -> Refusal {
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 
-/// One topic.
+/// Returns the configuration of one topic.
 pub(crate) fn get(state: &State, request: &RemotingCommand) -> Answer {
     let header: TopicRequestHeader = request.header()?;
     let config = state.tables.topic(&header.topic).ok_or_else(|| {
@@ -128,7 +129,7 @@ pub(crate) fn get(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_body(config.encode()).into())
 }
 
-/// The topics that are the broker's own.
+/// Returns the names of the system topics.
 pub(crate) fn system_topics(state: &State, request: &RemotingCommand) -> Reply {
     let mut topic_list: Vec<String> = topic::SYSTEM.iter().map(|name| (*name).to_owned()).collect();
     let config = &state.config;
@@ -136,7 +137,7 @@ pub(crate) fn system_topics(state: &State, request: &RemotingCommand) -> Reply {
     success(request).with_body(TopicList { broker_addr: None, topic_list }.encode()).into()
 }
 
-/// All topics.
+/// Returns the configurations of all topics.
 pub(crate) fn all(state: &State, request: &RemotingCommand) -> Reply {
     success(request).with_body(state.tables.topics().to_wrapper().encode()).into()
 }
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_gets_what_was_asked_for() {
+    fn topic_has_requested_settings() {
         let topic = wanted(header("T", 3), &BTreeMap::new()).expect("it is ordinary");
         assert_eq!((topic.topic_name.as_str(), topic.write_queue_nums, topic.perm), ("T", 3, 6));
     }

@@ -1,4 +1,4 @@
-//! RECALL_MESSAGE (370) and LIST_DELAYED (330001): delayed messages that wait.
+//! Requests about pending delayed messages: RECALL_MESSAGE (370) and LIST_DELAYED (330001).
 
 use message::record::View;
 use message::{message_id, property};
@@ -14,12 +14,12 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::{admission, completion, put};
 
-/// So many waiting messages are looked at for one request.
+/// The maximum number of delayed messages that one request scans.
 const LOOKED_AT_MAX: u64 = 100_000;
-/// So many are in one answer.
+/// The maximum number of messages in a response.
 const LISTED_MAX: usize = 1_000;
 
-/// Takes a message back. SUCCESS once that is as durable as promised.
+/// Recalls a delayed message. Responds once the recall meets the durability guarantee.
 pub(super) async fn recall(state: &State, request: &RemotingCommand) -> Answer {
     let header: RecallMessageRequestHeader = request.header()?;
     let illegal =
@@ -57,7 +57,7 @@ fn is_named(waiting: &Waiting, handle: &RecallHandle) -> bool {
     text(&view, property::REAL_TOPIC) == Some(&handle.topic) && id(&view) == handle.message_id
 }
 
-/// Lists what waits.
+/// Lists pending delayed messages.
 pub(super) async fn list(state: &State, request: &RemotingCommand) -> Answer {
     let header: ListDelayedRequestHeader = request.header()?;
     let max = usize::try_from(header.max_num).unwrap_or(0).min(LISTED_MAX);
@@ -111,8 +111,8 @@ fn described(state: &State, topic: &str, waiting: &Waiting, view: &View<'_>) -> 
     }
 }
 
-/// What takes the message back that waits in `parked`, at `place`, with these properties, and is meant
-/// for `topic`. One that its producer gave no id has none.
+/// Returns the recall handle of a delayed message for `topic` that is stored at `location` in the
+/// system queue `parked`. Returns `None` if the message has no unique key.
 pub(crate) fn recall_handle(
     state: &State,
     topic: &str,
@@ -129,13 +129,13 @@ pub(crate) fn recall_handle(
     Some(handle(state, topic, due_ms, text(property::UNIQ_KEY)?.to_owned()))
 }
 
-/// What a client recalls a message with.
+/// Encodes the handle with which a client recalls a message.
 fn handle(state: &State, topic: &str, due_ms: u64, message_id: String) -> String {
     let broker_name = state.config.name.clone();
     RecallHandle { topic: topic.to_owned(), broker_name, due_ms, message_id }.encode()
 }
 
-/// The id that the producer gave the message, or else the one that names its place.
+/// Returns the message's unique key, or its offset message ID if it has none.
 fn id(view: &View<'_>) -> String {
     let place = || message_id::encode(view.store_host, view.physical_offset);
     text(view, property::UNIQ_KEY).map_or_else(place, str::to_owned)

@@ -8,8 +8,8 @@ use super::create_topic::{check_name, registered};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Deletes a group, and its offsets if that is wanted. Members that are still there make it again
-/// with their next heartbeat, where groups may be made so.
+/// Deletes a group and, if requested, its offsets. If automatic group creation is enabled, the next
+/// heartbeat of a running consumer recreates the group.
 pub(crate) async fn group(state: &State, request: &RemotingCommand) -> Answer {
     let header: DeleteSubscriptionGroupRequestHeader = request.header()?;
     let group = &header.group_name;
@@ -23,23 +23,22 @@ pub(crate) async fn group(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).into())
 }
 
-/// Deletes a topic with its messages.
+/// Deletes a topic and its messages.
 ///
-/// The order matters. Scenario: 1. a topic is deleted while producers send to it; 2. the broker dies
-/// in the middle; 3. the topic is made again. First the messages go, then the topic: whatever a crash
-/// leaves is a topic that can be deleted again, or none whose messages come back.
+/// The messages are deleted before the topic. A crash in between then leaves a topic that can be
+/// deleted again, rather than orphaned messages that would reappear if the topic were recreated.
 pub(crate) async fn topic(state: &State, request: &RemotingCommand) -> Answer {
     let DeleteTopicRequestHeader { topic } = request.header()?;
     check_name(&topic)?;
     delete_messages(state, &topic).await?;
     state.tables.remove_topic(&topic).await?;
-    // What was sent meanwhile.
+    // Delete the messages that were sent in the meantime.
     delete_messages(state, &topic).await?;
     state.offsets().forget_topic(&topic);
     write_offsets(state).await?;
     state.statistics().forget_topic(&topic);
-    // Tools ask the name servers to forget the topic next: the last registration that names it must
-    // not come after that.
+    // Tools delete the topic from the name servers next, so no registration that contains it may
+    // arrive later.
     registered(state).await;
     tracing::info!(topic, "the topic is deleted");
     Ok(success(request).into())
@@ -50,7 +49,8 @@ async fn delete_messages(state: &State, topic: &str) -> Result<(), Refusal> {
     deleted.map_err(|error| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string()))
 }
 
-/// An offset that a crash brings back would let a group that is new skip messages.
+/// Persists the offsets. If a crash restored a deleted offset, a recreated group would skip
+/// messages.
 async fn write_offsets(state: &State) -> Result<(), Refusal> {
     crate::offset_file::write(state).await.map_err(|error| {
         let remark = format!("the offsets were not written: {error}; delete again");

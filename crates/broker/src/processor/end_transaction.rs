@@ -9,12 +9,13 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::transactions::{self, Decision, Ended, HalfName};
 
-/// Commits, in the bits of a sysFlag.
+/// The `sysFlag` transaction type of a commit.
 const COMMIT: i32 = 0x8;
-/// Rolls back.
+/// The `sysFlag` transaction type of a rollback.
 const ROLL_BACK: i32 = 0xC;
 
-/// What a request decides, for the fast path; `None` leaves it to [`serve`].
+/// Extracts the half message ID and the decision for the fast path. Returns `None` to leave the
+/// request to [`serve`].
 pub(crate) fn decision_of<'a>(request: &EndTransaction<'a>) -> Option<(HalfName<'a>, Decision)> {
     let decision = match i32::try_from(request.decision).ok()? {
         COMMIT => Decision::Commit,
@@ -30,7 +31,8 @@ pub(crate) fn decision_of<'a>(request: &EndTransaction<'a>) -> Option<(HalfName<
     Some((half, decision))
 }
 
-/// Carries the decision out. "Unknown" is none: the producer is asked later.
+/// Commits or rolls back the transaction. The state "unknown" leaves it pending until a later
+/// check.
 pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let header: EndTransactionRequestHeader = request.header()?;
     let decision = match header.commit_or_rollback {

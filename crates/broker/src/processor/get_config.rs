@@ -1,4 +1,4 @@
-//! GET_BROKER_CONFIG (26): the settings in force, under RocketMQ's names.
+//! GET_BROKER_CONFIG (26), which reports the current settings under their RocketMQ names.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::config::BrokerConfig;
 use crate::settings;
 use crate::state::State;
 
-/// Lists them as `name=value` lines.
+/// Returns the settings as `name=value` lines.
 pub(crate) fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let mut reply = success(request).with_body(text(&state.config).into_bytes());
     let version = state.tables.topics().data_version().encode();
@@ -33,7 +33,7 @@ fn text(config: &BrokerConfig) -> String {
         ("mappedFileSizeCommitLog", config.store.segment_size.to_string()),
         ("storePathRootDir", config.store.root.clone()),
     ];
-    // The later ones count: what was given may have changed since.
+    // The current values override the configured ones, because settings can change at runtime.
     let mut all: BTreeMap<String, String> = config.properties.iter().cloned().collect();
     let in_force = of_the_start.into_iter().chain(settings::all(config));
     all.extend(in_force.map(|(name, value)| (name.to_owned(), value)));
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_listed_one_a_line_under_their_rocketmq_names() {
+    fn lists_one_setting_per_line_under_rocketmq_names() {
         let properties = [("deleteWhen", "04"), ("brokerPermission", "6")];
         let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let config = BrokerConfig {

@@ -1,4 +1,4 @@
-//! HEART_BEAT (34): a client lives, and these are its groups.
+//! Group membership requests: HEART_BEAT (34) and UNREGISTER_CLIENT (35).
 
 use protocol::RemotingCommand;
 use protocol::body::{ConsumerData, HeartbeatData, SubscriptionData};
@@ -12,11 +12,11 @@ use crate::state::State;
 use crate::subscription::{Filter, TagFilter, is_tag_type};
 use crate::undecided::steady_ms;
 
-/// In the answer to a client of 5.x: send your subscriptions again, they are not known here.
+/// The response field that makes a 5.x client resend its subscriptions.
 const SUBSCRIPTIONS_WANTED: &str = "IS_SUB_CHANGE";
 
-/// Registers the client in its groups, makes what they need, and tells the members of those that
-/// changed.
+/// Registers the client in its groups, creates missing groups and retry topics, and notifies the
+/// groups whose membership changed.
 pub(crate) async fn serve(
     state: &State,
     connection: &Connection,
@@ -35,11 +35,12 @@ pub(crate) async fn serve(
     for consumer in data.consumer_data_set {
         match register(state, connection, client, consumer, data.without_sub).await {
             Ok(unknown) => subscriptions_unknown |= unknown,
-            // The client's other groups live all the same.
+            // Keep registering the client in its other groups.
             Err(refusal) => refused = refused.or(Some(refusal)),
         }
     }
-    // A connection that closed meanwhile was cleaned up before its heartbeat registered it.
+    // If the connection closed during an await, its cleanup ran before this heartbeat registered
+    // it.
     if connection.is_closed() {
         state.forget_members(connection.id());
     }
@@ -53,7 +54,8 @@ pub(crate) async fn serve(
     Ok(reply.into())
 }
 
-/// Registers a client in one group; whether its subscriptions are missing.
+/// Registers a client in one consumer group. Returns true if the client must resend its
+/// subscriptions.
 async fn register(
     state: &State,
     connection: &Connection,
@@ -91,7 +93,7 @@ async fn register(
     Ok(heard.subscriptions_unknown)
 }
 
-/// Says that two members of a group want different things.
+/// Logs a subscription conflict between two consumers of a group.
 fn warn(group: &str, client: &str, conflict: &Conflict) {
     let nothing = || "nothing".to_owned();
     tracing::warn!(
@@ -106,7 +108,8 @@ fn warn(group: &str, client: &str, conflict: &Conflict) {
     );
 }
 
-/// What a client wants of a topic. A condition is compiled once, and not with every heartbeat.
+/// Builds a subscription from heartbeat data. An unchanged SQL92 expression reuses its compiled
+/// filter.
 fn subscription(state: &State, group: &str, data: SubscriptionData) -> Subscription {
     if is_tag_type(Some(&data.expression_type)) {
         let (codes, tags) = (data.code_set.clone(), data.tags_set.clone());

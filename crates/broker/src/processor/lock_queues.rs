@@ -6,7 +6,8 @@ use protocol::body::{LockBatchRequestBody, LockBatchResponseBody, UnlockBatchReq
 use super::answer::{Answer, success};
 use crate::state::State;
 
-/// Locks what is free; the answer names what the client holds now, which may be nothing.
+/// Serves LOCK_BATCH_MQ (41). The response lists the requested queues that the client now holds,
+/// which may be none.
 pub(crate) fn lock(state: &State, request: &RemotingCommand) -> Answer {
     let body = LockBatchRequestBody::decode(&request.body)?;
     let now = state.clock.monotonic();
@@ -15,7 +16,7 @@ pub(crate) fn lock(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_body(LockBatchResponseBody { lock_ok_mq_set }.encode()).into())
 }
 
-/// Gives back what the client holds.
+/// Serves UNLOCK_BATCH_MQ (42), which releases the client's locks on the given queues.
 pub(crate) fn unlock(state: &State, request: &RemotingCommand) -> Answer {
     let body = UnlockBatchRequestBody::decode(&request.body)?;
     state.locks().unlock(&body.consumer_group, &body.client_id, &body.mq_set);

@@ -1,4 +1,4 @@
-//! One verb, one file: what each request code does.
+//! Routes each request code to its handler.
 
 mod accounts;
 mod acknowledge;
@@ -54,7 +54,7 @@ use answer::{Answer, refuse};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Serves one request on the ordinary path. `None` when it gets no answer.
+/// Serves one request on the ordinary path. Returns `None` if no response is to be sent.
 pub(crate) async fn serve(
     state: Arc<State>,
     connection: Connection,
@@ -102,7 +102,7 @@ async fn answer(
     Some(answer.unwrap_or_else(|refusal| refuse(&request, &refusal)))
 }
 
-/// What serves each request code.
+/// Calls the handler for the request's code.
 async fn dispatch(state: &State, connection: &Connection, request: &RemotingCommand) -> Answer {
     if state.ha.is_some() {
         replication::check_role(state, request.request_code())?;

@@ -1,9 +1,9 @@
-//! POP_MESSAGE (200050) and NOTIFICATION (200054): whoever asks gets messages that no other member of
-//! the group has at the moment, and has them for a time.
+//! POP_MESSAGE (200050) and NOTIFICATION (200054). A pop leases messages to one consumer and hides
+//! them from the rest of the group for the invisible time.
 //!
-//! RocketMQ writes down what is out in messages of its own, and gives what comes again through a
-//! retry topic. Here the group's committed offset waits for the oldest message that is out, and what
-//! comes again is read again where it stands: see `leases.rs`.
+//! RocketMQ tracks popped messages with checkpoint messages and redelivers them through a retry
+//! topic. This broker instead holds the group's committed offset at the oldest unacknowledged
+//! message and redelivers from the original queue. See [`leases`](super::leases).
 
 use std::pin::Pin;
 use std::task::Poll;
@@ -34,48 +34,48 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::subscription::{Filter, TagFilter};
 
-/// What RocketMQ calls the place where ordered messages are written down; clients hand it back.
+/// RocketMQ's revive queue ID for ordered pops. Clients echo it in receipt handles.
 pub(super) const ORDERED: i32 = 999;
-/// How many messages one answer may hold.
+/// The maximum number of messages in a response.
 const COUNT_MAX: i32 = 32;
-/// How long a request may be held.
+/// The maximum time that a request is held.
 const HOLD_MAX: Duration = Duration::from_secs(60);
-/// How long the end of a queue is waited for that is still being read after a restart.
+/// The maximum time to wait for a queue that is still being recovered after a restart.
 const WHOLE_WAIT_MAX: Duration = Duration::from_secs(10);
-/// A new group begins with the first message.
+/// The `initMode` with which a new group starts at the first message.
 const FROM_FIRST: i32 = 0;
 
-/// What is asked for.
+/// The parameters of a pop request.
 struct Ask {
     topic: String,
     group: String,
-    /// All of them when negative.
+    /// A negative ID selects all queues.
     queue_id: i32,
     count_max: usize,
-    /// For how long the messages are the client's.
+    /// How long the popped messages are hidden from other consumers.
     lasts: Duration,
     from_first: bool,
     is_ordered: bool,
     filter: Filter,
 }
 
-/// What was found.
+/// The result of one attempt to pop messages.
 #[derive(Default)]
 struct Found {
     records: Vec<Bytes>,
-    /// The offsets of these, by queue.
+    /// The offsets of `records`, by queue ID.
     offsets: Vec<(u32, Vec<u64>)>,
     count: usize,
     bytes: u64,
-    /// How many more there are.
+    /// The number of messages that remain in the visited queues.
     rest: u64,
-    /// The queues that had nothing, and where they go on.
+    /// The queues that had no messages, each with the next offset to read.
     ends: Vec<(QueueHandle, u64)>,
-    /// When the next message comes again.
+    /// The time at which the next lease expires.
     comes_again: Option<Monotonic>,
 }
 
-/// Gives messages away, and waits for some if there are none.
+/// Pops messages, waiting up to the poll time if none are available.
 pub(crate) async fn serve(
     state: &State,
     connection: &Connection,
@@ -125,7 +125,7 @@ async fn take_or_wait(
 ) -> Result<(Found, i64), Refusal> {
     let mut is_over = false;
     loop {
-        // Made before the look: what is freed after it wakes us.
+        // Register before reading, so that no notification is missed.
         let freed = popped.freed.notified();
         let queues = queues(state, &ask.topic, &ask.group, ask.queue_id).await?;
         let popped_ms = state.clock.now_ms() as i64;
@@ -146,7 +146,7 @@ async fn take_or_wait(
     }
 }
 
-/// Waits for a message behind the end of one of the queues; false when none will come any more.
+/// Waits until one of the queues has a new message. Returns false if a queue is closed.
 async fn arrival(ends: &[(QueueHandle, u64)]) -> bool {
     let mut waits: Vec<Wait> =
         ends.iter().map(|(queue, end)| queue.dispatched().wait(end + 1)).collect();
@@ -161,7 +161,7 @@ async fn arrival(ends: &[(QueueHandle, u64)]) -> bool {
     .await
 }
 
-/// Checks the request in RocketMQ's order, and gives the queues that it means.
+/// Validates the request in RocketMQ's order, and returns the IDs of the queues to read.
 async fn queues(
     state: &State,
     topic: &str,
@@ -198,7 +198,7 @@ async fn queues(
             );
             Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark))
         }
-        // Not always the same queue first, or the last ones would starve.
+        // Start at a random queue, so that the last queues do not starve.
         Err(_) => {
             let first = state.rng.below(u64::from(count.max(1))) as u32;
             Ok((0..count).map(|at| (first + at) % count).collect())
@@ -206,7 +206,8 @@ async fn queues(
     }
 }
 
-/// Takes what is there. What was taken before an error stays taken: the answer has it.
+/// Leases the available messages. If an error occurs after some were leased, returns those messages
+/// instead of the error.
 async fn take(
     state: &State,
     ask: &Ask,
@@ -249,7 +250,8 @@ async fn take(
     Ok(found)
 }
 
-/// Where a group begins in a queue; remembered, so that it begins there only once.
+/// Returns a group's starting offset in a queue. A new group's starting offset is committed, so
+/// that it is chosen only once.
 async fn begin(
     state: &State,
     ask: &Ask,
@@ -263,14 +265,14 @@ async fn begin(
     let at = match &queue {
         None => 0,
         Some(queue) if ask.from_first || starts_young(state, queue).await => queue.min_offset().0,
-        // With the last message that is there, as RocketMQ does.
+        // As in RocketMQ, start at the last existing message.
         Some(queue) => queue.max_offset().0.saturating_sub(1).max(queue.min_offset().0),
     };
     state.offsets().commit(&ask.topic, &ask.group, queue_id as i32, at as i64);
     Ok(at as i64)
 }
 
-/// Takes what comes again, then what is new.
+/// Leases messages from one queue: first those whose lease has expired, then new messages.
 async fn take_from(
     state: &State,
     ask: &Ask,
@@ -297,7 +299,7 @@ async fn take_from(
                     found.records.push(record);
                     offsets.push(offset);
                 }
-                // It is not stored any more.
+                // The message has been deleted from the store.
                 None => leases.forget(offset),
             },
             Err(refusal) => result = Err(refusal),
@@ -313,7 +315,7 @@ async fn take_from(
                     offsets.push(view.queue_offset.0);
                 }
                 match new.status {
-                    // Somebody has committed an offset that the queue has not reached.
+                    // The committed offset is beyond the end of the queue.
                     GetStatus::OffsetOverflowBadly | GetStatus::NoMessageInQueue => {
                         *leases = Leases::new(new.next_begin.0 as i64);
                         let (group, id) = (&ask.group, queue.queue_id() as i32);
@@ -359,7 +361,8 @@ async fn read(
     Ok(result)
 }
 
-/// The message at `offset` as one that has failed before, if it is what was read.
+/// Returns the record at `offset` with its reconsume count increased by `failures`, or `None` if
+/// `read` does not start with that record.
 fn again(read: &GetResult, offset: u64, failures: u32) -> Option<Bytes> {
     let record = read.messages.first()?;
     let (view, _) = views(record).next()?.ok()?;
@@ -370,7 +373,7 @@ fn again(read: &GetResult, offset: u64, failures: u32) -> Option<Bytes> {
         .map(Bytes::from)
 }
 
-/// Clients make the handle of each message from the header.
+/// Builds the response. Clients derive each message's receipt handle from its header.
 fn reply(request: &RemotingCommand, ask: &Ask, found: Found, popped_ms: i64) -> Reply {
     let kind = if message::topic::is_retry(&ask.topic) { 1 } else { 0 };
     let by_queue = |write: &dyn Fn(&[u64]) -> String| {
@@ -396,7 +399,7 @@ fn reply(request: &RemotingCommand, ask: &Ask, found: Found, popped_ms: i64) -> 
     Reply::with_slices(command, found.records)
 }
 
-/// Says when there is something to pop, and takes nothing.
+/// Waits until a message can be popped and reports that, without leasing anything.
 pub(crate) async fn notify(
     state: &State,
     connection: &Connection,
@@ -411,7 +414,7 @@ pub(crate) async fn notify(
     Ok(success(request).with_header(&answer).into())
 }
 
-/// Whether there is something before the request's time is over.
+/// Returns true if a message becomes available within the request's poll time.
 async fn wait_for_message(
     state: &State,
     connection: &Connection,
@@ -439,7 +442,8 @@ async fn wait_for_message(
     }
 }
 
-/// Whether there is something, where the queues go on, and when a message comes again.
+/// Returns whether a message is available, the next offset of each queue that may be read, and the
+/// next lease expiry.
 async fn look(
     state: &State,
     header: &NotificationRequestHeader,

@@ -1,5 +1,6 @@
-//! How far topics and groups are: GET_TOPIC_STATS_INFO (202), GET_CONSUME_STATS (208),
-//! QUERY_CONSUME_TIME_SPAN (303), QUERY_CORRECTION_OFFSET (308) and GET_BROKER_CONSUME_STATS (317).
+//! Queries about topic offsets and consumer progress: GET_TOPIC_STATS_INFO (202), GET_CONSUME_STATS
+//! (208), QUERY_CONSUME_TIME_SPAN (303), QUERY_CORRECTION_OFFSET (308) and GET_BROKER_CONSUME_STATS
+//! (317).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// The ends of a topic's queues.
+/// Returns the offset range and last update time of each queue of a topic.
 pub(crate) async fn topic(state: &State, request: &RemotingCommand) -> Answer {
     let header: TopicRequestHeader = request.header()?;
     let config = known_topic(state, &header.topic)?;
@@ -39,7 +40,7 @@ pub(crate) async fn topic(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_body(stats.encode()).into())
 }
 
-/// The progress of one group.
+/// Returns the progress of one group.
 pub(crate) async fn group(state: &State, request: &RemotingCommand) -> Answer {
     let header: GetConsumeStatsRequestHeader = request.header()?;
     let group = &header.consumer_group;
@@ -57,7 +58,7 @@ pub(crate) async fn group(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_body(all.encode()).into())
 }
 
-/// The progress of all groups.
+/// Returns the progress of all groups.
 pub(crate) async fn all_groups(state: &State, request: &RemotingCommand) -> Answer {
     let header: GetConsumeStatsInBrokerRequestHeader = request.header()?;
     let address = state.advertised.get().map(ToString::to_string).unwrap_or_default();
@@ -75,13 +76,13 @@ pub(crate) async fn all_groups(state: &State, request: &RemotingCommand) -> Answ
             by_topic.push(stats);
         }
         all.consume_stats_list.push([(group, by_topic)].into());
-        // There may be thousands, and clients of this thread wait.
+        // There may be thousands of groups, so let other tasks on this thread run.
         give_way().await;
     }
     Ok(success(request).with_body(all.encode()).into())
 }
 
-/// From when to when the messages of a topic are, and where in between a group is.
+/// Returns the time range of each queue of a topic, and the group's position within that range.
 pub(crate) async fn time_span(state: &State, request: &RemotingCommand) -> Answer {
     let header: QueryConsumeTimeSpanRequestHeader = request.header()?;
     let config = known_topic(state, &header.topic)?;
@@ -120,8 +121,8 @@ pub(crate) async fn time_span(state: &State, request: &RemotingCommand) -> Answe
     Ok(success(request).with_body(body.encode()).into())
 }
 
-/// For each queue of a topic the least offset that any group has committed; `i64::MAX` where the
-/// group to compare with is already behind it.
+/// Returns the lowest committed offset of any group for each queue of a topic, or `i64::MAX` where
+/// the comparison group's offset is even lower.
 pub(crate) fn correction(state: &State, request: &RemotingCommand) -> Answer {
     let header: QueryCorrectionOffsetRequestHeader = request.header()?;
     let left_out: Vec<&str> =
@@ -147,20 +148,21 @@ pub(crate) fn correction(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_body(body.encode()).into())
 }
 
-/// The topic, or that there is none.
+/// Returns the topic's configuration, or TOPIC_NOT_EXIST.
 pub(super) fn known_topic(state: &State, topic: &str) -> Result<Arc<TopicConfig>, Refusal> {
     state.tables.topic(topic).ok_or_else(|| {
         Refusal::new(ResponseCode::TOPIC_NOT_EXIST, format!("topic[{topic}] not exist"))
     })
 }
 
-/// The topic, if there is one that the group's members have not all turned away from.
+/// Returns the topic's configuration, unless the topic does not exist or the group has unsubscribed
+/// from it.
 pub(crate) fn consumed(state: &State, group: &str, topic: &str) -> Option<Arc<TopicConfig>> {
     let config = state.tables.topic(topic)?;
     (!state.members.consumers().has_left(group, topic)).then_some(config)
 }
 
-/// How far a group is in the first `queues` queues of a topic.
+/// Returns a group's progress in the first `queues` queues of a topic.
 async fn progress(
     state: &State,
     group: &str,
@@ -184,14 +186,15 @@ async fn progress(
     Ok(stats)
 }
 
-/// The offset that a group has committed; 0 where it never has: there the wire knows no other word.
+/// Returns a group's committed offset, or 0 if it has none, because the response cannot express an
+/// absent offset.
 fn committed(state: &State, group: &str, topic: &str, queue_id: u32) -> u64 {
     let id = i32::try_from(queue_id).unwrap_or(i32::MAX);
     let offset = state.offsets().get(topic, group, id);
     offset.and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0)
 }
 
-/// When the message before `offset` was stored, if it still is.
+/// Returns the store time of the message before `offset`, if that message still exists.
 async fn stored_before(
     state: &State,
     queue: &QueueHandle,

@@ -1,5 +1,4 @@
-//! PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361). Long polling is one wait in the middle of an
-//! ordinary read.
+//! PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361), including long polling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +20,13 @@ use crate::refusal::{RETRY_AFTER_OVERLOAD_MS, Refusal};
 use crate::state::State;
 use crate::subscription::{Filter, unsupported};
 
-/// The request may be held until a message comes.
+/// The `sysFlag` bit that allows the request to be held until a message arrives.
 const SUSPEND: i32 = 2;
-/// The header carries the filter expression.
+/// The `sysFlag` bit that is set if the header carries the filter expression.
 const SUBSCRIPTION: i32 = 4;
 
-/// Serves one pull. What it commits was taken by `commit::take_in_order`.
+/// Serves one pull. The connection's task has already applied any offset commit that the pull
+/// carries.
 pub(crate) async fn serve(
     state: &State,
     connection: &Connection,
@@ -35,7 +35,7 @@ pub(crate) async fn serve(
     let inside = enter(state)?;
     let header: PullMessageRequestHeader = request.header()?;
     if state.is_slave() && !state.config.slave_read && has_master(state) {
-        // Who reads on here would miss what the master alone has.
+        // A consumer that kept reading here would miss the messages that only the master has.
         let remark = "this broker is a slave and its master is there; see slaveReadEnable";
         return Err(Refusal::new(ResponseCode::PULL_RETRY_IMMEDIATELY, remark));
     }
@@ -53,7 +53,7 @@ pub(crate) async fn serve(
     Ok(reply(request, result, code, from))
 }
 
-/// Lets one more request for messages to work, if not too many are.
+/// Acquires a permit for a pull or pop, or returns SYSTEM_BUSY if too many are in flight.
 pub(super) fn enter(state: &State) -> Result<Inside, Refusal> {
     state.pulls.enter().ok_or_else(|| {
         let remark = format!(
@@ -64,14 +64,14 @@ pub(super) fn enter(state: &State) -> Result<Inside, Refusal> {
     })
 }
 
-/// Whether this slave's master is there.
+/// Returns true if this slave is connected to its master.
 fn has_master(state: &State) -> bool {
     let status = state.ha.as_ref().map(|ha| ha.status());
     status.and_then(|status| status.master).is_some_and(|(_, is_connected)| is_connected)
 }
 
-/// Which broker id the consumer should ask next: one that reads what has left this broker's memory is
-/// sent to a slave, if the operator allows it.
+/// Returns the broker ID that the consumer should pull from next. With `slaveReadEnable`, a
+/// consumer that reads data too old to be in memory is redirected to a slave.
 fn suggested(state: &State, header: &PullMessageRequestHeader, result: &GetResult) -> i64 {
     if !state.config.slave_read {
         return 0;
@@ -84,7 +84,7 @@ fn suggested(state: &State, header: &PullMessageRequestHeader, result: &GetResul
     if behind > state.config.young_queue_bytes_max { slow } else { usual }
 }
 
-/// Whether a slave may yet get what is asked for: its master has told the consumer of it.
+/// Returns true if a slave may simply not have replicated the requested offset yet.
 fn may_come(status: GetStatus) -> bool {
     matches!(
         status,
@@ -94,14 +94,14 @@ fn may_come(status: GetStatus) -> bool {
     )
 }
 
-/// A pull that may be answered.
+/// A validated pull request.
 struct Pull {
     queue: QueueHandle,
     from: QueueOffset,
     filter: Filter,
     count_max: u64,
     bytes_max: u64,
-    /// How long it may be held.
+    /// The maximum time that the pull may be held.
     hold: Option<Duration>,
 }
 
@@ -122,13 +122,12 @@ impl Pull {
     }
 }
 
-/// Reads; at the tail, and if the client allows it, waits for what it wants and reads again. So does,
-/// also if the client does not, who is at the tail of what is visible while dispatch still catches up
-/// after a restart: how far the queue reaches is not known before.
+/// Reads messages. At the end of the queue, waits for a matching message if the client allows long
+/// polling. While the queue is being recovered after a restart, waits in any case, because its end
+/// is not yet known.
 ///
-/// After each wait the request is judged again. Scenario: 1. a pull is held for messages with the tag
-/// A; 2. the group's members subscribe to B, and such a message comes; 3. the pull's time is over, and
-/// its answer leads on behind that message.
+/// The request is validated again after each wait. Otherwise, if the group changed its subscription
+/// during the wait, the old filter would skip messages that match the new one.
 async fn read_or_wait(
     state: &State,
     connection: &Connection,
@@ -140,7 +139,8 @@ async fn read_or_wait(
     let mut from = pull.from;
     let mut has_waited = false;
     loop {
-        // Before the read: what a queue tells once it is caught up, it told before the restart.
+        // Check before reading, so that the response never reports a lower queue end than before
+        // the restart.
         let hidden_to = (!pull.queue.is_caught_up()).then(|| pull.queue.known_end());
         let mut result = pull.read(state, from).await;
         let code = if state.is_slave() && may_come(result.status) {
@@ -150,7 +150,7 @@ async fn read_or_wait(
             code_of(&result, from)?
         };
         let nothing = code == ResponseCode::PULL_NOT_FOUND;
-        // What came may be unwanted: then the wait goes on behind it.
+        // If the new messages do not match the filter, keep waiting after them.
         let unwanted = nothing
             || code == ResponseCode::PULL_RETRY_IMMEDIATELY && has_waited && pull.hold.is_some();
         if has_waited {
@@ -166,7 +166,7 @@ async fn read_or_wait(
             race(state.draining.stopped(), connection.closed()),
             state.clock.sleep_until(begun + hold),
         );
-        // Who only waits takes no place from those at work.
+        // A held pull does not count against the in-flight limit.
         let held = (inside.pause(), connection.suspend());
         let woken = race(arrived, given_up).await;
         drop(held);
@@ -190,7 +190,7 @@ async fn read_or_wait(
     }
 }
 
-/// Checks the request in RocketMQ's order.
+/// Validates the request in RocketMQ's order.
 async fn admit(
     state: &State,
     connection: &Connection,
@@ -243,7 +243,7 @@ fn readable_queue(topic: &TopicConfig, header: &PullMessageRequestHeader) -> Res
     })
 }
 
-/// What the consumer wants: from the header, or from its group's heartbeats.
+/// Returns the pull's filter, from the request header or else from the group's subscription.
 fn filter(
     state: &State,
     connection: &Connection,
@@ -291,7 +291,7 @@ fn subscribed(
     }
     match &subscription.filter {
         Some(filter) => Ok(filter.clone()),
-        // Why it means nothing.
+        // Parse the invalid expression again to obtain the error.
         None => {
             let data = &subscription.data;
             Filter::parse(Some(&data.expression_type), &data.sub_string)
@@ -299,7 +299,7 @@ fn subscribed(
     }
 }
 
-/// Whether the operator allows to select like this.
+/// Rejects SQL92 filters if `enablePropertyFilter` is off.
 pub(super) fn allowed(state: &State, filter: Filter) -> Result<Filter, Refusal> {
     match filter {
         Filter::Properties(_) if !state.config.property_filter => {
@@ -309,7 +309,8 @@ pub(super) fn allowed(state: &State, filter: Filter) -> Result<Filter, Refusal> 
     }
 }
 
-/// How long the pull may be held at the tail; `None`: not at all.
+/// Returns how long the pull may be held at the end of the queue, or `None` if it must return
+/// immediately.
 fn hold(state: &State, header: &PullMessageRequestHeader) -> Option<Duration> {
     if header.sys_flag & SUSPEND == 0 {
         return None;
@@ -322,7 +323,7 @@ fn hold(state: &State, header: &PullMessageRequestHeader) -> Option<Duration> {
     Some(Duration::from_millis(asked.min(state.config.pull_suspend_ms_max)))
 }
 
-/// RocketMQ's table from the store's status to the answer's code.
+/// Maps the store's read status to a response code, as RocketMQ does.
 fn code_of(result: &GetResult, from: QueueOffset) -> Result<ResponseCode, Refusal> {
     match result.status {
         GetStatus::Found => Ok(ResponseCode::SUCCESS),
@@ -361,8 +362,8 @@ fn remark_of(status: GetStatus) -> &'static str {
     }
 }
 
-/// All four offsets always: Java dereferences them unasked. The records leave as slices of the
-/// log.
+/// Builds the response, whose body references the log without copying. All four header fields are
+/// always set, because the Java client dereferences them without a null check.
 fn reply(
     request: &RemotingCommand,
     result: GetResult,
@@ -400,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_become_the_codes_of_rocketmq() {
+    fn statuses_map_to_rocketmq_response_codes() {
         let cases = [
             (GetStatus::Found, 7, ResponseCode::SUCCESS),
             (GetStatus::NoMatchedMessage, 7, ResponseCode::PULL_RETRY_IMMEDIATELY),
@@ -419,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_failed_is_an_error_and_not_an_empty_queue() {
+    fn failed_read_is_an_error() {
         assert_eq!(code(GetStatus::ReadFailed, 0), None);
     }
 }

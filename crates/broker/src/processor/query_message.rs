@@ -1,4 +1,4 @@
-//! QUERY_MESSAGE (12): messages by unique key or by a word of KEYS.
+//! QUERY_MESSAGE (12), which looks up messages by unique key or by one of their KEYS.
 
 use protocol::header::{QueryMessageRequestHeader, QueryMessageResponseHeader};
 use protocol::{RemotingCommand, ResponseCode};
@@ -9,11 +9,11 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Gives the newest records that match, in the order of the log, without a copy.
+/// Returns the newest matching records in log order, without copying them.
 pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let header: QueryMessageRequestHeader = request.header()?;
     let config = &state.config;
-    // A lookup by unique key wants the whole answer, whatever the client put there.
+    // A query by unique key ignores the client's limit.
     let wanted = match header.unique_key_query {
         Some(true) => config.query_count_default,
         _ => usize::try_from(header.max_num).unwrap_or(0),

@@ -1,5 +1,5 @@
-//! Offsets of a queue: SEARCH_OFFSET_BY_TIMESTAMP (29), GET_MAX_OFFSET (30), GET_MIN_OFFSET (31)
-//! and GET_EARLIEST_MSG_STORETIME (32). An unknown queue is an empty one, never an error.
+//! Queries about a queue's offsets: SEARCH_OFFSET_BY_TIMESTAMP (29), GET_MAX_OFFSET (30),
+//! GET_MIN_OFFSET (31) and GET_EARLIEST_MSG_STORETIME (32). An unknown queue is treated as empty.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// How long a question about the messages of a queue waits, after a restart, until what recovery
-/// found is visible.
+/// Maximum time that a query waits after a restart for the recovered messages of a queue to become
+/// visible.
 pub(super) const CATCH_UP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 fn find(state: &State, topic: &str, queue_id: i32) -> Option<QueueHandle> {
     state.store.find_queue(topic, u32::try_from(queue_id).ok()?)
 }
 
-/// The queue, once everything that it holds is visible: before, its end is unknown, and unknown is
-/// never a number.
+/// Returns the queue once all of its recovered messages are visible. Until then its end is unknown
+/// and must not be reported.
 pub(crate) async fn find_whole(
     state: &State,
     topic: &str,
@@ -33,7 +33,7 @@ pub(crate) async fn find_whole(
     find_whole_within(state, topic, queue_id, CATCH_UP_WAIT_MAX).await
 }
 
-/// The same with a bound of its own for the wait.
+/// Like [`find_recovered`], but waits for at most `wait_max`.
 pub(super) async fn find_whole_within(
     state: &State,
     topic: &str,
@@ -50,7 +50,7 @@ pub(super) async fn find_whole_within(
     Ok(Some(queue))
 }
 
-/// Not everything that the queue holds is visible yet.
+/// Returns the error for a queue that is still being recovered.
 pub(super) fn not_whole(queue: &QueueHandle) -> Refusal {
     let remark =
         format!("the broker has restarted and still reads what it holds of {queue:?}; try again");
@@ -61,7 +61,8 @@ fn unreadable(error: ReadError) -> Refusal {
     Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string())
 }
 
-/// The first message stored at or after a time (or, for UPPER, the last at or before it).
+/// Returns the offset of the first message stored at or after a time. With the boundary type UPPER,
+/// returns the last message stored at or before it.
 pub(crate) async fn search(state: &State, request: &RemotingCommand) -> Answer {
     let header: SearchOffsetRequestHeader = request.header()?;
     let upper = header.boundary_type.as_deref().is_some_and(|b| b.eq_ignore_ascii_case("UPPER"));
@@ -77,7 +78,7 @@ pub(crate) async fn search(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_header(&SearchOffsetResponseHeader { offset }).into())
 }
 
-/// The place behind the last visible message.
+/// Returns the offset after the last visible message.
 pub(crate) async fn max(state: &State, request: &RemotingCommand) -> Answer {
     let header: GetMaxOffsetRequestHeader = request.header()?;
     let queue = find_whole(state, &header.topic, header.queue_id).await?;
@@ -85,7 +86,7 @@ pub(crate) async fn max(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_header(&GetMaxOffsetResponseHeader { offset }).into())
 }
 
-/// The first message still stored.
+/// Returns the offset of the oldest retained message.
 pub(crate) fn min(state: &State, request: &RemotingCommand) -> Answer {
     let header: GetMinOffsetRequestHeader = request.header()?;
     let offset =
@@ -93,7 +94,7 @@ pub(crate) fn min(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_header(&GetMinOffsetResponseHeader { offset }).into())
 }
 
-/// When the first message still stored was stored, in ms; -1 when there is none.
+/// Returns the store time in ms of the oldest retained message, or -1 if there is none.
 pub(crate) async fn earliest_time(state: &State, request: &RemotingCommand) -> Answer {
     let header: GetEarliestMsgStoreTimeRequestHeader = request.header()?;
     let earliest = match find_whole(state, &header.topic, header.queue_id).await? {

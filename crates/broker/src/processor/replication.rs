@@ -1,5 +1,5 @@
-//! GET_BROKER_HA_STATUS (907), PROMOTE_BROKER (330010) and CHANGE_MEMBERS (330011): what operators ask of
-//! copies, and what a slave does not do.
+//! Replication administration: GET_BROKER_HA_STATUS (907), PROMOTE_BROKER (330010) and
+//! CHANGE_MEMBERS (330011).
 
 use std::time::Duration;
 
@@ -14,14 +14,11 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// How long a follower holds a request while there is no leader, and waits for its answer: clients give up
-/// after 3 s.
 const PASS_ON_MAX: Duration = Duration::from_millis(2_700);
-/// The pause before the leader is looked for again.
 const PASS_ON_PAUSE: Duration = Duration::from_millis(20);
 
-/// Refuses what would change a slave: its master's log and tables would not have it. And what would
-/// change an elected leader that a majority does not follow.
+/// Rejects writes on a slave, because the master would not have them, and on an elected leader that
+/// has lost its quorum.
 pub(super) fn check_role(state: &State, code: RequestCode) -> Result<(), Refusal> {
     // A slave accepts these two, but a leader without a quorum must not: it may have been replaced.
     let needs_quorum =
@@ -40,7 +37,7 @@ pub(super) fn check_role(state: &State, code: RequestCode) -> Result<(), Refusal
     Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark))
 }
 
-/// Whether a request changes what a slave has from its master.
+/// Returns true if the request modifies data that slaves replicate from their master.
 fn is_for_master(code: RequestCode) -> bool {
     matches!(
         code,
@@ -70,14 +67,16 @@ fn is_for_master(code: RequestCode) -> bool {
     )
 }
 
-/// Whether this broker passes a request on: it has an elected leader, who serves it.
+/// Returns true if this broker is a follower that must forward the request to its leader.
 pub(super) fn passes_on(state: &State, code: RequestCode) -> bool {
     state.config.peers.is_some() && state.is_slave() && is_for_master(code)
 }
 
-/// Passes a request on to the leader, and its answer back. Scenario that this is for: 1. the leader dies;
-/// 2. its producers know its address until they ask for the route again, up to 30 s; 3. they try another
-/// broker name at once, which stands for a follower; 4. the request waits here until there is a leader.
+/// Forwards a request to the leader and returns its response, waiting for an election if necessary.
+///
+/// When a leader fails, producers keep its address until their next route refresh, up to 30 s
+/// later. They immediately retry on another broker name, which belongs to a follower, and the
+/// request waits here until a new leader is elected.
 pub(super) async fn pass_on(state: &State, request: RemotingCommand) -> Option<Reply> {
     let (clock, opaque) = (&state.clock, request.opaque);
     let until = clock.monotonic() + PASS_ON_MAX;
@@ -94,7 +93,7 @@ pub(super) async fn pass_on(state: &State, request: RemotingCommand) -> Option<R
         let left = until.since(clock.monotonic());
         if let (Some(leader), Some(client)) = (leader, state.outbound.get()) {
             if request.is_oneway() {
-                // Nobody would hear that it did not arrive.
+                // A oneway request has no response in which to report a failure.
                 let _ = client.oneway(&leader, request).await;
                 return None;
             }
@@ -102,7 +101,7 @@ pub(super) async fn pass_on(state: &State, request: RemotingCommand) -> Option<R
             let answer = match race(asked, is_replaced).await {
                 Either::Left(answer) => answer,
                 Either::Right(()) => {
-                    // The client tries again at once, and is held where it asks next.
+                    // The client retries immediately, and the retry waits for the new leader.
                     let remark =
                         "passed on to a leader that leads no more; whether it acted is unknown";
                     return Some(
@@ -115,7 +114,7 @@ pub(super) async fn pass_on(state: &State, request: RemotingCommand) -> Option<R
                     runtime::sometimes!("broker: a follower passed a request on");
                     return Some(RemotingCommand { opaque, ..answer }.into());
                 }
-                // It leads no more.
+                // That broker is no longer the leader.
                 Ok(answer) => refusal.remark = answer.remark.unwrap_or_default(),
                 Err(error) if error.is_unknown() => {
                     let remark =
@@ -133,7 +132,8 @@ pub(super) async fn pass_on(state: &State, request: RemotingCommand) -> Option<R
     }
 }
 
-/// Who has how much: in RocketMQ 5's words, and below `hotfire` in full.
+/// Returns the replication status in RocketMQ 5's format, with the full status under the key
+/// `hotfire`.
 pub(super) fn status(state: &State, request: &RemotingCommand) -> Answer {
     let Some(ha) = &state.ha else { return Err(without_copies()) };
     let status = ha.status();
@@ -169,7 +169,8 @@ pub(super) fn status(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_body(body.to_string()).into())
 }
 
-/// Makes this slave the master. It starts anew for that, so the answer comes before it is one.
+/// Promotes this slave to master. The promotion requires a restart, so the response is sent before
+/// it completes.
 pub(super) async fn promote(state: &State, request: &RemotingCommand) -> Answer {
     let Some(ha) = &state.ha else { return Err(without_copies()) };
     if !state.is_slave() {
@@ -180,8 +181,8 @@ pub(super) async fn promote(state: &State, request: &RemotingCommand) -> Answer 
     Ok(success(request).into())
 }
 
-/// Takes members in or out where they elect their leader, or gives up those that are lost. The answer
-/// comes before the members have decided: GET_BROKER_HA_STATUS says who belongs to them.
+/// Adds or removes a replica of an elected group, or accepts the loss of replicas. The response is
+/// sent before the change is committed; GET_BROKER_HA_STATUS reports the resulting membership.
 pub(super) async fn change_members(state: &State, request: &RemotingCommand) -> Answer {
     let refuse = |cause: String| Refusal::new(ResponseCode::SYSTEM_ERROR, cause);
     let election = state.ha.as_ref().and_then(|ha| ha.election());

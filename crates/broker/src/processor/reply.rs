@@ -1,9 +1,9 @@
-//! SEND_REPLY_MESSAGE (324) and SEND_REPLY_MESSAGE_V2 (325): the answer to a request that is a message.
+//! Request-reply messaging: SEND_REPLY_MESSAGE (324) and SEND_REPLY_MESSAGE_V2 (325).
 //!
-//! 1. A producer sends a message, with its own id in `REPLY_TO_CLIENT`, and waits.
-//! 2. A consumer answers with a message that names the same id.
-//! 3. The broker pushes that to the producer, over the producer's own connection
-//!    (PUSH_REPLY_MESSAGE_TO_CLIENT, 326), and keeps it in the reply topic.
+//! 1. A producer sends a message with its client ID in `REPLY_TO_CLIENT`, and waits.
+//! 2. A consumer sends a reply message that carries the same client ID.
+//! 3. The broker pushes the reply over the producer's connection
+//!    (PUSH_REPLY_MESSAGE_TO_CLIENT, 326), and stores it in the reply topic.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::delay;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// How long the producer may take to say that it has the reply.
+/// The timeout for the producer to confirm that it received the reply.
 const PUSH_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Pushes the reply and stores it. Whoever sent it is told whether it arrived: a copy in the reply
-/// topic helps nobody who waits.
+/// Pushes the reply to the waiting producer and stores it. The response reflects the result of the
+/// push, because a stored reply is of no use to that producer.
 pub(crate) async fn serve(
     state: &State,
     connection: &Connection,
@@ -37,7 +37,7 @@ pub(crate) async fn serve(
             return stored;
         }
         (Ok(()), _) => {
-            // Clients read an id and an offset, whatever they are.
+            // Clients require a message ID and an offset, but ignore their values.
             let header = SendMessageResponseHeader {
                 msg_id: "0".to_owned(),
                 region: Some(state.config.region.clone()),

@@ -1,10 +1,10 @@
-//! INVOKE_BROKER_TO_RESET_OFFSET (222), which the broker passes on as RESET_CONSUMER_CLIENT_OFFSET
-//! (220), and CLONE_GROUP_OFFSET (314).
+//! Offset resets: INVOKE_BROKER_TO_RESET_OFFSET (222), which the broker relays as
+//! RESET_CONSUMER_CLIENT_OFFSET (220), and CLONE_GROUP_OFFSET (314).
 //!
-//! The members of a group hold its offsets in memory and would commit them over what the broker
-//! has. So they are told, drop what they hold, and commit the new ones. A group without members is
-//! answered CONSUMER_NOT_ONLINE; tools then commit for it. Members that pop hold none: there the broker's
-//! offsets are what counts.
+//! Consumers cache their offsets and would overwrite a reset made only on the broker. The broker
+//! therefore notifies them, and they commit the new offsets. For an offline group the response is
+//! CONSUMER_NOT_ONLINE, and the admin tool commits the offsets itself. Pop consumers cache no
+//! offsets, so the broker resets theirs directly.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Sends the members of a group to where they shall go on.
+/// Resets a group's offsets in a topic and notifies its consumers.
 pub(crate) async fn reset(state: &State, request: &RemotingCommand) -> Answer {
     let header: ResetOffsetRequestHeader = request.header()?;
     let error = |remark: String| Refusal::new(ResponseCode::SYSTEM_ERROR, remark);
@@ -62,7 +62,7 @@ pub(crate) async fn reset(state: &State, request: &RemotingCommand) -> Answer {
     let order = ResetOffsetRequestHeader { queue_id: None, offset: None, ..header };
     let order = RemotingCommand::request(RequestCode::RESET_CONSUMER_CLIENT_OFFSET, &order);
     for (member, channel) in members {
-        // An operator's tool says by its own language that the group is of C++.
+        // An admin tool marks a C++ consumer group by setting the request's language to C++.
         let is_cpp = [member.software.language, request.language].contains(&Language::CPP);
         let body = if is_cpp { body.encode_for_cpp() } else { body.encode() };
         if let Err(error) = channel.oneway(order.clone().with_body(body)) {
@@ -72,7 +72,7 @@ pub(crate) async fn reset(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).with_body(body.encode()).into())
 }
 
-/// The offset that the request names or, by its time, means.
+/// Returns the target offset, which the request gives directly or as a timestamp.
 async fn wanted(
     state: &State,
     header: &ResetOffsetRequestHeader,
@@ -92,7 +92,7 @@ async fn wanted(
     Ok(offset.0 as i64)
 }
 
-/// Gives a group the offsets of another one.
+/// Copies one group's offsets to another group.
 pub(crate) fn clone(state: &State, request: &RemotingCommand) -> Answer {
     let header: CloneGroupOffsetRequestHeader = request.header()?;
     let CloneGroupOffsetRequestHeader { src_group, dest_group, topic, offline } = &header;

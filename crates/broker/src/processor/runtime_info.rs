@@ -1,5 +1,5 @@
-//! GET_BROKER_RUNTIME_INFO (28): figures about the running broker, as texts. Only what is known is
-//! said; no figure is made up to please a tool.
+//! Statistics requests: GET_BROKER_RUNTIME_INFO (28) and VIEW_BROKER_STATS_DATA (315). Values that
+//! the broker does not know are omitted or empty, never invented.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,20 +12,20 @@ use runtime::DiskSpace;
 use super::answer::{Answer, success};
 use crate::state::State;
 
-/// Lists them.
+/// Returns the broker's runtime statistics.
 pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let table = figures(state).await;
     Ok(success(request).with_body(KvTable { table }.encode()).into())
 }
 
-/// All figures by their names.
+/// Collects the runtime statistics as strings, keyed by their RocketMQ names.
 pub(crate) async fn figures(state: &State) -> BTreeMap<String, String> {
     let store = &state.store;
     let earliest = store.earliest_store_time().await.unwrap_or_else(|error| {
         tracing::warn!(%error, "the age of the first message is unknown");
         None
     });
-    // Unknown space is no figure; its line is empty.
+    // If the disk space is unknown, its values are empty.
     let space = store.disk_space().ok().filter(|space| space.total > 0);
     let figures = [
         ("brokerVersionDesc", format!("hotfire {}", env!("CARGO_PKG_VERSION"))),
@@ -64,7 +64,7 @@ pub(crate) async fn figures(state: &State) -> BTreeMap<String, String> {
     table
 }
 
-/// What passed through since the start, and how fast.
+/// Returns the message totals since startup and the current rates.
 fn traffic(state: &State) -> Vec<(&'static str, String)> {
     let now = state.clock.monotonic();
     let statistics = state.statistics_now();
@@ -88,7 +88,7 @@ fn traffic(state: &State) -> Vec<(&'static str, String)> {
         ("getFoundTps", statistics.pulls_found.rates(now)),
         ("getMissTps", statistics.pulls_missed.rates(now)),
         ("getTotalTps", pulls.rates(now)),
-        // 4.9 and 5.x do not agree on how it is spelt.
+        // RocketMQ 4.9 and 5.x spell this key differently.
         ("getTransferedTps", given.rates(now)),
         ("getTransferredTps", given.rates(now)),
         ("msgPutTotalYesterdayMorning", yesterday.stored.to_string()),
@@ -97,7 +97,7 @@ fn traffic(state: &State) -> Vec<(&'static str, String)> {
         ("msgGetTotalYesterdayMorning", yesterday.given.to_string()),
         ("msgGetTotalTodayMorning", today.given.to_string()),
         ("msgGetTotalTodayNow", given.sum().to_string()),
-        // Requests begin at once: none waits in a queue for a thread.
+        // Requests start immediately, so there are no thread pool queues.
         ("sendThreadPoolQueueHeadWaitTimeMills", "0".to_owned()),
         ("pullThreadPoolQueueHeadWaitTimeMills", "0".to_owned()),
         ("queryThreadPoolQueueHeadWaitTimeMills", "0".to_owned()),
@@ -108,31 +108,31 @@ fn traffic(state: &State) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// RocketMQ's words: `[ 0 days, 0 hours, 2 minutes, 15 seconds ]`.
+/// Formats a duration as RocketMQ does: `[ 0 days, 0 hours, 2 minutes, 15 seconds ]`.
 fn since(time: Duration) -> String {
     let seconds = time.as_secs();
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
     format!("[ {days} days, {hours} hours, {minutes} minutes, {} seconds ]", seconds % 60)
 }
 
-/// How many bytes of the log are promised and not in their queues yet.
+/// Returns the number of acknowledged log bytes that have not been dispatched to their queues.
 fn dispatch_behind(state: &State) -> u64 {
     let promised = state.store.promised().reached();
     promised.saturating_sub(state.store.dispatched().reached())
 }
 
-/// RocketMQ's words: `Total : 252.0 GiB, Free : 74.1 GiB.`
+/// Formats the disk capacity as RocketMQ does: `Total : 252.0 GiB, Free : 74.1 GiB.`
 fn capacity(space: DiskSpace) -> String {
     format!("Total : {}, Free : {}.", readable(space.total), readable(space.available))
 }
 
-/// How much of the disk is used, from 0 to 1.
+/// Formats the used fraction of the disk, from 0 to 1.
 fn ratio(space: DiskSpace) -> String {
     let used = space.total.saturating_sub(space.available);
     format!("{:.2}", used as f64 / space.total as f64)
 }
 
-/// Bytes for people.
+/// Formats a byte count with a binary unit.
 fn readable(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
     let (mut amount, mut unit) = (bytes as f64, 0);

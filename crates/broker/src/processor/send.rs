@@ -1,4 +1,4 @@
-//! A send whose header is read and whose queue is known.
+//! A decoded send request, and the routing of its delayed messages.
 
 use std::net::SocketAddr;
 
@@ -13,10 +13,10 @@ use crate::put::Put;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// What a send is, once its header is read.
+/// A send request whose header is decoded and whose destination queue is resolved.
 pub(crate) struct Send<'a> {
     pub(crate) header: &'a SendMessageRequestHeader,
-    /// The header's, with what the topic adds.
+    /// The header's system flag combined with the topic's flags.
     pub(crate) sys_flag: SysFlag,
     pub(crate) body: &'a [u8],
     pub(crate) born_host: SocketAddr,
@@ -25,7 +25,7 @@ pub(crate) struct Send<'a> {
 }
 
 impl<'a> Send<'a> {
-    /// One message of it, with these properties as they are stored.
+    /// Builds the record for one message of this send. `properties` must be in their stored form.
     pub(crate) fn put(&'a self, flag: i32, body: &'a [u8], properties: &'a [u8]) -> Put<'a> {
         Put {
             queue: &self.queue,
@@ -42,7 +42,8 @@ impl<'a> Send<'a> {
         }
     }
 
-    /// The queue where a message waits that is not due yet, and in `properties` what it waits with.
+    /// Returns the system queue for a message that is not yet due, and adds the scheduling
+    /// properties to `properties`.
     pub(super) fn park(
         &self,
         state: &State,
@@ -61,8 +62,8 @@ impl<'a> Send<'a> {
         }
         let failures = u32::try_from(self.header.reconsume_times).unwrap_or(0);
         if due == Due::Now && failures > 0 && topic::is_retry(topic) {
-            // A client that hands a failed message back in this way and leaves the pause to the
-            // broker: without one, all attempts would be over within a second.
+            // The client is sending a failed message to the retry topic without a delay. Apply a
+            // backoff, because otherwise all attempts would be used up within a second.
             due = Due::Level(delay::retry_level(failures - 1, levels));
         }
         let place = delay::park(due, (topic, self.queue.queue_id()), properties);

@@ -1,5 +1,5 @@
-//! CONSUMER_SEND_MSG_BACK (36): a message that a consumer has failed on, to be delivered to its group
-//! again later, or to end among its dead letters.
+//! CONSUMER_SEND_MSG_BACK (36), which schedules a failed message for redelivery to its group or
+//! moves it to the group's dead letter topic.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::{admission, completion, retry};
 
-/// What a copy does not take over: it is no part of a transaction, is in no other queue, and waits
-/// for a time of its own.
+/// The properties that a retry message does not inherit, because it is not part of a transaction
+/// and is not dispatched to additional queues.
 const LEFT_OUT: [&str; 6] = [
     property::TRAN_MSG,
     property::TRAN_PREPARED_QUEUE_OFFSET,
@@ -29,15 +29,16 @@ const LEFT_OUT: [&str; 6] = [
     property::INNER_MULTI_QUEUE_OFFSET,
 ];
 
-/// Serves one request. SUCCESS comes when the copy is as durable as promised, and not before: the
-/// client commits past the message then.
+/// Serves one send-back. Responds only once the retry message meets the durability guarantee,
+/// because the client then commits past the original message.
 pub(super) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     hand_back(state, request).await?;
     Ok(success(request).into())
 }
 
-/// A Go client takes every answer to this request for success, also a refusal, and would lose the message.
-/// It gets none instead, whatever refuses it: it waits, and consumes the message again.
+/// Returns true for a send-back from the Go client, which treats any response as success and would
+/// lose the message after an error. That client receives no error response, so it times out and
+/// consumes the message again.
 pub(super) fn takes_refusal_for_success(request: &RemotingCommand) -> bool {
     request.request_code() == RequestCode::CONSUMER_SEND_MSG_BACK
         && request.language == Language::GO
@@ -64,7 +65,7 @@ async fn hand_back(state: &State, request: &RemotingCommand) -> Result<(), Refus
                 claim.stored(end);
                 break end;
             }
-            // When the request before this one has failed, this one takes its place.
+            // If the earlier request fails, loop and claim the send-back.
             Claimed::Known(end) => {
                 if end.wait(1).await.is_ok() {
                     break end.reached();
@@ -75,7 +76,8 @@ async fn hand_back(state: &State, request: &RemotingCommand) -> Result<(), Refus
     completion::kept(end, state.store.promised()).await
 }
 
-/// Stores the copy and gives the end of its record; `None` when the group drops what it fails on.
+/// Stores the retry message or dead letter, and returns the end of its record. Returns `None` if
+/// the message is dropped because the group has no retry queue.
 async fn store_copy(
     state: &State,
     header: &ConsumerSendMsgBackRequestHeader,
@@ -135,7 +137,8 @@ async fn find(state: &State, offset: u64) -> Result<Option<Bytes>, Refusal> {
     found.map_err(|error| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string()))
 }
 
-/// The properties of a copy: those of the message, and where it comes from.
+/// Returns the properties of a retry message or dead letter: those of the original, plus its
+/// origin.
 fn copied_properties(view: &View<'_>, is_dead: bool) -> Vec<u8> {
     let mut properties = view.properties.to_vec();
     delay::remove(&mut properties, &LEFT_OUT);

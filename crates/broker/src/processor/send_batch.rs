@@ -1,5 +1,5 @@
-//! SEND_BATCH_MESSAGE (320): many messages of one topic, one queue, consecutive offsets. Those of
-//! them that are delayed wait one by one.
+//! Batch sends (SEND_BATCH_MESSAGE, 320). The messages go to one queue with consecutive offsets,
+//! except for delayed messages, which are scheduled individually.
 
 use std::ops::Range;
 
@@ -14,10 +14,11 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::{admission, properties};
 
-/// The most bytes of properties in one batch as it is stored, where each message has those of the request, too.
+/// The maximum total size in bytes of a batch's stored properties. Each message also stores the
+/// request's properties.
 const PROPERTIES_LEN_MAX: usize = 32 << 20;
 
-/// Explodes the body and stores each message of it, or none.
+/// Splits the body into messages and stores either all of them or none.
 pub(crate) async fn store(state: &State, send: &Send<'_>) -> Result<Stored, Refusal> {
     let request = send.header.properties.as_bytes();
     admission::check_size(&state.config, send.body.len(), request.len())?;
@@ -42,10 +43,10 @@ pub(crate) async fn store(state: &State, send: &Send<'_>) -> Result<Stored, Refu
     put::put(state, &messages, properties::asked(request).no_wait).await
 }
 
-/// Where the properties of a message stand among all, and where it waits if it is delayed.
+/// The range of a message's properties in the shared buffer, and its system queue if it is delayed.
 type InStore = (Range<usize>, Option<QueueHandle>);
 
-/// The properties that are stored, one message's behind the other's, and what belongs to each.
+/// Returns the concatenated stored properties of all messages, and the placement of each message.
 fn stored(
     state: &State,
     send: &Send<'_>,
@@ -67,7 +68,7 @@ fn stored(
         }
         let parked = send.park(state, asked.delayed, &mut stored)?;
         admission::check_size(&state.config, item.body.len(), stored.len())?;
-        // The store would refuse it only after it has taken the messages before it.
+        // The store would reject this message only after appending the earlier ones.
         if property::has_zero(&stored) {
             return Err(put::refuse(&AppendError::ZeroByte));
         }

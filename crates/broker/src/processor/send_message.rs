@@ -1,5 +1,5 @@
-//! SEND_MESSAGE (10), SEND_MESSAGE_V2 (310) and, handed on, SEND_BATCH_MESSAGE (320): the ordinary
-//! path. What the fast path leaves, because it is rare or wrong, is done here in full.
+//! The ordinary send path for SEND_MESSAGE (10), SEND_MESSAGE_V2 (310) and SEND_BATCH_MESSAGE
+//! (320). It handles every send, including the unusual and invalid ones that the fast path leaves.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::refusal::{RETRY_AFTER_OVERLOAD_MS, Refusal};
 use crate::state::State;
 use crate::{admission, properties, retry, topics, transactions};
 
-/// Serves one send. Refusals carry region and trace switch too, as RocketMQ's do.
+/// Serves one send. As in RocketMQ, error responses also carry the region and the trace flag.
 pub(crate) async fn serve(
     state: &State,
     connection: &Connection,
@@ -40,11 +40,11 @@ pub(crate) async fn serve(
     }
 }
 
-/// What the answer to a stored message says.
+/// The contents of the response to a stored message.
 struct Answered {
     header: SendMessageResponseHeader,
     code: ResponseCode,
-    /// Takes a delayed message back.
+    /// The handle with which a delayed message can be recalled.
     recall_handle: Option<String>,
 }
 
@@ -96,7 +96,7 @@ async fn store_single(state: &State, send: &Send<'_>) -> Result<(Stored, Option<
     let mut properties = Vec::with_capacity(raw.len() + 32);
     let asked = properties::store_single(raw, &state.config.cluster, &mut properties);
     if asked.transactional {
-        // At its commit it would be too late to refuse a time that no message can wait for.
+        // Validate the delay now, because it would be too late to reject it at commit time.
         send.park(state, asked.delayed, &mut properties.clone())?;
         let half = transactions::store_half(state, send, properties, asked.no_wait).await?;
         return Ok((half, None));
@@ -112,7 +112,7 @@ async fn store_single(state: &State, send: &Send<'_>) -> Result<(Stored, Option<
     Ok((stored, handle))
 }
 
-/// The topic sent to, created if there is none and the template allows it.
+/// Returns the destination topic, creating it if it is missing and the template topic allows that.
 async fn destination(
     state: &State,
     header: &SendMessageRequestHeader,
@@ -127,7 +127,8 @@ async fn destination(
     state.tables.topic_or(name, make).await?.ok_or_else(|| admission::unknown_topic(name))
 }
 
-/// Where a message really goes: a retry that has failed too often goes to the dead letters.
+/// Redirects a retry that has exhausted its attempts to the dead letter topic. Other messages keep
+/// their topic and queue.
 async fn dead_letter(
     state: &State,
     header: &SendMessageRequestHeader,
@@ -158,7 +159,7 @@ fn response(
     queue_id: u32,
 ) -> SendMessageResponseHeader {
     let first = stored.places.first().map_or(0, |first| first.queue_offset.0);
-    // Clients hand the name of a transaction on to whoever sent it.
+    // Clients return the transaction ID to the application.
     let properties = send.header.properties.as_bytes();
     let is_half = properties::asked(properties).transactional;
     let id = property::find(properties, property::UNIQ_KEY).filter(|_| is_half);

@@ -7,7 +7,7 @@ use super::answer::{Answer, success};
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Gives it, if anything of the kind was ever counted.
+/// Returns one statistic over the last minute, hour and day, or an error if it was never recorded.
 pub(crate) fn view(state: &State, request: &RemotingCommand) -> Answer {
     let header: ViewBrokerStatsDataRequestHeader = request.header()?;
     let (name, key) = (&header.stats_name, &header.stats_key);

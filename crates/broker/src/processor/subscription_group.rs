@@ -1,5 +1,6 @@
-//! UPDATE_AND_CREATE_SUBSCRIPTIONGROUP (200), the same for a list (225),
-//! GET_ALL_SUBSCRIPTIONGROUP_CONFIG (201) and GET_SUBSCRIPTIONGROUP_CONFIG (352).
+//! Group administration: UPDATE_AND_CREATE_SUBSCRIPTIONGROUP (200),
+//! UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST (225), GET_ALL_SUBSCRIPTIONGROUP_CONFIG (201) and
+//! GET_SUBSCRIPTIONGROUP_CONFIG (352).
 
 use protocol::body::{SubscriptionGroupConfig, SubscriptionGroupList};
 use protocol::header::GetSubscriptionGroupConfigRequestHeader;
@@ -11,7 +12,7 @@ use super::create_topic::QUEUE_NUMS_MAX;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Creates or changes a group; durable when the answer leaves.
+/// Creates or updates a group. Responds once the change is durable.
 pub(crate) async fn update(state: &State, request: &RemotingCommand) -> Answer {
     let config = SubscriptionGroupConfig::decode(&request.body)?;
     check(&config)?;
@@ -19,7 +20,8 @@ pub(crate) async fn update(state: &State, request: &RemotingCommand) -> Answer {
     Ok(success(request).into())
 }
 
-/// The same for several groups: none is changed when one of them cannot be.
+/// Creates or updates several groups. Changes nothing if any of them lacks a name or has too many
+/// retry queues.
 pub(crate) async fn update_list(state: &State, request: &RemotingCommand) -> Answer {
     let list = SubscriptionGroupList::decode(&request.body)?.group_config_list;
     list.iter().try_for_each(check)?;
@@ -29,7 +31,7 @@ pub(crate) async fn update_list(state: &State, request: &RemotingCommand) -> Ans
     Ok(success(request).into())
 }
 
-/// One group.
+/// Returns the configuration of one group.
 pub(crate) fn get(state: &State, request: &RemotingCommand) -> Answer {
     let header: GetSubscriptionGroupConfigRequestHeader = request.header()?;
     let config = state.tables.groups().get(&header.group).ok_or_else(|| {
@@ -47,7 +49,7 @@ fn check(config: &SubscriptionGroupConfig) -> Result<(), Refusal> {
     check_queues(config)
 }
 
-/// Whether the retry topic can have that many queues: every member of the group counts them up.
+/// Limits the number of retry queues, because every consumer of the group enumerates them.
 fn check_queues(config: &SubscriptionGroupConfig) -> Result<(), Refusal> {
     let wanted = config.retry_queue_nums;
     if u32::try_from(wanted).unwrap_or(0) <= QUEUE_NUMS_MAX {
@@ -57,7 +59,7 @@ fn check_queues(config: &SubscriptionGroupConfig) -> Result<(), Refusal> {
     Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark))
 }
 
-/// All groups.
+/// Returns the configurations of all groups.
 pub(crate) fn all(state: &State, request: &RemotingCommand) -> Reply {
     success(request).with_body(state.tables.groups().to_wrapper().encode()).into()
 }

@@ -1,5 +1,5 @@
-//! LIST_TRANSACTIONS (330002) and RESUME_CHECK_HALF_MESSAGE (323): what operators do about
-//! transactions that nobody decides.
+//! Administration of unresolved transactions: LIST_TRANSACTIONS (330002) and
+//! RESUME_CHECK_HALF_MESSAGE (323).
 
 use message::record::View;
 use message::{PhysicalOffset, message_id, property, topic};
@@ -12,12 +12,12 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::transactions;
 
-/// So many are in one answer.
+/// The maximum number of transactions in a response.
 const LISTED_MAX: usize = 1_000;
-/// So many are read at once.
+/// The number of half messages read per batch.
 const BATCH: usize = 256;
 
-/// Lists undecided transactions.
+/// Lists pending transactions.
 pub(super) async fn list(state: &State, request: &RemotingCommand) -> Answer {
     let header: ListTransactionsRequestHeader = request.header()?;
     let max = usize::try_from(header.max_num).unwrap_or(0).min(LISTED_MAX);
@@ -67,7 +67,7 @@ fn described(queue_offset: u64, checks: u32, view: &View<'_>) -> UndecidedTransa
     }
 }
 
-/// Stores a half message that was set aside once more: its producers are asked from the beginning.
+/// Restores a half message from `TRANS_CHECK_MAX_TIME_TOPIC`, with its check count reset to zero.
 pub(super) async fn resume(state: &State, request: &RemotingCommand) -> Answer {
     let header: ResumeCheckHalfMessageRequestHeader = request.header()?;
     let refuse = |why: String| Refusal::new(ResponseCode::SYSTEM_ERROR, why);

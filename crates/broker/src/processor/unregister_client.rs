@@ -7,7 +7,7 @@ use remoting::Connection;
 use super::answer::{Answer, success};
 use crate::state::State;
 
-/// Takes the client out and tells those who stay.
+/// Removes a client from its groups and notifies the remaining consumers.
 pub(crate) fn serve(state: &State, connection: &Connection, request: &RemotingCommand) -> Answer {
     let header: UnregisterClientRequestHeader = request.header()?;
     let named = |group: Option<String>| group.filter(|group| !group.is_empty());

@@ -1,7 +1,7 @@
-//! UPDATE_BROKER_CONFIG (25): settings changed while the broker runs.
+//! UPDATE_BROKER_CONFIG (25), which changes settings at runtime.
 //!
-//! They are kept in `config/changedSettings.json` and hold after a restart, over the configuration
-//! file, as with RocketMQ, which writes them into that file.
+//! The changes are saved in `config/changedSettings.json` and override the configuration file after
+//! a restart. RocketMQ achieves the same by rewriting its configuration file.
 
 use protocol::body::KvTable;
 use protocol::{RemotingCommand, ResponseCode};
@@ -17,7 +17,7 @@ use crate::state::State;
 
 const CHANGES_FILE: &str = "changedSettings.json";
 
-/// Changes all settings of the request, or none.
+/// Applies all settings in the request, or none if any is invalid.
 pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let error = |remark: String| Refusal::new(ResponseCode::SYSTEM_ERROR, remark);
     let text = std::str::from_utf8(&request.body)
@@ -47,13 +47,14 @@ pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     *changed = table;
     tracing::info!(?changes, "settings changed by an operator");
     if permission_changes {
-        // Routes carry it.
+        // Routes contain the permission, so the broker must register again.
         state.tables.renew_topics().await?;
     }
     Ok(success(request).into())
 }
 
-/// What was changed before the last end, put into `config`.
+/// Applies the saved runtime changes to `config`. Returns the result and the changes that are still
+/// valid.
 pub(crate) async fn restore(
     disk: &Disk,
     mut config: BrokerConfig,

@@ -1,4 +1,4 @@
-//! VIEW_MESSAGE_BY_ID (33): the record at a physical offset.
+//! VIEW_MESSAGE_BY_ID (33), which reads the record at a physical offset.
 
 use bytes::Bytes;
 use message::PhysicalOffset;
@@ -11,7 +11,7 @@ use crate::completion;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Gives the record, without a copy.
+/// Returns the record without copying it.
 pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     let header: ViewMessageRequestHeader = request.header()?;
     let found = match u64::try_from(header.offset) {
@@ -27,8 +27,8 @@ pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> Answer {
     }
 }
 
-/// The record at an offset. Nothing is shown before it is visible, also not to who guesses its
-/// offset.
+/// Returns the record at `offset` if it is visible to consumers, so that guessing an offset cannot
+/// expose a message early.
 pub(super) async fn visible_message(
     state: &State,
     offset: PhysicalOffset,

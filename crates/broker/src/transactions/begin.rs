@@ -1,4 +1,4 @@
-//! Half messages on their way in.
+//! Stores half messages and registers them as pending transactions.
 
 use bytes::Bytes;
 use message::record::View;
@@ -15,10 +15,10 @@ use crate::state::State;
 use crate::undecided::{QUEUE, immunity_ms, steady_ms};
 use crate::{admission, delay, topics};
 
-/// Stores a message whose producer has not decided yet whether it is sent.
+/// Stores a half message.
 ///
 /// # Errors
-/// As [`put::put`]; or the broker takes no transactions.
+/// Returns an error if transactions are disabled or if [`put::put`] fails.
 pub(crate) async fn store_half(
     state: &State,
     send: &Send<'_>,
@@ -32,7 +32,7 @@ pub(crate) async fn store_half(
     delay::set(&mut properties, property::REAL_TOPIC, send.queue.topic());
     delay::set(&mut properties, property::REAL_QID, &send.queue.queue_id().to_string());
     if property::find(&properties, property::PGROUP).is_none() {
-        // Its group is asked what became of it.
+        // Transaction checks are sent to this producer group.
         delay::set(&mut properties, property::PGROUP, &send.header.producer_group);
     }
     admission::check_size(&state.config, send.body.len(), properties.len())?;
@@ -49,10 +49,10 @@ pub(crate) async fn store_half(
     Ok(stored)
 }
 
-/// Remembers a half message that was just stored. Call it under the append lock. Whether its check
-/// is the next one, so that the checks have to be woken.
+/// Registers a half message that was just stored. Call it under the append lock. Returns true if
+/// its check is now the earliest, in which case the caller must wake the check task.
 pub(crate) fn begun(state: &State, place: &store::Appended, immunity_ms: u64) -> bool {
-    // One more: both clocks leave out what is less than a millisecond.
+    // Add 1 ms, because both clocks truncate to whole milliseconds.
     let check_ms = steady_ms(&state.clock).saturating_add(immunity_ms).saturating_add(1);
     let half = Half::new(place.physical.0, check_ms);
     let mut halves = state.transactions.halves();
@@ -61,16 +61,16 @@ pub(crate) fn begun(state: &State, place: &store::Appended, immunity_ms: u64) ->
     is_next
 }
 
-/// The queue of one of the topics of transactions, which is made when it is first needed.
+/// Returns the queue of a transaction system topic, creating the topic on first use.
 pub(super) async fn own_queue(state: &State, name: &str) -> Result<QueueHandle, Refusal> {
     state.tables.topic_or(name, |_| Some(topics::plain(name, 1, 6))).await?;
     Ok(state.store.queue(name, QUEUE))
 }
 
-/// Stores a half message again that was set aside.
+/// Stores a message from `TRANS_CHECK_MAX_TIME_TOPIC` as a new half message.
 ///
 /// # Errors
-/// As [`put::put`].
+/// Returns an error if [`put::put_and_wait`] fails.
 pub(crate) async fn resume(state: &State, record: &Bytes) -> Result<(), Refusal> {
     let Ok(view) = View::parse(record) else { return Ok(()) };
     let mut properties = view.properties.to_vec();
@@ -89,7 +89,8 @@ pub(crate) async fn resume(state: &State, record: &Bytes) -> Result<(), Refusal>
         body_crc: view.body_crc,
         properties: &properties,
     };
-    // Whoever asks for it has a producer that knows by now.
+    // Check immediately, because an operator resumes a transaction once its producer knows the
+    // outcome.
     let known = |places: &[store::Appended]| {
         let half = Half::new(places[0].physical.0, steady_ms(&state.clock));
         state.transactions.halves().append(places[0].queue_offset.0, half);

@@ -1,4 +1,4 @@
-//! Asks producers what became of half messages that they said nothing about.
+//! Transaction checks, which query producers for the outcome of pending transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +18,18 @@ use crate::put::{self, Put};
 use crate::state::State;
 use crate::undecided::{QUEUE, steady_ms};
 
-/// Checks made in one go, before others have their turn.
+/// The maximum number of checks between yields to other tasks.
 const BATCH_MAX: usize = 256;
-/// The longest sleep: nothing is undecided, and whoever adds something wakes the checks.
+/// The maximum sleep of the check task. A new half message wakes the task earlier.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
-/// The pause after the store took nothing, in ms.
+/// The backoff in ms after the store rejects an append.
 const PAUSE_WHILE_BUSY_MS: u64 = 5_000;
-/// A half message is set aside this long before its segment may be deleted, in ms, or a quarter of
-/// the time that messages are kept if that is less.
+/// How long before its segment can expire a half message is moved to `TRANS_CHECK_MAX_TIME_TOPIC`,
+/// in ms. The margin is capped at a quarter of the retention time.
 const BEFORE_RETENTION_MS: u64 = 3_600_000;
 
-/// Finds what was undecided before the start, and asks about whatever nobody decides, until the
-/// broker ends.
+/// Loads the pending transactions from the log, and then checks each one when it is due, until
+/// shutdown.
 pub(crate) async fn keep_checking(state: Arc<State>) {
     if !load(&state).await {
         return;
@@ -58,7 +58,7 @@ pub(crate) async fn keep_checking(state: Arc<State>) {
     }
 }
 
-/// Looks at one half message whose check is due. Whatever is wrong with it holds up no other.
+/// Checks one half message. A failure affects only this message.
 async fn check(state: &State, queue_offset: u64, half: Half) {
     let halves = || state.transactions.halves();
     let now_ms = steady_ms(&state.clock);
@@ -69,13 +69,13 @@ async fn check(state: &State, queue_offset: u64, half: Half) {
             tracing::error!(offset, "an undecided transaction was deleted with its segment");
             return halves().forget(queue_offset);
         }
-        // Not durable yet, or its disk refuses for a while.
+        // The record is not durable yet, or the disk is temporarily failing.
         _ => return halves().postpone(queue_offset, now_ms + state.config.transaction_timeout_ms),
     };
     let Ok(view) = View::parse(&record) else { return halves().forget(queue_offset) };
     let reserved_ms = state.config.store.retention.reserved_ms;
     let before_ms = BEFORE_RETENTION_MS.min(reserved_ms / 4);
-    // Segments are deleted by the wall clock.
+    // Retention uses the wall clock.
     let aside_ms = view.store_timestamp.saturating_add(reserved_ms - before_ms);
     let aside_in_ms = aside_ms.saturating_sub(state.clock.now_ms());
     if half.checks >= state.config.transaction_checks_max || aside_in_ms == 0 {
@@ -91,7 +91,8 @@ async fn check(state: &State, queue_offset: u64, half: Half) {
     }
 }
 
-/// Asks one producer of the group, another one each time. False when none is there.
+/// Sends a check to one producer of the group, rotating between producers. Returns false if none is
+/// connected.
 fn ask(state: &State, group: &str, half: Half, queue_offset: u64, view: &View<'_>) -> bool {
     let Some((topic, queue_id)) = destination(view) else { return false };
     let text = |name| view.property(name).and_then(|text| std::str::from_utf8(text).ok());
@@ -126,8 +127,8 @@ fn ask(state: &State, group: &str, half: Half, queue_offset: u64, view: &View<'_
     state.members.tell_a_producer(group, half.checks as usize, &command)
 }
 
-/// Takes a half message out of the checks for good: it stands in `TRANS_CHECK_MAX_TIME_TOPIC`, where
-/// an operator finds it.
+/// Stops checking a half message and moves it to `TRANS_CHECK_MAX_TIME_TOPIC`, where an operator
+/// can find it.
 async fn set_aside(state: &State, queue_offset: u64, half: Half, record: &Bytes) {
     if state.transactions.halves().claim(queue_offset) != Claim::Granted {
         return;
@@ -173,7 +174,7 @@ async fn set_aside(state: &State, queue_offset: u64, half: Half, record: &Bytes)
     }
 }
 
-/// Gives a claimed half message back, to be looked at again in a while.
+/// Releases the claim on a half message and schedules another attempt after a backoff.
 fn later(state: &State, queue_offset: u64) {
     let mut halves = state.transactions.halves();
     halves.give_back(queue_offset);

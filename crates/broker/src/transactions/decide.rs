@@ -1,4 +1,4 @@
-//! The decision about one half message.
+//! Commits and rolls back half messages.
 
 use bytes::Bytes;
 use message::record::{View, body_crc};
@@ -14,43 +14,43 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::undecided::QUEUE;
 
-/// What a producer has decided.
+/// A producer's decision about a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// The message is sent.
+    /// Deliver the message.
     Commit,
-    /// It never was.
+    /// Discard the message.
     RollBack,
 }
 
-/// Which half message, as its producer was told.
+/// Identifies a half message by the values that its producer received in the send response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HalfName<'a> {
-    /// The offset of its record.
+    /// The physical offset of the record.
     pub(crate) physical: u64,
-    /// Its place in the queue of half messages.
+    /// The offset in the half message queue.
     pub(crate) queue_offset: u64,
-    /// The producer group that asks.
+    /// The producer group that makes the request.
     pub(crate) group: &'a str,
-    /// The unique key that the producer gave it; empty when it does not say.
+    /// The message's unique key, or an empty string if the request omits it.
     pub(crate) unique_key: &'a str,
 }
 
-/// How a decision ended.
+/// The outcome of a commit or rollback request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
-    /// It stands, as durable as configured.
+    /// The decision was applied and meets the durability guarantee.
     Done,
-    /// The half message was decided before, and that stands.
+    /// An earlier decision had already been applied and remains in effect.
     Before,
 }
 
-/// Decides a half message. The first decision counts: of two, whatever connections they come by, one
-/// is carried out.
+/// Commits or rolls back a half message. Only the first decision is applied, even if several arrive
+/// on different connections.
 ///
 /// # Errors
-/// It is no undecided half message of that group; or nothing could be stored, and it is asked about
-/// as before.
+/// Returns an error if the ID does not match a half message of that group, or if the decision cannot
+/// be stored. A transaction whose decision was not stored remains pending.
 pub(crate) async fn decide(
     state: &State,
     half: HalfName<'_>,
@@ -59,7 +59,7 @@ pub(crate) async fn decide(
     let record = find(state, half).await?;
     let transactions = &state.transactions;
     if half.queue_offset < transactions.found_to {
-        // Whether it is undecided is known once the queues are read.
+        // The state of a half message from before startup is unknown until loading has finished.
         let loaded = transactions.loaded.wait(1);
         let in_time = state.clock.timeout(state.sync_flush_timeout(), loaded).await;
         if !matches!(in_time, Ok(Ok(()))) {
@@ -91,14 +91,15 @@ pub(crate) async fn decide(
     Ok(Ended::Done)
 }
 
-/// The right to decide; given back when nothing came of it, also when the request is dropped.
+/// A claim on a half message. Dropping it releases the claim unless the decision was stored, which
+/// also covers cancelled requests.
 struct Claimed<'a> {
     state: &'a State,
     queue_offset: Option<u64>,
 }
 
 impl Claimed<'_> {
-    /// Notes that the decision is stored, by the last of these records.
+    /// Returns an append callback that marks the half message as resolved by the last record.
     fn decided(&mut self) -> impl FnMut(&[Appended]) {
         |places| {
             if let (Some(op), Some(half)) = (places.last(), self.queue_offset.take()) {
@@ -117,9 +118,9 @@ impl Drop for Claimed<'_> {
     }
 }
 
-/// Carries out those decisions for which nothing has to be waited for, in one write, and gives for each
-/// where the record is that says so: the answer may say it once that is as durable as configured. `None`:
-/// nothing has happened, and [`decide`] does all of it.
+/// Appends, in one write, the decisions that need no waiting. Returns the location of each
+/// decision's op record, which must meet the durability guarantee before the response is sent.
+/// `None` means that nothing was done, and the caller must use [`resolve`].
 pub(crate) fn decide_now(
     state: &State,
     decisions: &[(HalfName<'_>, Decision)],
@@ -141,13 +142,13 @@ pub(crate) fn decide_now(
     ready.iter_mut().map(append).collect()
 }
 
-/// A decision that only has to be appended.
+/// A claimed decision that is ready to be appended.
 struct Ready<'a> {
     records: Records<'a>,
     claim: Claimed<'a>,
 }
 
-/// All that can be done for a decision before the append lock is taken.
+/// Validates and claims a decision before the append lock is taken.
 fn prepare<'a>(
     state: &'a State,
     half: HalfName<'_>,
@@ -168,14 +169,14 @@ fn prepare<'a>(
     Some(Ready { records, claim })
 }
 
-/// What is stored to carry a decision out.
+/// The records that apply a decision.
 struct Records<'a> {
     half: View<'a>,
     physical: u64,
     ops: QueueHandle,
-    /// The queue offset of the half message.
+    /// The body of the op record, which is the queue offset of the half message.
     op_body: String,
-    /// Where a committed message goes, and its properties.
+    /// The destination queue and properties of the message, if the decision is a commit.
     committed: Option<(QueueHandle, Vec<u8>)>,
 }
 
@@ -192,7 +193,8 @@ impl<'a> Records<'a> {
                 let (topic, queue_id) = destination(&view).ok_or_else(|| no_half(half))?;
                 let mut properties = view.properties.to_vec();
                 delay::remove(&mut properties, &CHECKING);
-                // A delay counts from the commit: before it, nothing was sent.
+                // The delay starts at the commit, because the message is not considered sent until
+                // then.
                 let levels = &state.config.store.delay_levels;
                 let due = match crate::properties::asked(&properties).delayed {
                     true => {
@@ -210,8 +212,8 @@ impl<'a> Records<'a> {
         Ok(Self { half: view, physical: half.physical, ops, op_body, committed })
     }
 
-    /// The message itself, if it is committed, and what says that the half message is decided. They go
-    /// in under one hold of the append lock, or not at all.
+    /// Returns the committed message, if any, followed by the op record. They are appended together
+    /// under one lock acquisition.
     fn puts(&self) -> Vec<Put<'_>> {
         let committed = self.committed.as_ref().map(|(queue, properties)| Put {
             queue,
@@ -231,7 +233,8 @@ impl<'a> Records<'a> {
     }
 }
 
-/// What says that the half message at the queue offset in `body` is decided.
+/// Builds the op record that marks a half message as resolved. `body` contains the half message's
+/// queue offset.
 pub(super) fn op_record<'a>(
     half: &View<'a>,
     queue: &'a store::QueueHandle,
@@ -252,11 +255,11 @@ pub(super) fn op_record<'a>(
     }
 }
 
-/// What only a half message has.
+/// The properties that only half messages carry.
 pub(super) const CHECKING: [&str; 2] =
     [property::TRAN_PREPARED_QUEUE_OFFSET, property::TRANSACTION_CHECK_TIMES];
 
-/// The record of the half message, if it is the one that the producer means.
+/// Reads the half message's record and verifies that it matches the request.
 async fn find(state: &State, half: HalfName<'_>) -> Result<Bytes, Refusal> {
     let found = state.store.message_at(PhysicalOffset(half.physical)).await;
     let found =
@@ -267,9 +270,9 @@ async fn find(state: &State, half: HalfName<'_>) -> Result<Bytes, Refusal> {
     Ok(record)
 }
 
-/// Whether this is the half message that its producer means.
+/// Verifies that the record is the half message that the request identifies.
 fn check(view: &View<'_>, half: HalfName<'_>) -> Result<(), Refusal> {
-    // After a loss of power another half message may have its place.
+    // After a power failure, a different half message may occupy the same offsets.
     let is_there = view.topic == topic::TRANS_HALF && view.queue_offset.0 == half.queue_offset;
     let is_it = is_there && view.is_called(half.unique_key);
     if !is_it {
@@ -293,7 +296,7 @@ fn no_half(half: HalfName<'_>) -> Refusal {
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 
-/// The topic and queue that a half message is meant for.
+/// Returns the destination topic and queue of a half message.
 pub(super) fn destination<'a>(view: &View<'a>) -> Option<(&'a str, u32)> {
     let topic = std::str::from_utf8(view.property(property::REAL_TOPIC)?).ok()?;
     let queue_id = std::str::from_utf8(view.property(property::REAL_QID)?).ok()?;

@@ -1,5 +1,5 @@
-//! Which half messages were undecided before the start: read from the queues of half messages and of
-//! op records.
+//! Rebuilds the pending transactions at startup from the half message queue and the op queue, and
+//! persists their check counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,29 +24,29 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::undecided::{Checks, QUEUE, immunity_ms, steady_ms};
 
-/// How often producers were asked about each undecided half message, so that a restart does not begin
-/// to count again.
+/// The file that stores the check count of each pending half message, so that a restart does not
+/// reset the counts.
 const CHECKS_FILE: &str = "transactionChecks.json";
 
-/// Messages read at once.
+/// The number of messages per read.
 const BATCH: u64 = 1024;
 const BATCH_BYTES: u64 = 4 << 20;
 /// Added to the maximum body size to cover a record's header, its properties and segment padding.
 const RECORD_OVERHEAD_MAX: u64 = 256 << 10;
-/// The pause before a disk that refused to read is tried again.
+/// The backoff after a failed read or append.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// Reads how often producers were asked before the start.
+/// Reads the persisted check counts.
 pub(crate) async fn read_checks(disk: &Disk, config: &BrokerConfig) -> Result<Checks, StartError> {
     let path = config.table_path(CHECKS_FILE);
     let read = |text: &[u8]| serde_json::from_slice::<Checks>(text);
     Ok(config_file::load(disk, &path, read).await?.unwrap_or_default())
 }
 
-/// Writes how often producers were asked, if that has changed.
+/// Persists the check counts if they have changed.
 pub(crate) async fn write_checks(state: &State) -> io::Result<()> {
     if state.transactions.loaded.reached() == 0 {
-        // Nobody knows yet which count.
+        // The counts are incomplete until the pending transactions have been loaded.
         return Ok(());
     }
     let checks = state.transactions.halves().checks();
@@ -60,7 +60,7 @@ pub(crate) async fn write_checks(state: &State) -> io::Result<()> {
     Ok(())
 }
 
-/// How often producers were asked, as it was last written.
+/// Encodes the check counts as they were last persisted.
 pub(crate) fn checks_text(state: &State) -> Vec<u8> {
     serde_json::to_vec(&*state.transactions.written()).unwrap_or_default()
 }
@@ -77,7 +77,8 @@ pub(crate) async fn take_checks(state: &State, text: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads what was undecided before the start. False when the broker ends before.
+/// Loads the transactions that were pending at startup. Returns false if the broker shuts down
+/// first.
 pub(super) async fn load(state: &State) -> bool {
     let draining = state.draining.stopped();
     let Either::Right(Ok(())) = race(draining, state.store.caught_up()).await else { return false };
@@ -86,7 +87,7 @@ pub(super) async fn load(state: &State) -> bool {
         committed.and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0)
     };
     let ops_from = progress(topic::TRANS_OP_HALF);
-    // By the queue offset of a half message: where in the log its op record stands.
+    // Maps the queue offset of each resolved half message to the physical offset of its op record.
     let mut decided = BTreeMap::new();
     let ops_to = state.transactions.ops_found_to;
     let seen = read(state, topic::TRANS_OP_HALF, ops_from..ops_to, |view| {
@@ -95,7 +96,8 @@ pub(super) async fn load(state: &State) -> bool {
     if !seen.await {
         return false;
     }
-    // A crash may have taken the op record behind a committed message: the message is the proof.
+    // A crash can lose the op record that follows a committed message. The message itself proves
+    // the commit.
     let mut committed = state.store.committed_halves();
     if progress(topic::TRANS_HALF) < state.transactions.found_to {
         let scan = race(state.draining.stopped(), commits_in_log_tail(state));
@@ -189,9 +191,9 @@ async fn commits_in_log_tail(state: &State) -> BTreeSet<u64> {
     halves
 }
 
-/// Writes the op record of a committed half message that a crash has cut off. The next start may begin
-/// behind the committed message, and would take the half message for undecided. False when the broker
-/// ends before.
+/// Writes the missing op record of a half message whose commit was interrupted by a crash.
+/// Otherwise a later recovery could start after the committed message and treat the transaction as
+/// pending. Returns false if the broker shuts down first.
 async fn say_decided(state: &State, queue_offset: u64, half: Half) -> bool {
     let halves = || state.transactions.halves();
     halves().add(queue_offset, half);
@@ -228,14 +230,14 @@ async fn store_op(state: &State, queue_offset: u64, half: Half) -> Result<(), Re
     put::put_then(state, &[op], true, decided).await.map(drop)
 }
 
-/// RocketMQ stores a half message again with each check and goes on behind the old one. After a crash it
-/// may not have written down how far it was, and all of them are found: the last one counts. By the
-/// message's unique key: the queue offset of its last copy, and the offset of that record.
+/// The copies that RocketMQ makes of a half message on each check. After a RocketMQ crash, stale
+/// progress can make loading find several copies, of which only the last is valid. Maps each unique
+/// key to the queue offset and physical offset of its last copy.
 #[derive(Default)]
 struct Copies(BTreeMap<Vec<u8>, (u64, u64)>);
 
 impl Copies {
-    /// Looks at a half message, decided or not; they come in order.
+    /// Records a half message if it is a copy. Call it for every half message in queue order.
     fn note(&mut self, view: &View<'_>) {
         if view.property(property::TRANSACTION_CHECK_TIMES).is_some()
             && let Some(key) = view.property(property::UNIQ_KEY)
@@ -244,8 +246,8 @@ impl Copies {
         }
     }
 
-    /// Takes a half message out of those `found` if it was copied later; and the last copy, too, if the
-    /// older one was decided after that was stored.
+    /// Removes a half message from `found` if a later copy exists. Also removes the last copy if
+    /// this older one was resolved after that copy was stored.
     fn leave_out(&self, view: &View<'_>, decided_at: Option<u64>, found: &mut BTreeMap<u64, Half>) {
         let key = view.property(property::UNIQ_KEY);
         let Some(&(last, physical)) = key.and_then(|key| self.0.get(key)) else { return };
@@ -258,15 +260,14 @@ impl Copies {
     }
 }
 
-/// The queue offsets that an op record names: one, or several with commas between, as RocketMQ 5
-/// writes them.
+/// Parses the queue offsets in an op record. RocketMQ 5 writes several, separated by commas.
 fn named(body: &[u8]) -> Vec<u64> {
     let text = std::str::from_utf8(body).unwrap_or_default();
     text.split(',').filter_map(|number| number.trim().parse().ok()).collect()
 }
 
-/// Shows `each` message of a queue in this range that is still there. False when the broker ends
-/// before.
+/// Calls `each` for every retained message in this range of the queue. Returns false if the broker
+/// shuts down first.
 async fn read(
     state: &State,
     topic: &str,
@@ -319,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn op_records_of_both_generations_are_read() {
+    fn parses_op_records_of_rocketmq_4_and_5() {
         assert_eq!(named(b"17"), [17]);
         assert_eq!(named(b"17,18,21,"), [17, 18, 21]);
         assert!(named(b"").is_empty() && named(b"\xff").is_empty());

@@ -1,15 +1,15 @@
-//! Transactional messages: stored as half messages, delivered when their producer commits, and
-//! asked about while it says nothing.
+//! Transactional messages. A message is stored as a half message, delivered when its producer
+//! commits, and checked periodically while it is pending.
 //!
 //! ```text
-//! send ──► half topic ──► END_TRANSACTION: one append of the message itself and of an op record
-//!               │                     (rolled back: of the op record alone)
-//!               └── no word ──► CHECK_TRANSACTION_STATE to a producer of the group, 15 times at most
+//! send ──► half topic ──► END_TRANSACTION: appends the message and an op record together
+//!               │                          (a rollback appends only the op record)
+//!               └── timeout ──► CHECK_TRANSACTION_STATE to a producer, by default up to 15 times
 //! ```
 //!
-//! The topics are RocketMQ's, and so are their records: either broker goes on where the other has
-//! stopped. Which half messages are undecided stands in memory and is read from the two queues at a
-//! start, from the progress on, which is kept with the consumers' offsets as RocketMQ keeps it.
+//! The topics and records are those of RocketMQ, so either broker can take over the other's store.
+//! The pending transactions are kept in memory and rebuilt from the two queues at startup. As in
+//! RocketMQ, the offsets at which that scan starts are stored with the consumer offsets.
 
 mod begin;
 mod check;

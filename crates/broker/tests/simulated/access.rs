@@ -1,4 +1,4 @@
-//! A broker that wants to know who asks.
+//! A broker with access control enabled.
 
 use broker::BrokerConfig;
 use hotfire_client::{Client, ClientConfig, Credentials, Producer, ProducerConfig};
@@ -16,14 +16,14 @@ const ACCOUNTS: &str = "accounts:
 - {accessKey: the-guest, secretKey: 12345678, topicPerms: [Own=PUB|SUB], groupPerms: [guests=SUB]}
 ";
 
-fn closed<F: Future<Output = ()>>(seed: u64, scenario: impl FnOnce(Scene) -> F) {
+fn run_with_acl<F: Future<Output = ()>>(seed: u64, scenario: impl FnOnce(Scene) -> F) {
     let config = BrokerConfig { acl_file: Some(FILE.to_owned()), ..config(FlushMode::Async) };
     run_with_file(seed, config, Some((FILE, ACCOUNTS)), scenario);
 }
 
 #[test]
-fn whoever_does_not_say_who_asks_gets_nothing_whatever_is_asked() {
-    closed(701, async |scene| {
+fn unauthenticated_requests_are_denied_for_every_code() {
+    run_with_acl(701, async |scene| {
         let forged = scene.signing_client("the-shop", "12345679");
         for code in RequestCode::ALL {
             let request = RemotingCommand::request_without_header(*code);
@@ -40,8 +40,8 @@ fn whoever_does_not_say_who_asks_gets_nothing_whatever_is_asked() {
 }
 
 #[test]
-fn an_account_does_what_it_may_and_a_change_of_the_file_counts_at_once() {
-    closed(702, async |scene| {
+fn permissions_are_enforced_and_file_changes_are_reloaded() {
+    run_with_acl(702, async |scene| {
         let shop = scene.signing_client("the-shop", "12345678");
         let office = scene.signing_client("the-office", "12345678");
         assert_eq!(shop.send("a").await.code, ResponseCode::SUCCESS);
@@ -62,8 +62,8 @@ fn an_account_does_what_it_may_and_a_change_of_the_file_counts_at_once() {
 }
 
 #[test]
-fn our_own_client_signs() {
-    closed(703, async |scene| {
+fn rust_client_signs_requests() {
+    run_with_acl(703, async |scene| {
         let runtime = scene.control.runtime(&scene.client);
         let namesrv = vec!["namesrv:9876".to_owned()];
         let (access_key, secret_key) = ("the-shop".to_owned(), "12345678".to_owned());
@@ -89,8 +89,8 @@ async fn assert_denied(client: &Scene, request: RemotingCommand, right: &str) {
 }
 
 #[test]
-fn a_send_needs_its_right_whichever_field_names_it_uses() {
-    closed(704, async |scene| {
+fn send_requires_permission_with_long_and_short_field_names() {
+    run_with_acl(704, async |scene| {
         let guest = scene.signing_client("the-guest", "12345678");
         for code in [10, 310, 320, 324, 325] {
             for names_of in [RequestCode::SEND_MESSAGE, RequestCode::SEND_MESSAGE_V2] {
@@ -102,8 +102,8 @@ fn a_send_needs_its_right_whichever_field_names_it_uses() {
 }
 
 #[test]
-fn the_offset_of_a_message_gives_no_right_to_it() {
-    closed(705, async |scene| {
+fn access_by_offset_requires_permission_on_the_topic() {
+    run_with_acl(705, async |scene| {
         let [shop, office, guest] = ["the-shop", "the-office", "the-guest"]
             .map(|key| scene.signing_client(key, "12345678"));
         for properties in ["", "DELAY\u{1}9"] {
@@ -128,8 +128,8 @@ fn the_offset_of_a_message_gives_no_right_to_it() {
 }
 
 #[test]
-fn nobody_acknowledges_a_batch_for_another_group() {
-    closed(706, async |scene| {
+fn batch_ack_requires_permission_on_every_group() {
+    run_with_acl(706, async |scene| {
         let acks = r#"{"acks":[{"c":"guests","t":"Own"},{"c":"CG","t":"Own"}]}"#;
         let acks = request(RequestCode::BATCH_ACK_MESSAGE, &[]).with_body(acks);
         assert_denied(&scene.signing_client("the-guest", "12345678"), acks, "SUB to group CG")
@@ -138,8 +138,8 @@ fn nobody_acknowledges_a_batch_for_another_group() {
 }
 
 #[test]
-fn a_go_client_that_may_not_hand_a_message_back_does_not_lose_it() {
-    closed(707, async |scene| {
+fn denied_send_back_from_go_client_gets_no_response() {
+    run_with_acl(707, async |scene| {
         let back = request(RequestCode::CONSUMER_SEND_MSG_BACK, &[("group", "CG")]);
         let back = RemotingCommand { language: Language::GO, ..back };
         assert_eq!(scene.try_ask(back).await, None, "it takes any answer for success");
@@ -147,8 +147,8 @@ fn a_go_client_that_may_not_hand_a_message_back_does_not_lose_it() {
 }
 
 #[test]
-fn accounts_in_the_directory_beside_the_file_count_and_are_changed_where_they_are() {
-    closed(708, async |scene| {
+fn accounts_in_acl_directory_are_loaded_and_edited_in_place() {
+    run_with_acl(708, async |scene| {
         let root = scene.signing_client("the-root", "12345678");
         assert_eq!(root.send("a").await.code, ResponseCode::NO_PERMISSION);
         scene.lay_file(

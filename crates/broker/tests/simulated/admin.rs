@@ -1,4 +1,5 @@
-//! What operators' tools ask: progress, members, figures; and what the broker asks consumers for them.
+//! Admin requests: progress, connections, statistics, and the requests that the broker relays to
+//! consumers.
 
 use std::sync::{Arc, Mutex};
 
@@ -49,7 +50,7 @@ async fn code_of(
 }
 
 #[test]
-fn tools_are_told_how_far_topics_and_groups_are() {
+fn reports_topic_offsets_and_group_progress() {
     run(51, config(FlushMode::Sync), async |scene| {
         for body in ["one", "two", "three"] {
             scene.send(body).await;
@@ -111,7 +112,7 @@ fn tools_are_told_how_far_topics_and_groups_are() {
 }
 
 #[test]
-fn tools_are_told_who_is_connected() {
+fn reports_connected_clients() {
     run(52, config(FlushMode::Async), async |scene| {
         let group = GetConsumerConnectionListRequestHeader { consumer_group: "CG".into() };
         let offline = scene.request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &group).await;
@@ -144,7 +145,7 @@ fn tools_are_told_who_is_connected() {
     });
 }
 
-/// A consumer that notes what it is asked, and answers 307, 309 and 221.
+/// A consumer that records its requests and responds to codes 307, 309 and 221.
 #[derive(Default)]
 struct Consumer(Mutex<Vec<RemotingCommand>>);
 
@@ -164,7 +165,7 @@ impl Service for Consumer {
                 ..GetConsumerStatusBody::default()
             };
             let body = match request.request_code() {
-                // No JSON: what languages write is passed on unread.
+                // This body is not valid JSON, which shows that the broker relays it unparsed.
                 RequestCode::GET_CONSUMER_RUNNING_INFO => "{{1}:as it is}".into(),
                 RequestCode::CONSUME_MESSAGE_DIRECTLY => request.body.clone(),
                 RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT => status.encode(),
@@ -177,7 +178,7 @@ impl Service for Consumer {
 }
 
 #[test]
-fn questions_go_to_the_consumer_that_is_meant_and_its_answer_comes_back() {
+fn relays_requests_to_the_named_consumer() {
     run(53, config(FlushMode::Sync), async |scene| {
         let consumer = Arc::new(Consumer::default());
         let client = scene.serving_client(consumer.clone());
@@ -226,9 +227,9 @@ fn questions_go_to_the_consumer_that_is_meant_and_its_answer_comes_back() {
 }
 
 #[test]
-fn a_consumer_that_does_not_answer_is_reported_as_such() {
+fn unresponsive_consumer_yields_an_error() {
     run(54, config(FlushMode::Sync), async |scene| {
-        // It has no service: a request to it is never answered.
+        // This client has no service to handle requests.
         let mute = scene.another_client();
         mute.ask(heartbeat("mute")).await;
         let about = GetConsumerRunningInfoRequestHeader {
@@ -246,7 +247,7 @@ fn a_consumer_that_does_not_answer_is_reported_as_such() {
 }
 
 #[test]
-fn a_reset_sends_the_members_to_their_new_offsets_and_offline_groups_are_the_tools() {
+fn offset_reset_notifies_consumers_and_rejects_offline_groups() {
     run(55, config(FlushMode::Sync), async |scene| {
         for body in ["one", "two", "three"] {
             scene.send(body).await;
@@ -298,7 +299,7 @@ fn a_reset_sends_the_members_to_their_new_offsets_and_offline_groups_are_the_too
 }
 
 #[test]
-fn figures_say_how_much_passed_and_how_fast() {
+fn reports_message_counts_and_rates() {
     run(56, config(FlushMode::Sync), async |scene| {
         for body in ["one", "two", "three"] {
             scene.send(body).await;
@@ -329,7 +330,7 @@ fn figures_say_how_much_passed_and_how_fast() {
 }
 
 #[test]
-fn topics_and_groups_are_made_by_the_list_and_told_one_by_one() {
+fn topics_and_groups_can_be_created_in_bulk_and_read_individually() {
     run(57, config(FlushMode::Sync), async |scene| {
         let topic = |name: &str| TopicConfig {
             topic_name: name.into(),
@@ -373,7 +374,7 @@ fn topics_and_groups_are_made_by_the_list_and_told_one_by_one() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_messages_and_offsets_with_it_for_good() {
+fn deleting_a_topic_durably_deletes_its_messages_and_offsets() {
     run(58, config(FlushMode::Sync), async |scene| {
         for body in ["one", "two"] {
             scene.send(body).await;
@@ -400,7 +401,7 @@ fn a_deleted_topic_takes_its_messages_and_offsets_with_it_for_good() {
 }
 
 #[test]
-fn a_deleted_group_keeps_its_offsets_unless_they_are_to_go() {
+fn deleting_a_group_removes_its_offsets_only_on_request() {
     run(59, config(FlushMode::Sync), async |scene| {
         scene.send("one").await;
         for (remove_offset, left) in [(None, true), (Some(true), false)] {
@@ -422,7 +423,7 @@ fn a_deleted_group_keeps_its_offsets_unless_they_are_to_go() {
 }
 
 #[test]
-fn settings_change_while_the_broker_runs_and_hold_after_a_restart() {
+fn runtime_settings_apply_immediately_and_survive_restart() {
     run(60, config(FlushMode::Sync), async |scene| {
         scene.send("before").await;
         let change = async |text: &'static str| {

@@ -1,4 +1,4 @@
-//! An operator who wants old messages gone now: codes 329, 306 and 316.
+//! Manual cleanup of old messages with request codes 329, 306 and 316.
 
 use protocol::header::{GetMinOffsetRequestHeader, GetMinOffsetResponseHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -8,7 +8,7 @@ use crate::scene::{SECOND, Scene, TOPIC, config, header_of, run};
 
 const HOUR_MS: u64 = 3_600_000;
 
-async fn wish(scene: &Scene, code: RequestCode) {
+async fn request_ok(scene: &Scene, code: RequestCode) {
     let reply = scene.ask(RemotingCommand::request_without_header(code)).await;
     assert_eq!(reply.response_code(), ResponseCode::SUCCESS, "{:?}", reply.remark);
 }
@@ -21,9 +21,9 @@ async fn lowest(scene: &Scene) -> i64 {
 }
 
 #[test]
-fn what_is_expired_goes_when_an_operator_says_so_and_not_before() {
+fn expired_messages_are_deleted_on_request() {
     let mut config = config(FlushMode::Sync);
-    // Not an hour of this world's first three.
+    // The deletion hour is outside the first three hours of simulated time.
     let hours = "16".parse().expect("an hour");
     config.store.retention = Retention { reserved_ms: HOUR_MS, hours, ..Retention::default() };
     run(81, config, async |scene| {
@@ -31,16 +31,16 @@ fn what_is_expired_goes_when_an_operator_says_so_and_not_before() {
         for _ in 0..60 {
             assert_eq!(scene.send(&body).await.code, ResponseCode::SUCCESS);
         }
-        wish(&scene, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+        request_ok(&scene, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
         scene.control.sleep(60 * SECOND).await;
         assert_eq!(lowest(&scene).await, 0, "nothing is expired yet");
         scene.control.sleep(7_200 * SECOND).await;
         assert_eq!(scene.send("young").await.code, ResponseCode::SUCCESS);
         scene.control.sleep(60 * SECOND).await;
         assert_eq!(lowest(&scene).await, 0, "it is not the hour");
-        wish(&scene, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+        request_ok(&scene, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
         scene.control.sleep(60 * SECOND).await;
-        wish(&scene, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
+        request_ok(&scene, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
         let first = lowest(&scene).await;
         assert!(0 < first && first <= 60, "the last segment stays: {first}");
         let pulled = scene.pull(0).await;
@@ -54,18 +54,18 @@ fn what_is_expired_goes_when_an_operator_says_so_and_not_before() {
 }
 
 #[test]
-fn messages_go_whose_topic_nobody_has_and_no_others() {
+fn cleanup_deletes_only_messages_of_unknown_topics() {
     run(82, config(FlushMode::Sync), async |scene| {
         assert_eq!(scene.send("kept").await.code, ResponseCode::SUCCESS);
-        wish(&scene, RequestCode::CLEAN_UNUSED_TOPIC).await;
+        request_ok(&scene, RequestCode::CLEAN_UNUSED_TOPIC).await;
         assert_eq!(scene.pull(0).await.bodies(), ["kept"]);
-        // Somebody takes the topic out of the table while the broker is down.
+        // Remove the topic from the table while the broker is down.
         scene.control.kill(&scene.broker);
         scene.lay_file("store/config/topics.json", r#"{"topicConfigTable":{}}"#);
         scene.control.restart(&scene.broker);
         scene.disconnect();
         let _broker = scene.start_broker().await;
-        wish(&scene, RequestCode::CLEAN_UNUSED_TOPIC).await;
+        request_ok(&scene, RequestCode::CLEAN_UNUSED_TOPIC).await;
         assert_eq!(scene.send("new").await.queue_offset(), 1, "the numbers go on");
         assert_eq!(scene.pull(1).await.bodies(), ["new"]);
         let gone = scene.pull(0).await;

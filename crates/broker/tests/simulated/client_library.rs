@@ -1,4 +1,4 @@
-//! The Rust client's ways to send and to consume: in order, as a stream, asked for, to everybody.
+//! The Rust client's send and consume modes: ordered, streaming, lite pull, broadcast and pop.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -44,19 +44,19 @@ fn text(message: &Message) -> String {
     String::from_utf8_lossy(&message.body).into_owned()
 }
 
-/// Notes what comes, by key (what stands before the colon), and fails as it is told.
+/// A listener that records message bodies of the form `key:number`, and fails as configured.
 #[derive(Clone, Default)]
 struct Notes(Arc<Mutex<Noted>>);
 
 #[derive(Default)]
 struct Noted {
-    /// Everything, in the order of the calls.
+    /// The consumed bodies in call order.
     all: Vec<String>,
-    /// Calls under way, by queue.
+    /// The number of calls in progress, by queue.
     running: BTreeMap<MessageQueue, u32>,
-    /// How often each body fails.
+    /// The remaining number of failures for each body.
     failures: BTreeMap<String, u32>,
-    /// How long a call takes.
+    /// The duration of each call.
     takes: Option<(Clock, Duration)>,
 }
 
@@ -65,7 +65,7 @@ impl Notes {
         self.0.lock().expect("nobody panicked")
     }
 
-    /// The numbers of one key, in the order that they came in.
+    /// Returns the numbers consumed for one key, in order.
     fn of(&self, key: &str) -> Vec<String> {
         let noted = self.noted();
         let of_key = noted.all.iter().filter_map(|body| body.strip_prefix(key)?.strip_prefix(':'));
@@ -99,7 +99,7 @@ impl MessageListener for Notes {
     }
 }
 
-/// Sends numbers with each of these keys, all keys in turn.
+/// Sends each number once for every key.
 async fn send_numbers(producer: &Producer, keys: &[&str], numbers: std::ops::Range<u32>) {
     for number in numbers {
         for key in keys {
@@ -114,14 +114,14 @@ fn numbers(range: std::ops::Range<u32>) -> Vec<String> {
 }
 
 #[test]
-fn keys_keep_their_order_while_members_come_and_go() {
+fn keys_keep_their_order_across_rebalances() {
     run(91, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");
         let (first, second) = (client(&scene, &node, "1"), client(&scene, &node, "2"));
         let producer = producer(&first, ProducerConfig::default());
         let keys = ["a", "b", "c", "d", "e"];
         let clock = scene.control.runtime(&node).clock;
-        // One listener for both: calls for one queue at two members would be noticed.
+        // Both consumers share one listener, which detects concurrent calls for the same queue.
         let notes = Notes::default();
         notes.noted().takes = Some((clock, Duration::from_millis(300)));
         let start = |client| {
@@ -146,7 +146,7 @@ fn keys_keep_their_order_while_members_come_and_go() {
 }
 
 #[test]
-fn a_queue_in_order_waits_for_its_failed_message_until_that_is_a_dead_letter() {
+fn ordered_queue_blocks_until_failed_message_is_dead_lettered() {
     run(92, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node, "1");
@@ -168,7 +168,7 @@ fn a_queue_in_order_waits_for_its_failed_message_until_that_is_a_dead_letter() {
 }
 
 #[test]
-fn a_broker_that_forgot_its_locks_is_asked_again_and_nothing_is_lost_or_swapped() {
+fn ordered_consumer_relocks_after_broker_restart() {
     run(93, config(FlushMode::Sync), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node, "1");
@@ -188,7 +188,7 @@ fn a_broker_that_forgot_its_locks_is_asked_again_and_nothing_is_lost_or_swapped(
 }
 
 #[test]
-fn a_stream_gives_again_what_was_dropped_and_passes_only_what_is_done() {
+fn stream_redelivers_dropped_messages_and_commits_completed_ones() {
     run(94, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node, "1");
@@ -206,7 +206,7 @@ fn a_stream_gives_again_what_was_dropped_and_passes_only_what_is_done() {
         }
         let expected = [("a:0", 0), ("a:1", 0), ("a:1", 1), ("a:2", 0)];
         assert_eq!(seen, expected.map(|(body, failures)| (body.to_owned(), failures)));
-        // One is in the user's hands, and not done with.
+        // The application holds one message without completing it.
         let held = stream.next().await.expect("the client lives");
         assert_eq!(text(&held.message.message), "a:3");
         drop(stream);
@@ -233,7 +233,7 @@ async fn polled(consumer: &LitePullConsumer) -> Vec<String> {
 }
 
 #[test]
-fn who_asks_for_messages_goes_on_where_it_has_committed() {
+fn lite_pull_consumer_resumes_at_committed_offset() {
     run(95, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node, "1");
@@ -247,7 +247,7 @@ fn who_asks_for_messages_goes_on_where_it_has_committed() {
         consumer.commit().await.expect("the broker answers");
         assert_eq!(polled(&consumer).await, ["a:1", "a:2", "a:3", "a:4"]);
         consumer.shutdown().await;
-        // Only the first is committed.
+        // Only the first message is committed.
         let consumer = start();
         scene.control.sleep(15 * SECOND).await;
         assert_eq!(polled(&consumer).await, ["a:1", "a:2", "a:3", "a:4"]);
@@ -274,7 +274,7 @@ fn who_asks_for_messages_goes_on_where_it_has_committed() {
 }
 
 #[test]
-fn everybody_gets_a_broadcast_and_remembers_its_own_offsets() {
+fn broadcast_reaches_every_consumer_with_local_offsets() {
     run(96, config(FlushMode::Async), async |scene| {
         let (node, other) = (scene.control.node("one"), scene.control.node("two"));
         let first = client(&scene, &node, "");
@@ -298,7 +298,7 @@ fn everybody_gets_a_broadcast_and_remembers_its_own_offsets() {
         let expected = ["a:0", "a:1", "a:2", "a:3", "b:0", "b:1", "b:2", "b:3"];
         assert_eq!(sorted(&ours), expected);
         assert_eq!(sorted(&theirs), expected);
-        // Another one of the same directory and name would overwrite the offsets.
+        // A second consumer with the same directory and name would overwrite the offsets.
         let same = client(&scene, &node, "");
         let waiting = start(&same, &late);
         send_numbers(&producer, &["a"], 4..5).await;
@@ -319,7 +319,7 @@ fn everybody_gets_a_broadcast_and_remembers_its_own_offsets() {
 }
 
 #[test]
-fn many_messages_go_in_as_many_batches_as_it_takes() {
+fn send_all_splits_messages_into_batches() {
     run(97, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node, "1");
@@ -347,7 +347,7 @@ fn many_messages_go_in_as_many_batches_as_it_takes() {
 }
 
 #[test]
-fn long_bodies_travel_compressed_and_arrive_as_they_were() {
+fn large_bodies_are_compressed_and_restored() {
     run(98, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node, "1");
@@ -374,7 +374,7 @@ fn long_bodies_travel_compressed_and_arrive_as_they_were() {
 }
 
 #[test]
-fn traces_tell_what_became_of_a_message() {
+fn traces_record_send_and_consumption() {
     run(99, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");
         let trace_topic = Some(topic::TRACE.to_owned());
@@ -424,7 +424,7 @@ fn the_queues_are_shared_as_configured() {
     });
 }
 
-/// Notes the numbers of each key, whoever consumes them.
+/// A listener that records the numbers of each key across all consumers.
 #[derive(Clone, Default)]
 struct Sequences(Arc<Mutex<BTreeMap<String, Vec<u32>>>>);
 
@@ -435,7 +435,7 @@ impl MessageListener for Sequences {
         let number = number.parse().expect("a number");
         let mut all = self.0.lock().expect("nobody panicked");
         let seen = all.entry(key.to_owned()).or_default();
-        // Again is allowed after a crash, ahead of its predecessor never.
+        // A crash may cause redelivery, but a message must never precede its predecessor.
         let next = seen.iter().max().map_or(0, |max| max + 1);
         assert!(number <= next, "{key}:{number} comes before {next}; {seen:?}");
         seen.push(number);
@@ -444,7 +444,7 @@ impl MessageListener for Sequences {
 }
 
 #[test]
-fn no_message_overtakes_another_of_its_key_whoever_dies() {
+fn key_order_survives_consumer_and_broker_crashes() {
     for seed in 200..208 {
         run(seed, config(FlushMode::Sync), async |scene| {
             let sending = scene.control.node("sender");
@@ -481,14 +481,14 @@ fn no_message_overtakes_another_of_its_key_whoever_dies() {
                 }
                 for _ in 0..3 {
                     for key in keys {
-                        // A broker that has just died loses an answer: the same number is sent again.
+                        // A broker crash can lose the response, so the same number is resent.
                         let message = || Message::new(TOPIC, format!("{key}:{sent}"));
                         while producer.send_by_key(message(), key).await.is_err() {}
                     }
                     sent += 1;
                 }
             }
-            // Locks of the dead expire after a minute.
+            // The locks of killed consumers expire after a minute.
             scene.control.sleep(150 * SECOND).await;
             for (key, mut numbers) in seen.0.lock().expect("nobody panicked").clone() {
                 numbers.sort_unstable();
@@ -500,7 +500,7 @@ fn no_message_overtakes_another_of_its_key_whoever_dies() {
 }
 
 #[test]
-fn a_popped_message_is_one_members_until_it_is_done_with_given_back_or_too_late() {
+fn popped_message_is_invisible_until_acknowledged_released_or_expired() {
     run(118, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node, "1");
@@ -535,7 +535,8 @@ fn a_popped_message_is_one_members_until_it_is_done_with_given_back_or_too_late(
         assert_eq!(told(&first), [("a".into(), 0), ("b".into(), 0), ("c".into(), 0)]);
         group.acknowledge(&first[0]).await.expect("it is ours");
         group.keep_for(&mut first[1], 30 * SECOND).await.expect("it is ours");
-        // The third was out for 5 s already, and is found when its 10 s are over.
+        // The third message has been invisible for 5 s and is redelivered when its 10 s have
+        // passed.
         assert_eq!(told(&pop("*").await), [("c".into(), 1)]);
         group.acknowledge(&first[2]).await.expect("late, and without effect");
         group.keep_for(&mut first[2], SECOND).await.expect_err("somebody else has it");

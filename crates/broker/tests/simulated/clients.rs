@@ -1,5 +1,4 @@
-//! What the Rust client does beyond sending and consuming: it asks and replies, selects by SQL, and
-//! moves its own groups.
+//! The Rust client's request-reply messaging, SQL92 filters and offset resets.
 
 use std::sync::{Arc, Mutex};
 
@@ -30,7 +29,7 @@ fn consume(
     PushConsumer::start(client, config, vec![wanted], listener).expect("the consumer starts")
 }
 
-/// Replies to every request with its body in capitals, but to "silence".
+/// Replies to every request with its body in upper case, except for the body "silence".
 struct Shouts(Producer);
 
 impl MessageListener for Shouts {
@@ -49,7 +48,7 @@ impl MessageListener for Shouts {
 }
 
 #[test]
-fn a_request_gets_the_reply_of_whoever_consumes_it() {
+fn request_receives_the_consumers_reply() {
     run(81, config(FlushMode::Sync), async |scene| {
         scene.send("first").await;
         let (one, two) = (scene.control.node("one"), scene.control.node("two"));
@@ -57,7 +56,7 @@ fn a_request_gets_the_reply_of_whoever_consumes_it() {
         let start = |client| Producer::start(client, "PG", ProducerConfig::default());
         let asker = start(&asking).expect("a group");
         let replier = start(&serving).expect("a group");
-        // "first" is no request: nobody waits for a reply to it.
+        // "first" is not a request, so it needs no reply.
         scene.control.sleep(SECOND).await;
         let config = PushConfig { from: ConsumeFrom::Last, ..PushConfig::new("CG") };
         let wanted = vec![Subscription::all(TOPIC)];
@@ -72,7 +71,7 @@ fn a_request_gets_the_reply_of_whoever_consumes_it() {
     });
 }
 
-/// The bodies that came, in their order.
+/// A listener that records the consumed bodies in order.
 #[derive(Clone, Default)]
 struct Notes(Arc<Mutex<Vec<String>>>);
 
@@ -94,7 +93,7 @@ impl MessageListener for Notes {
 }
 
 #[test]
-fn a_condition_selects_messages_before_they_travel() {
+fn sql_filter_is_applied_on_the_broker() {
     run(82, config(FlushMode::Sync), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node);
@@ -113,7 +112,7 @@ fn a_condition_selects_messages_before_they_travel() {
 }
 
 #[test]
-fn a_group_that_consumes_goes_back_at_once_and_is_not_confused_by_its_own_commits() {
+fn offset_reset_rewinds_online_and_offline_groups() {
     run(83, config(FlushMode::Sync), async |scene| {
         let node = scene.control.node("one");
         let client = client(&scene, &node);
@@ -134,7 +133,7 @@ fn a_group_that_consumes_goes_back_at_once_and_is_not_confused_by_its_own_commit
         consumer.shutdown().await;
         let left = admin.progress("CG", Some(TOPIC)).await.expect("its progress").offset_table;
         assert!(left.values().all(|queue| queue.consumer_offset == queue.broker_offset));
-        // Without members the broker's offsets are what counts.
+        // For an offline group, the reset changes the broker's offsets directly.
         let moves = admin.plan_reset("CG", TOPIC, ResetTo::First).await.expect("a plan");
         let has_members = admin.reset("CG", TOPIC, ResetTo::First, &moves).await;
         assert!(!has_members.expect("it is done"));

@@ -1,4 +1,4 @@
-//! Delayed messages, as a client sees them.
+//! Delayed messages from the client's point of view.
 
 use message::{MessageExt, PhysicalOffset};
 use protocol::body::{DelayOffsetSerializeWrapper, DelayedList};
@@ -21,7 +21,7 @@ async fn send(scene: &Scene, properties: &str, body: &str) {
 }
 
 #[test]
-fn a_message_comes_at_its_time_and_waits_behind_no_other() {
+fn delayed_messages_are_delivered_on_time_and_independently() {
     run(1, config(FlushMode::Sync), async |scene| {
         let began = scene.control.runtime(&scene.broker).clock.now_ms();
         send(&scene, "DELAY\u{1}4\u{2}K\u{1}v", "in 30 s").await;
@@ -50,7 +50,7 @@ fn a_message_comes_at_its_time_and_waits_behind_no_other() {
 }
 
 #[test]
-fn after_a_crash_what_was_due_comes_at_once_and_what_was_delivered_does_not_come_again() {
+fn delayed_messages_are_delivered_exactly_once_across_a_crash() {
     for seed in 0..20 {
         run(seed, config(FlushMode::Sync), async |scene| {
             for number in 0..40 {
@@ -71,7 +71,7 @@ fn after_a_crash_what_was_due_comes_at_once_and_what_was_delivered_does_not_come
 }
 
 #[test]
-fn a_delay_in_a_batch_is_that_of_its_message() {
+fn delay_in_a_batch_applies_only_to_its_message() {
     run(2, config(FlushMode::Async), async |scene| {
         let item = |properties: &str, body: &str| {
             let len = 20 + body.len() + 2 + properties.len();
@@ -95,7 +95,7 @@ fn a_delay_in_a_batch_is_that_of_its_message() {
 }
 
 #[test]
-fn a_failed_message_handed_back_as_an_ordinary_one_waits_its_turn() {
+fn send_to_retry_topic_is_delayed_or_dead_lettered() {
     run(3, config(FlushMode::Async), async |scene| {
         let header = SendMessageRequestHeader {
             topic: "%RETRY%CG".into(),
@@ -125,7 +125,7 @@ fn a_failed_message_handed_back_as_an_ordinary_one_waits_its_turn() {
     });
 }
 
-/// What waits for the topic.
+/// Lists the pending delayed messages of the test topic.
 async fn waiting(scene: &Scene) -> DelayedList {
     let header = ListDelayedRequestHeader {
         topic: Some(TOPIC.into()),
@@ -146,7 +146,7 @@ async fn recall(scene: &Scene, handle: &str) -> ResponseCode {
 }
 
 #[test]
-fn a_message_that_is_taken_back_never_comes_also_after_a_crash() {
+fn recalled_message_is_never_delivered_even_after_a_crash() {
     run(4, config(FlushMode::Sync), async |scene| {
         let mut handles = Vec::new();
         for (id, delay) in [("A", "DELAY\u{1}3"), ("B", "TIMER_DELAY_SEC\u{1}10")] {
@@ -175,7 +175,7 @@ fn a_message_that_is_taken_back_never_comes_also_after_a_crash() {
 }
 
 #[test]
-fn a_store_goes_to_rocketmq_and_back_with_what_waits() {
+fn delay_progress_survives_a_round_trip_through_rocketmq() {
     run(5, config(FlushMode::Async), async |scene| {
         let path = "store/config/delayOffset.json";
         let disk = || scene.control.runtime(&scene.broker).disk;
@@ -186,7 +186,7 @@ fn a_store_goes_to_rocketmq_and_back_with_what_waits() {
         let text = disk().read(path).await.expect("it was written");
         let progress = DelayOffsetSerializeWrapper::decode(&text).expect("a table").offset_table;
         assert_eq!((progress[&1], progress[&6]), (2, 0), "what is delivered, and what waits");
-        // RocketMQ serves the store for a while and delivers the first message of level 6.
+        // Simulate RocketMQ taking over the store and delivering the first message of level 6.
         scene.control.kill(&scene.broker);
         scene.control.restart(&scene.broker);
         let table = b"{\"offsetTable\":{1:2,6:1}}";
@@ -199,12 +199,13 @@ fn a_store_goes_to_rocketmq_and_back_with_what_waits() {
 }
 
 #[test]
-fn messages_that_rocketmq_left_waiting_are_delivered() {
+fn pending_delayed_messages_from_rocketmq_are_delivered() {
     run(6, config(FlushMode::Sync), async |scene| {
         for (level, body) in [(2, "a"), (2, "b"), (4, "c")] {
             send(&scene, &format!("DELAY\u{1}{level}"), body).await;
         }
-        // RocketMQ keeps no index of ours; of level 2 it has delivered the first.
+        // Simulate a RocketMQ store, which has no delay index and has delivered the first message
+        // of level 2.
         scene.control.kill(&scene.broker);
         scene.control.restart(&scene.broker);
         let disk = scene.control.runtime(&scene.broker).disk;

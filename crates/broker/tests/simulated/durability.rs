@@ -1,4 +1,4 @@
-//! What an acknowledgement is worth: power failures, failed syncs, slow disks.
+//! Durability of acknowledged sends and commits under power failures, failed fsyncs and slow disks.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,7 +9,7 @@ use store::FlushMode;
 use crate::scene::{SECOND, TOPIC, config, run, send_header};
 
 #[test]
-fn what_was_acknowledged_under_sync_flush_survives_power_failures() {
+fn acknowledged_sends_survive_power_failures_under_sync_flush() {
     for seed in 0..20 {
         run(3_100 + seed, config(FlushMode::Sync), async |scene| {
             let mut acknowledged = Vec::new();
@@ -38,7 +38,7 @@ fn what_was_acknowledged_under_sync_flush_survives_power_failures() {
 fn nothing_is_acknowledged_or_visible_while_the_disk_does_not_sync() {
     run(32, config(FlushMode::Sync), async |scene| {
         assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
-        // The group's first pull writes a file.
+        // The group's first pull writes the group table.
         assert_eq!(scene.pull(0).await.bodies(), ["made"]);
         slow_disk::stall(&scene.control, &scene.broker);
         let begun = scene.control.elapsed();
@@ -69,7 +69,7 @@ fn nothing_is_acknowledged_or_visible_while_the_disk_does_not_sync() {
 }
 
 #[test]
-fn a_send_that_says_wait_false_is_answered_before_the_flush() {
+fn wait_false_send_returns_before_the_flush() {
     run(33, config(FlushMode::Sync), async |scene| {
         assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
         slow_disk::stall(&scene.control, &scene.broker);
@@ -82,7 +82,7 @@ fn a_send_that_says_wait_false_is_answered_before_the_flush() {
 }
 
 #[test]
-fn what_could_not_be_written_is_not_acknowledged_to_who_does_not_wait() {
+fn failed_write_is_not_acknowledged_even_with_wait_false() {
     for is_batch in [false, true] {
         run(36, config(FlushMode::Async), async |scene| {
             assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
@@ -107,11 +107,12 @@ fn what_could_not_be_written_is_not_acknowledged_to_who_does_not_wait() {
 }
 
 #[test]
-fn after_a_failed_sync_nothing_is_acknowledged_any_more() {
+fn nothing_is_acknowledged_after_a_failed_fsync() {
     for seed in 0..10 {
         run(3_400 + seed, config(FlushMode::Sync), async |scene| {
             assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
-            // Until the next segment is prepared and the checkpoint written: theirs are syncs, too.
+            // Wait until the next segment is allocated and the checkpoint is written, because both
+            // also fsync.
             scene.control.sleep(5 * SECOND).await;
             sync_error::next(&scene.control, &scene.broker, 1);
             let failed = scene.send("lost?").await;
@@ -130,7 +131,7 @@ fn after_a_failed_sync_nothing_is_acknowledged_any_more() {
 }
 
 #[test]
-fn commits_survive_a_power_failure_five_seconds_later_and_a_clean_end_at_once() {
+fn commits_are_durable_after_flush_interval_or_graceful_shutdown() {
     for seed in 0..10 {
         run(3_500 + seed, config(FlushMode::Sync), async |scene| {
             for body in ["a", "b", "c", "d"] {
@@ -152,7 +153,7 @@ fn commits_survive_a_power_failure_five_seconds_later_and_a_clean_end_at_once() 
 }
 
 #[test]
-fn commits_of_one_connection_are_taken_in_the_order_in_which_they_came() {
+fn commits_on_one_connection_are_applied_in_order() {
     for seed in 0..10 {
         run(3_600 + seed, config(FlushMode::Async), async |scene| {
             scene.send("a").await;
@@ -180,7 +181,7 @@ fn a_new_group_starts_at_the_beginning_of_a_young_queue_and_is_unknown_in_an_old
 }
 
 #[test]
-fn a_topic_made_by_a_send_is_known_after_a_power_failure() {
+fn auto_created_topic_survives_a_power_failure() {
     for seed in 0..10 {
         run(3_800 + seed, config(FlushMode::Sync), async |scene| {
             assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
@@ -197,7 +198,7 @@ fn a_topic_made_by_a_send_is_known_after_a_power_failure() {
 }
 
 #[test]
-fn a_commit_beyond_what_a_power_failure_left_is_lowered_to_the_end() {
+fn offset_beyond_truncated_queue_is_clamped() {
     let mut lowered = 0;
     for seed in 0..30 {
         run(3_900 + seed, config(FlushMode::Async), async |scene| {
@@ -207,7 +208,7 @@ fn a_commit_beyond_what_a_power_failure_left_is_lowered_to_the_end() {
                 scene.send("may be lost").await;
             }
             scene.commit("CG", 9).await;
-            // The offsets are written within 5 s; the log may wait longer for its pages.
+            // The offsets are written within 5 s, but the log may stay unflushed for longer.
             scene.control.sleep(6 * SECOND).await;
             scene.power_cycle().await;
             let end = scene.pull(0).await.header.max_offset;
@@ -220,7 +221,7 @@ fn a_commit_beyond_what_a_power_failure_left_is_lowered_to_the_end() {
 }
 
 #[test]
-fn a_pipeline_of_sends_takes_each_place_of_the_queue_once() {
+fn pipelined_sends_get_distinct_consecutive_offsets() {
     run(3_950, config(FlushMode::Sync), async |scene| {
         assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
         let offsets = Arc::new(Mutex::new(Vec::new()));

@@ -1,4 +1,4 @@
-//! Whole flows with our own client: produce, consume, rebalance, and a broker that dies between.
+//! End-to-end flows with the Rust client: producing, consuming, rebalancing and broker crashes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ use store::FlushMode;
 use crate::retry;
 use crate::scene::{SECOND, Scene, TOPIC, config, run};
 
-/// How often each body was consumed.
+/// A listener that counts how often each body was consumed.
 #[derive(Clone, Default)]
 struct Consumed(Arc<Mutex<BTreeMap<String, u32>>>);
 
@@ -64,7 +64,7 @@ async fn produce(producer: &Producer, numbers: std::ops::Range<u32>) {
 }
 
 #[test]
-fn two_members_share_the_queues_and_consume_each_wanted_message_once() {
+fn two_consumers_share_queues_and_consume_each_matching_message_once() {
     run(61, config(FlushMode::Sync), async |scene| {
         let (one, two) = (scene.control.node("one"), scene.control.node("two"));
         let (first, second) = (client(&scene, &one), client(&scene, &two));
@@ -84,7 +84,7 @@ fn two_members_share_the_queues_and_consume_each_wanted_message_once() {
 }
 
 #[test]
-fn a_member_takes_over_when_the_other_dies_and_nothing_is_missed() {
+fn surviving_consumer_takes_over_without_missing_messages() {
     run(62, config(FlushMode::Sync), async |scene| {
         let (one, two) = (scene.control.node("one"), scene.control.node("two"));
         let (first, second) = (client(&scene, &one), client(&scene, &two));
@@ -96,30 +96,33 @@ fn a_member_takes_over_when_the_other_dies_and_nothing_is_missed() {
         scene.control.sleep(40 * SECOND).await;
         scene.control.kill(&two);
         produce(&producer, 10..100).await;
-        // Its connection closed, so the other was told at once: no need to wait for 120 s.
+        // The closed connection triggers an immediate rebalance, without the 120 s heartbeat
+        // expiry.
         scene.control.sleep(10 * SECOND).await;
         assert_eq!(consumed.count(), 80);
     });
 }
 
-/// Fails on whatever it gets, as often as it is told, and notes topic and failures each time.
+/// A listener that fails each message `times` times, and records the topic and failure counts of
+/// each delivery.
 #[derive(Clone, Default)]
 struct Failing {
     times: u32,
     seen: Arc<Mutex<Vec<(String, u32, u32)>>>,
-    /// Its calls end once this is raised.
+    /// Calls block until this is signalled.
     may_end: Stop,
 }
 
 impl Failing {
-    /// One that fails so often on each message.
+    /// Returns a listener that fails each message `times` times without blocking.
     fn times(times: u32) -> Self {
         let failing = Self { times, ..Self::default() };
         failing.may_end.stop();
         failing
     }
 
-    /// How often what it got had failed before; each time as its delivery and its record say it.
+    /// Returns the failure count of each delivery, and asserts that it matches the count in the
+    /// record.
     fn failures(&self) -> Vec<u32> {
         let seen = self.seen.lock().expect("nobody panicked");
         let each = seen.iter().map(|(topic, failures, recorded)| {
@@ -129,7 +132,7 @@ impl Failing {
         each.collect()
     }
 
-    /// Starts a member of `CG` that calls it.
+    /// Starts a consumer of the group `CG` with this listener.
     fn member(&self, client: &Client) -> PushConsumer {
         let config = PushConfig { from: ConsumeFrom::First, ..PushConfig::new("CG") };
         let wanted = vec![Subscription::all(TOPIC)];
@@ -152,14 +155,14 @@ impl MessageListener for Failing {
 }
 
 #[test]
-fn what_a_listener_fails_on_comes_again_and_its_queue_does_not_wait_for_it() {
+fn failed_message_is_redelivered_through_the_retry_topic() {
     run(64, config(FlushMode::Sync), async |scene| {
         let client = client(&scene, &scene.control.node("one"));
         let producer = Producer::start(&client, "PG", ProducerConfig::default()).expect("a group");
         produce(&producer, 1..2).await;
         let listener = Failing::times(2);
         let _member = listener.member(&client);
-        // Long enough to learn of the retry topic; too short for the second retry.
+        // This is long enough to discover the retry topic, but too short for the second retry.
         scene.control.sleep(35 * SECOND).await;
         assert_eq!(listener.failures(), [0, 1]);
         scene.control.sleep(40 * SECOND).await;
@@ -168,14 +171,14 @@ fn what_a_listener_fails_on_comes_again_and_its_queue_does_not_wait_for_it() {
 }
 
 #[test]
-fn a_failed_message_that_its_broker_has_lost_comes_again_and_is_a_dead_letter_at_last() {
+fn failed_message_lost_by_the_broker_is_retried_and_dead_lettered() {
     run(65, config(FlushMode::Async), async |scene| {
         let client = client(&scene, &scene.control.node("one"));
         let producer = Producer::start(&client, "PG", ProducerConfig::default()).expect("a group");
         let listener = Failing { times: u32::MAX, ..Failing::default() };
         let _member = listener.member(&client);
         produce(&producer, 0..1).await;
-        // The group knows the topic, and has been given the newest message before any sync.
+        // Let the group discover the topic, and then deliver a new message before it is flushed.
         scene.control.sleep(60 * SECOND).await;
         produce(&producer, 1..2).await;
         scene.control.sleep(SECOND / 10).await;
@@ -201,7 +204,7 @@ fn a_failed_message_that_its_broker_has_lost_comes_again_and_is_a_dead_letter_at
 }
 
 #[test]
-fn a_group_goes_on_where_it_was_after_the_broker_lost_its_power() {
+fn group_resumes_at_its_offsets_after_a_power_failure() {
     for seed in 0..5 {
         run(6_300 + seed, config(FlushMode::Sync), async |scene| {
             let node = scene.control.node("one");

@@ -1,4 +1,4 @@
-//! The broker in a simulated world: with a name server, clients, and what can go wrong.
+//! Broker tests that run in the simulator with a name server, clients and injected faults.
 
 mod access;
 mod admin;

@@ -1,4 +1,4 @@
-//! Groups: who is a member, who is told of changes, who holds a queue.
+//! Consumer groups: membership, rebalance notifications, subscriptions and queue locks.
 
 use std::sync::{Arc, Mutex};
 
@@ -55,27 +55,27 @@ async fn members(scene: &Scene) -> Vec<String> {
     body.consumer_id_list
 }
 
-/// Counts what it is told.
+/// A client service that records the request codes it receives.
 #[derive(Default)]
-struct Told(Mutex<Vec<i32>>);
+struct Notifications(Mutex<Vec<i32>>);
 
-impl Service for Told {
+impl Service for Notifications {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
         self.0.lock().expect("nobody panicked").push(request.code);
         Box::pin(async { None })
     }
 }
 
-impl Told {
+impl Notifications {
     fn take(&self) -> Vec<i32> {
         std::mem::take(&mut self.0.lock().expect("nobody panicked"))
     }
 }
 
 #[test]
-fn members_are_listed_and_told_of_each_change() {
+fn consumers_are_listed_and_notified_of_membership_changes() {
     run(21, config(FlushMode::Async), async |scene| {
-        let told = Arc::new(Told::default());
+        let told = Arc::new(Notifications::default());
         let first = scene.serving_client(told.clone());
         beat(&first, "a").await;
         assert_eq!(members(&first).await, ["a"]);
@@ -109,7 +109,7 @@ fn members_are_listed_and_told_of_each_change() {
 }
 
 #[test]
-fn a_client_whose_machine_vanished_is_forgotten_after_two_minutes() {
+fn unreachable_client_expires_after_two_minutes() {
     run(22, config(FlushMode::Async), async |scene| {
         let other = scene.control.node("other");
         let handles = remoting::Handles::from(&scene.control.runtime(&other));
@@ -129,7 +129,7 @@ fn a_client_whose_machine_vanished_is_forgotten_after_two_minutes() {
 }
 
 #[test]
-fn a_heartbeat_makes_the_groups_retry_topic() {
+fn heartbeat_creates_the_retry_topic() {
     run(23, config(FlushMode::Async), async |scene| {
         beat(&scene, "a").await;
         let retry = PullMessageRequestHeader { topic: topic::retry("CG"), ..pull_header(0) };
@@ -138,7 +138,7 @@ fn a_heartbeat_makes_the_groups_retry_topic() {
 }
 
 #[test]
-fn a_pull_uses_what_the_heartbeat_subscribed_and_waits_for_a_newer_one() {
+fn pull_uses_heartbeat_subscription_and_rejects_unknown_versions() {
     run(24, config(FlushMode::Async), async |scene| {
         for (body, tag) in [("a", "TagA"), ("b", "TagB")] {
             let header = crate::scene::send_header(&format!("TAGS\u{1}{tag}"));
@@ -160,9 +160,9 @@ fn a_pull_uses_what_the_heartbeat_subscribed_and_waits_for_a_newer_one() {
     });
 }
 
-/// Found by reading: the held pull kept the filter that it came with, and went past the message.
+/// A held pull that kept its original filter would skip the newly subscribed message.
 #[test]
-fn a_held_pull_minds_a_subscription_that_changes_meanwhile() {
+fn held_pull_applies_a_changed_subscription() {
     run(20, config(FlushMode::Async), async |scene| {
         scene.send("made").await;
         scene.ask(heartbeat("a", 5, "TagA")).await;
@@ -189,12 +189,13 @@ fn a_held_pull_minds_a_subscription_that_changes_meanwhile() {
     });
 }
 
-/// Scenario: 1. a heartbeat makes a group, and waits for the disk; 2. its client goes; 3. the rest of
-/// the heartbeat makes it a member of another group, and the members give up queues for it.
+/// A heartbeat creates one group and waits for the disk while its client disconnects. The rest of
+/// the heartbeat then adds the client to a second group, whose consumers must also learn that it
+/// left.
 #[test]
-fn members_are_told_that_a_client_went_in_the_middle_of_its_heartbeat() {
+fn consumers_are_notified_of_a_disconnect_during_a_heartbeat() {
     run(19, config(FlushMode::Async), async |scene| {
-        let told = Arc::new(Told::default());
+        let told = Arc::new(Notifications::default());
         let first = scene.serving_client(told.clone());
         beat(&first, "a").await;
         scene.control.sleep(SECOND).await;
@@ -224,7 +225,7 @@ fn members_are_told_that_a_client_went_in_the_middle_of_its_heartbeat() {
 }
 
 #[test]
-fn a_queue_is_held_by_one_client_until_it_gives_it_back_or_falls_silent() {
+fn queue_lock_is_exclusive_until_released_or_expired() {
     run(25, config(FlushMode::Async), async |scene| {
         let queue = MessageQueue::new(TOPIC, "broker-a", 0);
         let lock = async |client: &str| {
@@ -239,7 +240,7 @@ fn a_queue_is_held_by_one_client_until_it_gives_it_back_or_falls_silent() {
             body.lock_ok_mq_set.len()
         };
         assert_eq!((lock("a").await, lock("b").await), (1, 0));
-        // A jump of the wall clock frees nothing.
+        // A wall-clock jump does not release the lock.
         sim::fault::clock::jump(&scene.control, &scene.broker, 3_600_000);
         assert_eq!(lock("b").await, 0);
         let body = UnlockBatchRequestBody {
@@ -280,7 +281,7 @@ fn a_filter_is_checked_before_a_consumer_starts() {
 }
 
 #[test]
-fn the_tools_groups_are_there_where_others_must_be_created() {
+fn built_in_groups_exist_without_auto_creation() {
     let strict = broker::BrokerConfig { auto_create_group: false, ..config(FlushMode::Async) };
     run(27, strict, async |scene| {
         scene.send("made").await;
@@ -296,7 +297,7 @@ fn the_tools_groups_are_there_where_others_must_be_created() {
 }
 
 #[test]
-fn a_group_whose_name_cannot_be_stored_is_refused_and_the_clients_others_live() {
+fn invalid_group_name_does_not_affect_the_clients_other_groups() {
     run(28, config(FlushMode::Async), async |scene| {
         let long = "g".repeat(4_000_000);
         let consumer =
@@ -340,7 +341,7 @@ fn a_heartbeat_that_leaves_subscriptions_out_keeps_them() {
 }
 
 #[test]
-fn the_port_two_below_answers_too() {
+fn vip_port_serves_requests() {
     run(30, config(FlushMode::Async), async |scene| {
         let handles = remoting::Handles::from(&scene.control.runtime(&scene.client));
         let remoting = remoting::Client::new(handles, None, remoting::ClientConfig::default());

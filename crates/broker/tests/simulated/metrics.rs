@@ -1,4 +1,4 @@
-//! What Prometheus and whoever asks for the broker's health are told.
+//! The metrics and health endpoints.
 
 use broker::BrokerConfig;
 use store::FlushMode;
@@ -6,11 +6,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::scene::{SECOND, Scene, TOPIC, config, run, send_header};
 
-fn watched() -> BrokerConfig {
+fn config_with_metrics() -> BrokerConfig {
     BrokerConfig { metrics_listen: Some("broker:5557".to_owned()), ..config(FlushMode::Sync) }
 }
 
-/// The status and the body of an answer.
+/// Sends a GET request and returns the response's status and body.
 async fn get(scene: &Scene, path: &str) -> (u16, String) {
     let net = scene.control.runtime(&scene.client).net;
     let request = format!("GET {path} HTTP/1.1\r\nHost: broker\r\nConnection: close\r\n\r\n");
@@ -27,8 +27,8 @@ async fn get(scene: &Scene, path: &str) -> (u16, String) {
     (status.expect("a status"), body.to_owned())
 }
 
-/// The value of a figure of one topic, or of none.
-fn figure(page: &str, name: &str, topic: &str) -> Option<f64> {
+/// Returns the value of a metric for this topic, or its only value if it has no topic label.
+fn metric(page: &str, name: &str, topic: &str) -> Option<f64> {
     let topic = format!("topic=\"{topic}\"");
     let mut lines = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
     let line = lines.find(|line| !line.contains("topic=") || line.contains(&topic))?;
@@ -36,8 +36,8 @@ fn figure(page: &str, name: &str, topic: &str) -> Option<f64> {
 }
 
 #[test]
-fn a_groups_lag_is_what_it_has_not_committed() {
-    run(1, watched(), async |scene| {
+fn lag_counts_uncommitted_messages() {
+    run(1, config_with_metrics(), async |scene| {
         for _ in 0..5 {
             scene.send("body").await;
         }
@@ -56,9 +56,9 @@ fn a_groups_lag_is_what_it_has_not_committed() {
             ("rocketmq_storage_flush_behind_bytes", 0.0),
             ("hotfire_store_failed", 0.0),
         ] {
-            assert_eq!(figure(&page, name, TOPIC), Some(expected), "{name} in\n{page}");
+            assert_eq!(metric(&page, name, TOPIC), Some(expected), "{name} in\n{page}");
         }
-        let waited = figure(&page, "rocketmq_group_get_latency_by_storetime", TOPIC);
+        let waited = metric(&page, "rocketmq_group_get_latency_by_storetime", TOPIC);
         assert!(waited.is_some_and(|ms| (20_000.0..30_000.0).contains(&ms)), "{waited:?}");
         let names = page.lines().filter_map(|line| line.strip_prefix("# HELP "));
         for line in names {
@@ -68,8 +68,8 @@ fn a_groups_lag_is_what_it_has_not_committed() {
 }
 
 #[test]
-fn a_broker_that_can_store_nothing_is_alive_and_not_ready() {
-    run(2, watched(), async |scene| {
+fn broker_with_failed_store_is_alive_but_not_ready() {
+    run(2, config_with_metrics(), async |scene| {
         scene.send("body").await;
         assert_eq!(get(&scene, "/readyz").await, (200, "ready\n".to_owned()));
         sim::fault::sync_error::chance(&scene.control, &scene.broker, 1.0);
@@ -79,14 +79,14 @@ fn a_broker_that_can_store_nothing_is_alive_and_not_ready() {
         assert!(cause.contains("takes nothing more"), "{cause}");
         assert_eq!(get(&scene, "/healthz").await.0, 200);
         let (_, page) = get(&scene, "/metrics").await;
-        assert_eq!(figure(&page, "hotfire_store_failed", ""), Some(1.0));
+        assert_eq!(metric(&page, "hotfire_store_failed", ""), Some(1.0));
         assert_eq!(get(&scene, "/").await.0, 404);
     });
 }
 
 #[test]
-fn each_send_is_timed_once_and_under_sync_flush_the_wait_is_its_time() {
-    run(3, watched(), async |scene| {
+fn each_send_is_timed_once_including_its_flush() {
+    run(3, config_with_metrics(), async |scene| {
         for _ in 0..5 {
             scene.send("body").await;
         }
@@ -100,8 +100,8 @@ fn each_send_is_timed_once_and_under_sync_flush_the_wait_is_its_time() {
         let flushed = sum(&page, "hotfire_flush_seconds_sum", "");
         assert!(flushed > 0.0 && sum(&page, "hotfire_send_stage_seconds_sum", "wait") >= flushed);
         assert_eq!(
-            figure(&page, "rocketmq_throughput_in_total", TOPIC),
-            figure(&page, "rocketmq_storage_size", "")
+            metric(&page, "rocketmq_throughput_in_total", TOPIC),
+            metric(&page, "rocketmq_storage_size", "")
         );
         scene.control.sleep(80 * SECOND).await;
         let (_, page) = get(&scene, "/metrics").await;
@@ -113,14 +113,14 @@ fn each_send_is_timed_once_and_under_sync_flush_the_wait_is_its_time() {
 
 #[test]
 fn a_message_that_became_due_while_the_broker_was_down_counts_as_late() {
-    run(4, watched(), async |scene| {
+    run(4, config_with_metrics(), async |scene| {
         scene.send_as(&send_header("TIMER_DELAY_SEC\u{1}10"), "later").await;
         scene.control.kill(&scene.broker);
         scene.control.sleep(40 * SECOND).await;
         let _running = scene.restart().await;
         scene.control.sleep(5 * SECOND).await;
         let (_, page) = get(&scene, "/metrics").await;
-        let late = figure(&page, "hotfire_delay_lateness_seconds_sum", "");
+        let late = metric(&page, "hotfire_delay_lateness_seconds_sum", "");
         assert!(late.is_some_and(|seconds| (30.0..35.0).contains(&seconds)), "{late:?}");
     });
 }

@@ -1,4 +1,4 @@
-//! Too much at once: the broker says so and queues nothing without bound.
+//! Overload: the broker rejects excess requests instead of queueing them without bound.
 
 use std::sync::{Arc, Mutex};
 
@@ -11,7 +11,7 @@ use store::FlushMode;
 use crate::scene::{SECOND, TOPIC, config, pull_header, run, send_header};
 
 #[test]
-fn sends_above_the_bound_are_told_that_the_broker_is_busy() {
+fn sends_above_the_limit_are_rejected_as_busy() {
     let small = BrokerConfig { sends_in_flight_max: 3, ..config(FlushMode::Sync) };
     run(41, small, async |scene| {
         assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
@@ -41,7 +41,7 @@ fn sends_above_the_bound_are_told_that_the_broker_is_busy() {
 }
 
 #[test]
-fn held_pulls_take_no_place_from_those_at_work() {
+fn held_pulls_do_not_count_against_the_limit() {
     let small = BrokerConfig { pulls_in_flight_max: 1, ..config(FlushMode::Async) };
     run(42, small, async |scene| {
         scene.send("made").await;

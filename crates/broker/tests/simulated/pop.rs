@@ -1,4 +1,4 @@
-//! Popping: each message belongs to one member for a time, and comes again unless it is acknowledged.
+//! Pop consumption: a message is leased to one consumer and redelivered unless it is acknowledged.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,7 +15,7 @@ use store::FlushMode;
 use crate::admin::heartbeat;
 use crate::scene::{SECOND, Scene, TOPIC, config, run};
 
-/// A popped message and its handle, as clients make it.
+/// A popped message and its receipt handle in the clients' format.
 #[derive(Clone, Debug)]
 struct Popped {
     message: MessageExt,
@@ -86,7 +86,7 @@ async fn ack(scene: &Scene, popped: &Popped) {
 }
 
 #[test]
-fn a_message_comes_again_until_it_is_acknowledged_and_no_two_members_have_it() {
+fn message_is_leased_exclusively_and_redelivered_until_acknowledged() {
     run(91, config(FlushMode::Sync), async |scene| {
         for body in ["a", "b", "c"] {
             scene.send(body).await;
@@ -99,7 +99,7 @@ fn a_message_comes_again_until_it_is_acknowledged_and_no_two_members_have_it() {
         let again = pop(&scene).await;
         assert_eq!(bodies(&again), ["a", "c"]);
         assert_eq!(again[0].message.reconsume_times, 1);
-        // The first member is late: the second has them now.
+        // This acknowledgement is stale, because the message has been redelivered.
         ack(&scene, &first[0]).await;
         scene.control.sleep(10 * SECOND).await;
         let third = pop(&scene).await;
@@ -115,7 +115,7 @@ fn a_message_comes_again_until_it_is_acknowledged_and_no_two_members_have_it() {
 }
 
 #[test]
-fn what_was_not_acknowledged_survives_the_broker() {
+fn unacknowledged_messages_are_redelivered_after_a_crash() {
     run(92, config(FlushMode::Sync), async |scene| {
         for body in ["a", "b", "c"] {
             scene.send(body).await;
@@ -131,7 +131,7 @@ fn what_was_not_acknowledged_survives_the_broker() {
 }
 
 #[test]
-fn a_request_waits_for_a_message_that_is_sent_or_comes_again() {
+fn held_pop_wakes_for_new_and_expired_messages() {
     run(93, config(FlushMode::Sync), async |scene| {
         scene.send("a").await;
         assert_eq!(pop(&scene).await.len(), 1);
@@ -165,7 +165,7 @@ fn a_request_waits_for_a_message_that_is_sent_or_comes_again() {
 }
 
 #[test]
-fn a_member_keeps_a_message_for_longer_or_gives_it_back() {
+fn invisible_time_can_be_extended_or_ended() {
     run(94, config(FlushMode::Sync), async |scene| {
         scene.send("a").await;
         let first = pop(&scene).await.remove(0);
@@ -195,7 +195,7 @@ fn a_member_keeps_a_message_for_longer_or_gives_it_back() {
 }
 
 #[test]
-fn an_ordered_group_gets_nothing_new_before_the_last_is_done() {
+fn ordered_pop_blocks_until_earlier_messages_are_acknowledged() {
     run(95, config(FlushMode::Sync), async |scene| {
         for body in ["a", "b", "c"] {
             scene.send(body).await;
@@ -212,7 +212,7 @@ fn an_ordered_group_gets_nothing_new_before_the_last_is_done() {
 }
 
 #[test]
-fn a_group_that_pops_can_be_sent_back() {
+fn offset_commit_rewinds_a_pop_group() {
     run(96, config(FlushMode::Sync), async |scene| {
         for body in ["a", "b"] {
             scene.send(body).await;
@@ -226,7 +226,7 @@ fn a_group_that_pops_can_be_sent_back() {
 }
 
 #[test]
-fn the_broker_says_who_pops_and_keeps_it() {
+fn request_mode_is_persisted_and_used_in_assignments() {
     run(97, config(FlushMode::Sync), async |scene| {
         scene.send("a").await;
         scene.pull(0).await;

@@ -1,4 +1,4 @@
-//! Pulls: the statuses, the filter, and the wait at the tail.
+//! Pulls: response codes, filters and long polling.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use store::FlushMode;
 
 use crate::scene::{SECOND, commit_header, config, pull_header, run, send_header};
 
-/// May be held, with the subscription inline.
+/// The `sysFlag` of a pull that may be held and carries its subscription.
 const HOLD: i32 = 2 | 4;
 
 fn held(from: i64, expression: &str) -> PullMessageRequestHeader {
@@ -21,7 +21,7 @@ fn held(from: i64, expression: &str) -> PullMessageRequestHeader {
 }
 
 #[test]
-fn every_place_in_a_queue_is_answered_with_the_way_on() {
+fn every_pull_response_has_the_next_offset() {
     run(11, config(FlushMode::Async), async |scene| {
         for body in ["a", "b", "c"] {
             scene.send(body).await;
@@ -45,7 +45,7 @@ fn every_place_in_a_queue_is_answered_with_the_way_on() {
 }
 
 #[test]
-fn a_filter_passes_its_tags_and_the_offset_moves_over_the_others() {
+fn tag_filter_returns_matches_and_skips_other_messages() {
     run(12, config(FlushMode::Async), async |scene| {
         for (body, tag) in [("a", "TagA"), ("b", "TagB"), ("c", "TagA"), ("d", "TagD")] {
             scene.send_as(&send_header(&format!("TAGS\u{1}{tag}")), body).await;
@@ -87,7 +87,7 @@ fn a_pull_at_the_tail_is_held_until_a_message_comes() {
 }
 
 #[test]
-fn a_held_pull_passes_over_unwanted_messages_and_gives_up_at_its_deadline() {
+fn held_pull_skips_filtered_messages_until_its_deadline() {
     run(14, config(FlushMode::Async), async |scene| {
         scene.send_as(&send_header("TAGS\u{1}TagB"), "unwanted").await;
         let begun = scene.control.elapsed();
@@ -109,7 +109,7 @@ fn a_held_pull_passes_over_unwanted_messages_and_gives_up_at_its_deadline() {
     });
 }
 
-/// A consumer commits with each pull, and once more when it ends. Both may arrive in one read.
+/// A consumer commits with each pull and again at shutdown. Both commits may arrive in one read.
 #[test]
 fn the_commit_of_a_pull_does_not_overtake_a_later_one() {
     run(10, config(FlushMode::Async), async |scene| {
@@ -145,7 +145,7 @@ fn a_pull_without_the_flag_is_not_held() {
 }
 
 #[test]
-fn what_cannot_be_pulled_is_refused_by_its_code() {
+fn invalid_pulls_are_rejected_with_specific_codes() {
     run(16, config(FlushMode::Async), async |scene| {
         scene.send("made").await;
         let base = pull_header(0);
@@ -173,7 +173,7 @@ fn what_cannot_be_pulled_is_refused_by_its_code() {
 }
 
 #[test]
-fn a_condition_on_properties_selects_and_an_operator_may_forbid_it() {
+fn sql_filter_selects_messages_and_can_be_disabled() {
     run(19, config(FlushMode::Async), async |scene| {
         for (body, price) in [("cheap", "5"), ("dear", "50"), ("odd", "much")] {
             scene.send_as(&send_header(&format!("price\u{1}{price}")), body).await;
@@ -201,7 +201,7 @@ fn a_condition_on_properties_selects_and_an_operator_may_forbid_it() {
 }
 
 #[test]
-fn a_broker_that_ends_answers_the_pulls_it_holds() {
+fn shutdown_responds_to_held_pulls() {
     let config = broker::BrokerConfig { listen: "broker:10911".into(), ..config(FlushMode::Sync) };
     run(17, config, async |scene| {
         scene.send("made").await;
@@ -219,18 +219,18 @@ fn a_broker_that_ends_answers_the_pulls_it_holds() {
     });
 }
 
-/// Found by `boundaries` with seed 698455: the end told was lower than the one before the restart.
-/// The files of the queues are written after their entries are visible, so that a full disk keeps
-/// nobody from the messages.
+/// After a restart, the reported queue end must not be lower than before. Queue entries become
+/// visible before their files are written, so a full disk does not block consumers.
 #[test]
-fn a_restarted_broker_knows_its_queues_without_room_for_their_files() {
+fn queues_are_recovered_on_a_full_disk() {
     run(18, config(FlushMode::Sync), async |scene| {
         for body in ["a", "b", "c"] {
             scene.send(body).await;
         }
-        // The group's first pull writes a file.
+        // The group's first pull writes the group table.
         assert_eq!(scene.pull(0).await.header.max_offset, 3);
-        // The queue's file is gone, and there is no room to make it again from the log.
+        // The power failure loses the queue's file, and the full disk prevents rebuilding it from
+        // the log.
         scene.control.power_fail(&scene.broker);
         full_disk::capacity(&scene.control, &scene.broker, 0);
         scene.power_cycle().await;
@@ -238,7 +238,7 @@ fn a_restarted_broker_knows_its_queues_without_room_for_their_files() {
         let beyond = scene.pull_as(held(9, "*")).await;
         assert_eq!(beyond.code, ResponseCode::PULL_OFFSET_MOVED, "{}", beyond.remark);
         assert_eq!((beyond.header.next_begin_offset, beyond.header.max_offset), (3, 3));
-        // A new group would take a refusal for "no offset", and begin at the end.
+        // A new group would treat an error as "no offset" and start at the end of the queue.
         assert_eq!(scene.committed("new").await, Ok(0));
         full_disk::capacity(&scene.control, &scene.broker, u64::MAX);
         scene.control.sleep(5 * SECOND).await;

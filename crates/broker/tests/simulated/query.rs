@@ -1,4 +1,4 @@
-//! Messages by key and by unique key.
+//! Message queries by key and by unique key.
 
 use message::record::decode_all;
 use protocol::header::{QueryMessageRequestHeader, QueryMessageResponseHeader};
@@ -7,7 +7,7 @@ use store::FlushMode;
 
 use crate::scene::{SECOND, Scene, TOPIC, config, header_of, run, send_header};
 
-/// The bodies that a query gives, or the code that it is refused with.
+/// Returns the bodies that a query finds, or its error code.
 async fn query(
     scene: &Scene,
     key: &str,

@@ -1,4 +1,4 @@
-//! Name servers know the broker soon, each on its own, and forget it when it leaves.
+//! Registration with name servers and unregistration at shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -45,7 +45,7 @@ async fn create(scene: &Scene, topic: &str) {
 }
 
 #[test]
-fn a_topic_is_in_the_route_when_its_creation_is_answered() {
+fn topic_is_in_the_route_when_creation_returns() {
     run(51, config(FlushMode::Sync), async |scene| {
         assert!(route(&scene, "TBW102").await.is_some());
         assert!(route(&scene, "Created").await.is_none());
@@ -59,7 +59,7 @@ fn a_topic_is_in_the_route_when_its_creation_is_answered() {
 }
 
 #[test]
-fn a_topic_made_by_a_send_is_in_the_route_within_a_second() {
+fn auto_created_topic_is_in_the_route_within_a_second() {
     run(52, config(FlushMode::Async), async |scene| {
         scene.send("made").await;
         scene.control.sleep(SECOND).await;
@@ -68,7 +68,7 @@ fn a_topic_made_by_a_send_is_in_the_route_within_a_second() {
 }
 
 #[test]
-fn a_name_server_that_restarted_knows_the_broker_again_at_once() {
+fn broker_reregisters_promptly_with_a_restarted_name_server() {
     run(53, config(FlushMode::Async), async |scene| {
         scene.control.kill(&scene.namesrv);
         scene.control.sleep(SECOND).await;
@@ -79,10 +79,10 @@ fn a_name_server_that_restarted_knows_the_broker_again_at_once() {
     });
 }
 
-/// The pause between two attempts doubled without an end, until it was more than a duration holds:
-/// after half an hour the attempts ended with a panic.
+/// The backoff must be capped. If it kept doubling, it would overflow and panic after about half an
+/// hour.
 #[test]
-fn a_name_server_that_was_away_for_hours_is_registered_with_again() {
+fn broker_reregisters_after_a_long_name_server_outage() {
     run(49, config(FlushMode::Async), async |scene| {
         scene.control.kill(&scene.namesrv);
         scene.control.sleep(3 * 3_600 * SECOND).await;
@@ -94,7 +94,7 @@ fn a_name_server_that_was_away_for_hours_is_registered_with_again() {
 }
 
 #[test]
-fn a_creation_is_answered_although_the_name_server_cannot_be_reached() {
+fn topic_creation_succeeds_while_the_name_server_is_unreachable() {
     run(54, config(FlushMode::Async), async |scene| {
         partition::both_ways(&scene.control, &scene.broker, &scene.namesrv);
         let begun = scene.control.elapsed();
@@ -110,7 +110,7 @@ fn a_creation_is_answered_although_the_name_server_cannot_be_reached() {
 fn a_broker_with_a_new_disk_takes_its_topics_out_of_the_route() {
     run(56, config(FlushMode::Sync), async |scene| {
         create(&scene, "Created").await;
-        // Its connection stays half open: the name server does not see that it went.
+        // The connection stays half open, so the name server does not notice the failure.
         scene.control.power_fail(&scene.broker);
         wiped_disk::wipe(&scene.control, &scene.broker);
         scene.control.sleep(SECOND).await;
@@ -124,7 +124,7 @@ fn a_broker_with_a_new_disk_takes_its_topics_out_of_the_route() {
 }
 
 #[test]
-fn a_broker_that_ends_takes_leave_of_the_name_server() {
+fn broker_unregisters_at_shutdown() {
     run(55, config(FlushMode::Async), async |scene| {
         scene.control.kill(&scene.broker);
         scene.control.restart(&scene.broker);
@@ -137,7 +137,7 @@ fn a_broker_that_ends_takes_leave_of_the_name_server() {
 }
 
 #[test]
-fn a_drained_broker_says_so_in_its_routes_and_takes_what_still_comes() {
+fn drained_broker_has_read_only_routes_but_accepts_sends() {
     let drained = broker::BrokerConfig { permission: 4, ..config(FlushMode::Async) };
     run(57, drained, async |scene| {
         create(&scene, TOPIC).await;
@@ -158,12 +158,12 @@ fn a_broker_is_advertised_by_the_name_of_its_host() {
     });
 }
 
-/// The name of one of many topics.
+/// Returns a long topic name for this number.
 fn long_name(number: u32) -> String {
     format!("{}-{number}", "long-name-".repeat(11))
 }
 
-/// Starts the broker again with 43,000 topics: 17 MB once every setting is written out.
+/// Restarts the broker with 43,000 topics, which encode to 17 MB.
 async fn restart_with_many_topics(scene: &Scene) {
     scene.control.kill(&scene.broker);
     let topic = |number| {
@@ -190,7 +190,7 @@ fn a_table_of_topics_beyond_one_frame_is_registered_in_parts() {
     });
 }
 
-/// Answers one request; `None` when the peer is gone.
+/// Responds to one request. Returns `None` if the peer has disconnected.
 async fn answer_one(stream: &mut Stream, buffer: &mut BytesMut) -> Option<()> {
     loop {
         if let Some(frame) = next_frame(buffer).ok()? {
@@ -205,9 +205,9 @@ async fn answer_one(stream: &mut Stream, buffer: &mut BytesMut) -> Option<()> {
     }
 }
 
-/// A name server forgets a broker with the connection that it registered over.
+/// A name server drops a broker when the connection that registered it closes.
 #[test]
-fn a_registration_whose_connection_ends_with_the_answer_is_made_again_at_once() {
+fn registration_is_repeated_if_its_connection_closes() {
     for seed in 0..8 {
         run(4_900 + seed, config(FlushMode::Async), async |scene| {
             scene.control.kill(&scene.namesrv);
@@ -235,7 +235,7 @@ fn a_registration_whose_connection_ends_with_the_answer_is_made_again_at_once() 
 }
 
 #[test]
-fn a_route_that_was_deleted_comes_back_as_long_as_the_broker_has_the_topic() {
+fn deleted_route_is_restored_while_the_broker_has_the_topic() {
     run(60, config(FlushMode::Async), async |scene| {
         create(&scene, "Created").await;
         let header = protocol::header::DeleteTopicInNamesrvRequestHeader {
@@ -259,9 +259,10 @@ fn a_route_that_was_deleted_comes_back_as_long_as_the_broker_has_the_topic() {
     });
 }
 
-/// What a registration carries was read before it went out.
+/// A registration carries a snapshot of the topics, so it misses topics created while it is in
+/// flight.
 #[test]
-fn a_topic_that_is_made_while_the_broker_registers_is_registered_next() {
+fn topic_created_during_a_registration_is_registered_next() {
     run(61, config(FlushMode::Async), async |scene| {
         for round in 0..20 {
             let (first, second) = (format!("First-{round}"), format!("Second-{round}"));

@@ -1,5 +1,5 @@
-//! A master and its slave: what an acknowledgement is worth when one of the two is lost, and who is the
-//! master afterwards.
+//! Master-slave replication: the durability of acknowledged messages when one broker fails, and
+//! failover.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::scene::{
 };
 use crate::transactions::{COMMIT, ending, half_header};
 
-/// Two brokers of one name, and who asks them.
+/// A master, its slave and a client.
 struct Pair {
     control: Control,
     nodes: [Node; 2],
@@ -68,7 +68,7 @@ impl Pair {
         }
     }
 
-    /// Runs the broker as `hotfire broker` does: when it has become another one it starts anew.
+    /// Runs a broker and restarts it whenever its role changes.
     fn start(&self, at: usize) {
         self.start_as(at, self.config(at));
     }
@@ -115,7 +115,7 @@ impl Pair {
         serde_json::from_slice(&answer.body).ok()
     }
 
-    /// Waits until the slaves that the broker has are in sync, `count` of them.
+    /// Waits until the broker is the master and has `count` in-sync slaves.
     async fn until_in_sync(&self, at: usize, count: u64) {
         for _ in 0..200 {
             let status = self.status(at).await;
@@ -127,7 +127,7 @@ impl Pair {
         panic!("{:?} has no {count} slaves: {:?}", ADDRESSES[at], self.status(at).await);
     }
 
-    /// Why the slave does not follow.
+    /// Returns the reason why the slave is not replicating.
     async fn trouble(&self) -> String {
         self.control.sleep(2 * SECOND).await;
         let status = self.status(1).await.expect("it answers");
@@ -141,7 +141,7 @@ impl Pair {
         self.until_in_sync(at, 0).await;
     }
 
-    /// Every message of queue 0, by its offset.
+    /// Returns the body of every message in queue 0, by offset.
     async fn everything(&self, at: usize) -> BTreeMap<i64, String> {
         self.everything_from(at, 0).await
     }
@@ -163,7 +163,7 @@ impl Pair {
 }
 
 #[test]
-fn a_send_says_whether_a_slave_has_it() {
+fn send_response_reports_whether_a_slave_has_the_message() {
     for flush in [FlushMode::Async, FlushMode::Sync] {
         run(1, (flush, Role::SyncMaster), async |pair| {
             pair.control.sleep(SECOND).await;
@@ -185,7 +185,7 @@ fn a_send_says_whether_a_slave_has_it() {
 }
 
 #[test]
-fn a_transactions_end_is_confirmed_when_a_slave_has_it() {
+fn transaction_commit_is_confirmed_once_replicated() {
     run(4, (FlushMode::Async, Role::SyncMaster), async |pair| {
         pair.control.sleep(SECOND).await;
         pair.until_in_sync(0, 1).await;
@@ -246,7 +246,7 @@ fn a_slave_flushes_a_commit_before_it_persists_the_transaction_progress() {
 }
 
 #[test]
-fn a_slave_that_is_there_and_does_not_answer_is_waited_for() {
+fn send_times_out_on_an_unresponsive_slave() {
     run(2, (FlushMode::Async, Role::SyncMaster), async |pair| {
         pair.control.sleep(SECOND).await;
         pair.send(0, "made").await.unwrap();
@@ -263,9 +263,10 @@ fn a_slave_that_is_there_and_does_not_answer_is_waited_for() {
     });
 }
 
-/// RocketMQ #3015: any eight bytes on the port of slaves counted as a confirmation.
+/// In RocketMQ #3015, any eight bytes sent to the replication port were accepted as a slave's
+/// acknowledgement.
 #[test]
-fn what_is_said_without_a_welcome_confirms_nothing() {
+fn acknowledgements_without_a_handshake_are_ignored() {
     run(2, (FlushMode::Async, Role::SyncMaster), async |pair| {
         pair.control.sleep(SECOND).await;
         pair.send(0, "made").await.unwrap();
@@ -275,7 +276,8 @@ fn what_is_said_without_a_welcome_confirms_nothing() {
         let runtime = pair.control.runtime(&pair.client);
         pair.control.spawn_on(&pair.client, async move {
             runtime.clock.sleep(SECOND).await;
-            // Wherever the log ends: as RocketMQ's slave would say it, and as a frame of ours.
+            // Acknowledge every plausible log end, both in RocketMQ's format and as a hotfire
+            // frame.
             for end in (0..600_u64).map(u64::to_be_bytes) {
                 for bytes in [end.to_vec(), [&[9, 0, 0, 0, 16], &end[..], &end[..]].concat()] {
                     let net = runtime.net.clone();
@@ -292,8 +294,8 @@ fn what_is_said_without_a_welcome_confirms_nothing() {
     });
 }
 
-/// Whatever ends the master, at any moment: the promoted slave has all that both had, in its place, and
-/// the old master comes back as its slave.
+/// Whenever and however the master fails, the promoted slave has every acknowledged message at its
+/// original offset, and the old master returns as its slave.
 #[test]
 fn a_promoted_slave_has_everything_that_was_acknowledged() {
     for seed in 0..30 {
@@ -302,7 +304,7 @@ fn a_promoted_slave_has_everything_that_was_acknowledged() {
             pair.control.sleep(SECOND).await;
             pair.send(0, "made").await.unwrap();
             pair.until_in_sync(0, 1).await;
-            let mut owed = BTreeMap::new();
+            let mut acknowledged = BTreeMap::new();
             let (mut master, mut number) = (0, 0);
             for round in 0..3 {
                 let moment = Duration::from_millis(50 + 137 * (seed + round) % 400);
@@ -319,28 +321,28 @@ fn a_promoted_slave_has_everything_that_was_acknowledged() {
                     if let Some(sent) = pair.send(master, &body).await
                         && sent.code == ResponseCode::SUCCESS
                     {
-                        owed.insert(sent.queue_offset(), body);
+                        acknowledged.insert(sent.queue_offset(), body);
                     }
                 }
                 pair.end(master, power);
                 let slave = 1 - master;
                 pair.promote(slave).await;
                 let found = pair.everything(slave).await;
-                for (offset, body) in &owed {
+                for (offset, body) in &acknowledged {
                     assert_eq!(found.get(offset), Some(body), "seed {seed}, round {round}");
                 }
                 pair.revive(master);
                 master = slave;
                 pair.until_in_sync(master, 1).await;
-                // What was seen stays, too.
-                owed = found;
+                // Messages that consumers have seen must also survive the next failover.
+                acknowledged = found;
             }
         });
     }
 }
 
 #[test]
-fn what_was_deleted_with_its_topic_is_so_at_the_slave_that_takes_over() {
+fn topic_deletion_survives_failover() {
     run(140, (FlushMode::Async, Role::SyncMaster), async |pair| {
         pair.control.sleep(SECOND).await;
         for body in ["a", "b"] {
@@ -362,26 +364,26 @@ fn what_was_deleted_with_its_topic_is_so_at_the_slave_that_takes_over() {
     });
 }
 
-/// A master whose power failed starts again with less than it had acknowledged, and its slave has it.
+/// After a power failure, a master lacks acknowledged messages and recovers them from its slave.
 #[test]
-fn a_master_takes_back_what_it_had_acknowledged_and_lost() {
+fn master_recovers_lost_messages_from_its_slave() {
     for seed in 0..20 {
         run(200 + seed, (FlushMode::Async, Role::SyncMaster), async |pair| {
             pair.control.sleep(SECOND).await;
             pair.send(0, "made").await.unwrap();
             pair.until_in_sync(0, 1).await;
-            let mut owed = Vec::new();
+            let mut acknowledged = Vec::new();
             for number in 0..40 {
                 let sent = pair.send(0, &format!("{number}")).await.unwrap();
                 assert_eq!(sent.code, ResponseCode::SUCCESS);
-                owed.push((sent.queue_offset(), format!("{number}")));
+                acknowledged.push((sent.queue_offset(), format!("{number}")));
             }
             pair.end(0, true);
             pair.control.sleep(Duration::from_millis(seed * 100)).await;
             pair.revive(0);
             pair.until_in_sync(0, 1).await;
             let found = pair.everything(0).await;
-            for (offset, body) in &owed {
+            for (offset, body) in &acknowledged {
                 assert_eq!(found.get(offset), Some(body), "seed {seed}");
             }
             let sent = pair.send(0, "next").await.unwrap();
@@ -390,9 +392,9 @@ fn a_master_takes_back_what_it_had_acknowledged_and_lost() {
     }
 }
 
-/// The two start at once, and each looks for the other.
+/// The promoted slave and the old master start concurrently, and each probes the other.
 #[test]
-fn a_master_that_comes_back_while_its_slave_takes_its_place_follows_it() {
+fn master_that_restarts_during_a_promotion_becomes_a_slave() {
     for seed in 0..20 {
         run(300 + seed, (FlushMode::Async, Role::SyncMaster), async |pair| {
             pair.control.sleep(SECOND).await;
@@ -418,7 +420,7 @@ fn a_master_that_comes_back_while_its_slave_takes_its_place_follows_it() {
 }
 
 #[test]
-fn a_groups_progress_survives_its_master_also_when_it_was_committed_at_the_slave() {
+fn offsets_committed_on_either_broker_survive_failover() {
     run(3, (FlushMode::Async, Role::AsyncMaster), async |pair| {
         pair.control.sleep(SECOND).await;
         for number in 0..9 {
@@ -451,7 +453,7 @@ fn a_groups_progress_survives_its_master_also_when_it_was_committed_at_the_slave
 }
 
 #[test]
-fn a_slave_that_does_not_fit_is_refused_with_the_cause_and_keeps_what_it_has() {
+fn incompatible_slave_is_rejected_with_a_reason() {
     run(5, (FlushMode::Async, Role::AsyncMaster), async |pair| {
         pair.control.sleep(SECOND).await;
         pair.send(0, "held by both").await.unwrap();
@@ -464,7 +466,7 @@ fn a_slave_that_does_not_fit_is_refused_with_the_cause_and_keeps_what_it_has() {
         again(BrokerConfig { cluster: "another".into(), ..pair.config(1) });
         let trouble = pair.trouble().await;
         assert!(trouble.contains("and not") && trouble.contains("of another"), "{trouble}");
-        // What says whose history this is gets lost.
+        // Delete the file that identifies the slave's log history.
         let (node, is_memory) =
             (&pair.nodes[1], |path: &&String| path.ends_with("replication.json"));
         let files = pair.control.disk_image(node).cache;
@@ -476,7 +478,7 @@ fn a_slave_that_does_not_fit_is_refused_with_the_cause_and_keeps_what_it_has() {
         let trouble = pair.trouble().await;
         assert!(trouble.contains("another history") && trouble.contains("aside"), "{trouble}");
         assert_eq!(pair.everything(0).await.len(), 1);
-        // As the refusal says: an empty store.
+        // Start with an empty store, as the error message advises.
         pair.end(1, false);
         sim::fault::wiped_disk::wipe(&pair.control, node);
         let mut other = pair.config(1);
@@ -507,7 +509,7 @@ fn a_slave_catches_up_no_faster_than_flow_control_allows() {
         pair.control.sleep(10 * SECOND).await;
         let copied = end(1).await.expect("the slave answers");
         assert!((1_000_000..2_100_000).contains(&copied), "{copied}");
-        // Time that was lost is not made up for.
+        // The rate limiter does not accumulate credit while the master is paused.
         pair.control.pause(&pair.nodes[0]);
         pair.control.sleep(3 * SECOND).await;
         pair.control.resume(&pair.nodes[0]);
@@ -520,7 +522,7 @@ fn a_slave_catches_up_no_faster_than_flow_control_allows() {
 }
 
 #[test]
-fn a_damaged_message_is_repaired_from_the_other_copy_unless_that_is_damaged_too() {
+fn corrupt_message_is_repaired_from_an_intact_replica() {
     run(1, (FlushMode::Sync, Role::SyncMaster), |pair| async move {
         pair.until_in_sync(0, 1).await;
         for body in ["<first>", "<second>", "<third>", "<fourth>"] {
@@ -534,7 +536,7 @@ fn a_damaged_message_is_repaired_from_the_other_copy_unless_that_is_damaged_too(
             let offset = log.windows(body.len()).position(|it| it == body.as_bytes()).unwrap();
             assert!(sim::fault::bit_rot::flip(&pair.control, node, path, (offset as u64, 3)));
         }
-        // The second waits while the first one has it repaired.
+        // The second reader waits while the first reader's repair is in progress.
         let (one, other) = tokio::join!(pair.everything(0), pair.everything(0));
         assert_eq!(one.values().collect::<Vec<_>>(), ["<first>", "<second>", "<fourth>"]);
         assert_eq!(one, other);

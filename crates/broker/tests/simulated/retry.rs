@@ -1,4 +1,4 @@
-//! Messages that a consumer hands back, until they are dead letters.
+//! Retries and dead letters for messages that a consumer sends back.
 
 use message::MessageExt;
 use protocol::body::SubscriptionGroupConfig;
@@ -8,7 +8,7 @@ use store::FlushMode;
 
 use crate::scene::{SECOND, Scene, TOPIC, config, pull_header, run};
 
-/// Makes the group known.
+/// Creates the group with default settings.
 pub(crate) async fn join(scene: &Scene, group: &str) {
     put_group(scene, SubscriptionGroupConfig { group_name: group.into(), ..Default::default() })
         .await;
@@ -20,12 +20,12 @@ async fn put_group(scene: &Scene, config: SubscriptionGroupConfig) {
     assert_eq!(scene.ask(request).await.response_code(), ResponseCode::SUCCESS);
 }
 
-/// The messages of queue 0 of the topic; none where there is no topic.
+/// Returns the messages in queue 0 of the topic, or none if the topic does not exist.
 pub(crate) async fn all(scene: &Scene, topic: &str) -> Vec<MessageExt> {
     of_queue(scene, topic, 0).await
 }
 
-/// The messages of one queue of the topic.
+/// Returns the messages in one queue of the topic.
 pub(crate) async fn of_queue(scene: &Scene, topic: &str, queue_id: i32) -> Vec<MessageExt> {
     let header = PullMessageRequestHeader { topic: topic.into(), queue_id, ..pull_header(0) };
     let reply = scene.request(RequestCode::PULL_MESSAGE, &header).await;
@@ -40,33 +40,33 @@ fn header(message: &MessageExt) -> ConsumerSendMsgBackRequestHeader {
     }
 }
 
-async fn hand_back(scene: &Scene, header: &ConsumerSendMsgBackRequestHeader) {
+async fn send_back(scene: &Scene, header: &ConsumerSendMsgBackRequestHeader) {
     let reply = scene.request(RequestCode::CONSUMER_SEND_MSG_BACK, header).await;
     assert_eq!(reply.response_code(), ResponseCode::SUCCESS, "{:?}", reply.remark);
 }
 
 #[test]
-fn a_message_that_always_fails_climbs_the_ladder_and_is_a_dead_letter() {
+fn failing_message_backs_off_through_all_levels_and_is_dead_lettered() {
     run(1, config(FlushMode::Sync), async |scene| {
         scene.send_as(&crate::scene::send_header("KEYS\u{1}k"), "doomed").await;
         let first = all(&scene, TOPIC).await.remove(0);
         let (mut failed, mut waited_ms) = (first.clone(), 0);
         for attempt in 1..=16 {
-            let handed_back_at = scene.control.runtime(&scene.broker).clock.now_ms();
-            hand_back(&scene, &header(&failed)).await;
-            // A client that had no answer.
-            hand_back(&scene, &header(&failed)).await;
+            let sent_back_at = scene.control.runtime(&scene.broker).clock.now_ms();
+            send_back(&scene, &header(&failed)).await;
+            // Repeat the request, like a client that received no response.
+            send_back(&scene, &header(&failed)).await;
             scene.control.sleep(7_201 * SECOND).await;
             let retries = all(&scene, "%RETRY%CG").await;
             assert_eq!(retries.len(), attempt, "each attempt is stored once");
             failed = retries[attempt - 1].clone();
             assert_eq!(failed.reconsume_times, attempt as u32);
-            waited_ms += failed.store_timestamp - handed_back_at;
+            waited_ms += failed.store_timestamp - sent_back_at;
             assert_eq!(all(&scene, "%DLQ%CG").await, []);
         }
         let ladder_ms = ((4 * 60 + 45) * 60 + 40) * 1_000;
         assert!((ladder_ms..ladder_ms + 1_600).contains(&waited_ms), "{waited_ms} ms");
-        hand_back(&scene, &header(&failed)).await;
+        send_back(&scene, &header(&failed)).await;
         let dead = all(&scene, "%DLQ%CG").await;
         assert_eq!(dead.len(), 1);
         assert_eq!(dead[0].message.body, first.message.body);
@@ -85,7 +85,7 @@ fn a_message_that_always_fails_climbs_the_ladder_and_is_a_dead_letter() {
 }
 
 #[test]
-fn client_and_group_say_how_often_and_when() {
+fn client_and_group_settings_control_retries() {
     run(2, config(FlushMode::Async), async |scene| {
         let group = SubscriptionGroupConfig { group_name: "CG".into(), ..Default::default() };
         put_group(&scene, SubscriptionGroupConfig { retry_max_times: 0, ..group.clone() }).await;
@@ -93,28 +93,28 @@ fn client_and_group_say_how_often_and_when() {
             scene.send(body).await;
         }
         let sent = all(&scene, TOPIC).await;
-        hand_back(&scene, &header(&sent[0])).await;
+        send_back(&scene, &header(&sent[0])).await;
         assert_eq!(all(&scene, "%DLQ%CG").await.len(), 1, "as the group is configured");
         let asked = ConsumerSendMsgBackRequestHeader {
             delay_level: 1,
             max_reconsume_times: Some(1),
             ..header(&sent[1])
         };
-        hand_back(&scene, &asked).await;
+        send_back(&scene, &asked).await;
         scene.control.sleep(2 * SECOND).await;
         assert_eq!(all(&scene, "%RETRY%CG").await.len(), 1, "as the client asks, at level 1");
         let never = ConsumerSendMsgBackRequestHeader { delay_level: -1, ..header(&sent[2]) };
-        hand_back(&scene, &never).await;
+        send_back(&scene, &never).await;
         assert_eq!(all(&scene, "%DLQ%CG").await.len(), 2);
         put_group(&scene, SubscriptionGroupConfig { retry_queue_nums: 0, ..group }).await;
-        hand_back(&scene, &header(&sent[3])).await;
+        send_back(&scene, &header(&sent[3])).await;
         scene.control.sleep(20 * SECOND).await;
         assert_eq!(all(&scene, "%RETRY%CG").await.len(), 1, "the group drops what it fails on");
     });
 }
 
 #[test]
-fn a_go_client_is_not_answered_when_its_message_was_not_taken() {
+fn failed_send_back_from_go_client_gets_no_response() {
     run(3, config(FlushMode::Async), async |scene| {
         let gone = ConsumerSendMsgBackRequestHeader {
             offset: 1 << 40,

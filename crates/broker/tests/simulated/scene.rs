@@ -1,4 +1,4 @@
-//! A world with a name server, a broker and a client, and the requests that tests make.
+//! The test fixture: a simulated name server, broker and client, with helpers for common requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use store::{FlushMode, StoreConfig};
 pub(crate) const TOPIC: &str = "TopicTest";
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
-/// Where things run.
+/// The simulated nodes and the client that sends the test's requests.
 #[derive(Clone)]
 pub(crate) struct Scene {
     pub(crate) control: Control,
@@ -31,7 +31,7 @@ pub(crate) struct Scene {
     config: BrokerConfig,
 }
 
-/// A broker's configuration, small enough that segments roll within a test.
+/// Returns a broker configuration with segments small enough to roll within a test.
 pub(crate) fn config(flush: FlushMode) -> BrokerConfig {
     let store = StoreConfig {
         index_slots: 16,
@@ -48,7 +48,7 @@ pub(crate) fn config(flush: FlushMode) -> BrokerConfig {
     }
 }
 
-/// Runs a scenario in a fresh world, with everything started.
+/// Runs a scenario in a new simulation with a running name server and broker.
 pub(crate) fn run<F: Future<Output = ()>>(
     seed: u64,
     config: BrokerConfig,
@@ -57,7 +57,7 @@ pub(crate) fn run<F: Future<Output = ()>>(
     run_with_file(seed, config, None, scenario);
 }
 
-/// The same, with a file that is on the broker's disk before it starts: its path and text.
+/// Like [`run`], but first writes a file, given as path and contents, to the broker's disk.
 pub(crate) fn run_with_file<F: Future<Output = ()>>(
     seed: u64,
     config: BrokerConfig,
@@ -100,12 +100,12 @@ impl Scene {
         Arc::new(started.await.expect("the node lives").expect("the broker starts"))
     }
 
-    /// Takes the broker's power, and starts it again.
+    /// Cuts the broker's power and restarts it.
     pub(crate) async fn power_cycle(&self) -> Arc<Broker> {
         self.control.power_fail(&self.broker);
         self.control.sleep(SECOND).await;
         self.control.restart(&self.broker);
-        // The old connection is half open: whoever used it would get a reset for an answer.
+        // The old connection is half open, so its next request would get a reset.
         self.disconnect();
         self.start_broker().await
     }
@@ -117,13 +117,13 @@ impl Scene {
         self.start_broker().await
     }
 
-    /// Asks the broker.
+    /// Sends a request to the broker and returns the response.
     pub(crate) async fn ask(&self, request: RemotingCommand) -> RemotingCommand {
         let answer = self.try_ask(request).await;
         answer.expect("the broker answers")
     }
 
-    /// Asks the broker; `None` when no answer comes in 40 s.
+    /// Sends a request to the broker. Returns `None` if no response arrives within 40 s.
     pub(crate) async fn try_ask(&self, request: RemotingCommand) -> Option<RemotingCommand> {
         let remoting = self.remoting.clone();
         let answer = self.control.on(&self.client, async move {
@@ -132,7 +132,7 @@ impl Scene {
         answer.await.flatten()
     }
 
-    /// Asks with that header.
+    /// Sends a request with this code and header.
     pub(crate) async fn request(
         &self,
         code: RequestCode,
@@ -146,29 +146,29 @@ impl Scene {
         self.send_as(&send_header(""), body).await
     }
 
-    /// Sends with that header.
+    /// Sends a message with this header.
     pub(crate) async fn send_as(&self, header: &SendMessageRequestHeader, body: &str) -> Sent {
         Sent::of(self.ask(send_request(header, body)).await)
     }
 
-    /// Pulls from queue 0 of [`TOPIC`], not held.
+    /// Pulls from queue 0 of [`TOPIC`] without long polling.
     pub(crate) async fn pull(&self, from: i64) -> Pulled {
         self.pull_as(pull_header(from)).await
     }
 
-    /// Pulls with that header.
+    /// Pulls with this header.
     pub(crate) async fn pull_as(&self, header: PullMessageRequestHeader) -> Pulled {
         Pulled::of(self.request(RequestCode::PULL_MESSAGE, &header).await)
     }
 
-    /// Commits for queue 0 of [`TOPIC`].
+    /// Commits an offset for queue 0 of [`TOPIC`].
     pub(crate) async fn commit(&self, group: &str, offset: i64) {
         let header = commit_header(group, offset);
         let reply = self.request(RequestCode::UPDATE_CONSUMER_OFFSET, &header).await;
         assert_eq!(reply.response_code(), ResponseCode::SUCCESS);
     }
 
-    /// The same without an answer, as consumers do it.
+    /// Commits an offset with a oneway request, as consumers do.
     pub(crate) async fn commit_oneway(&self, group: &str, offset: i64) {
         let header = commit_header(group, offset);
         let commit = RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &header);
@@ -179,7 +179,7 @@ impl Scene {
         sent.await.expect("the node lives").expect("it leaves");
     }
 
-    /// Writes these requests at once, and wants no answer.
+    /// Writes these requests back to back as oneway requests.
     pub(crate) async fn tell(&self, requests: Vec<RemotingCommand>) {
         let remoting = self.remoting.clone();
         let told = self.control.on(&self.client, async move {
@@ -189,7 +189,7 @@ impl Scene {
         told.await.expect("the node lives").expect("they leave");
     }
 
-    /// What is committed for queue 0 of [`TOPIC`].
+    /// Returns the group's committed offset for queue 0 of [`TOPIC`].
     pub(crate) async fn committed(&self, group: &str) -> Result<i64, ResponseCode> {
         let header = QueryConsumerOffsetRequestHeader {
             consumer_group: group.into(),
@@ -206,20 +206,20 @@ impl Scene {
         }
     }
 
-    /// A connection of its own, as another client would have.
+    /// Returns a client with its own connection.
     pub(crate) fn another_client(&self) -> Scene {
         let handles = Handles::from(&self.control.runtime(&self.client));
         Scene { remoting: Client::new(handles, None, ClientConfig::default()), ..self.clone() }
     }
 
-    /// A connection of its own that serves what the broker asks.
+    /// Returns a client with its own connection that handles the broker's requests with `service`.
     pub(crate) fn serving_client(&self, service: Arc<dyn remoting::Service>) -> Scene {
         let handles = Handles::from(&self.control.runtime(&self.client));
         let remoting = Client::new(handles, Some(service), ClientConfig::default());
         Scene { remoting, ..self.clone() }
     }
 
-    /// A connection of its own whose requests are signed.
+    /// Returns a client with its own connection that signs its requests.
     pub(crate) fn signing_client(&self, access_key: &str, secret_key: &str) -> Scene {
         let (access_key, secret_key) = (access_key.to_owned(), secret_key.to_owned());
         let credentials = hotfire_client::Credentials { access_key, secret_key };
@@ -250,7 +250,7 @@ pub(crate) fn commit_header(group: &str, offset: i64) -> UpdateConsumerOffsetReq
     }
 }
 
-/// A header for queue 0 of [`TOPIC`].
+/// Returns a send header for queue 0 of [`TOPIC`].
 pub(crate) fn send_header(properties: &str) -> SendMessageRequestHeader {
     SendMessageRequestHeader {
         producer_group: "PG".into(),
@@ -263,13 +263,13 @@ pub(crate) fn send_header(properties: &str) -> SendMessageRequestHeader {
     }
 }
 
-/// A SEND_MESSAGE_V2.
+/// Builds a SEND_MESSAGE_V2 request.
 pub(crate) fn send_request(header: &SendMessageRequestHeader, body: &str) -> RemotingCommand {
     RemotingCommand::request(RequestCode::SEND_MESSAGE_V2, header)
         .with_body(Bytes::copy_from_slice(body.as_bytes()))
 }
 
-/// A pull from queue 0 of [`TOPIC`] of everything, not held.
+/// Returns the header of an unfiltered pull from queue 0 of [`TOPIC`] without long polling.
 pub(crate) fn pull_header(from: i64) -> PullMessageRequestHeader {
     PullMessageRequestHeader {
         consumer_group: "CG".into(),
@@ -287,12 +287,12 @@ pub(crate) fn header_of<H: CommandHeader>(reply: &RemotingCommand) -> H {
     reply.header().expect("the answer has its header")
 }
 
-/// The answer to a send.
+/// The response to a send.
 #[derive(Debug)]
 pub(crate) struct Sent {
     pub(crate) code: ResponseCode,
     pub(crate) remark: String,
-    /// Only where the message is stored.
+    /// Present only if the message was stored.
     pub(crate) header: Option<SendMessageResponseHeader>,
 }
 
@@ -308,7 +308,7 @@ impl Sent {
     }
 }
 
-/// The answer to a pull.
+/// The response to a pull.
 #[derive(Debug)]
 pub(crate) struct Pulled {
     pub(crate) code: ResponseCode,

@@ -1,4 +1,4 @@
-//! Sends: stored as sent, or refused with the code that lets the client do the right thing.
+//! Sends are either stored unchanged or rejected with a code that lets the client react correctly.
 
 use bytes::Bytes;
 use message::{Message, SysFlag};
@@ -15,10 +15,11 @@ use crate::scene::{
 };
 
 #[test]
-fn what_is_sent_is_stored_byte_for_byte_and_found_by_its_id() {
+fn message_is_stored_unchanged_and_found_by_its_id() {
     run(1, config(FlushMode::Async), async |scene| {
         let properties = "KEYS\u{1}k1 k2\u{2}WAIT\u{1}true\u{2}TAGS\u{1}TagA";
-        // The first send creates the topic on the ordinary path, the second takes the fast one.
+        // The first send creates the topic on the ordinary path, and the second takes the fast
+        // path.
         for offset in 0..2 {
             let sent = scene.send_as(&send_header(properties), "hello").await;
             assert_eq!((sent.code, sent.queue_offset()), (ResponseCode::SUCCESS, offset));
@@ -46,7 +47,7 @@ fn what_is_sent_is_stored_byte_for_byte_and_found_by_its_id() {
 }
 
 #[test]
-fn a_queue_left_to_the_broker_is_one_of_the_topics() {
+fn broker_chooses_a_queue_for_a_negative_queue_id() {
     run(2, config(FlushMode::Async), async |scene| {
         let header = SendMessageRequestHeader { queue_id: -1, ..send_header("") };
         let mut seen = std::collections::BTreeSet::new();
@@ -59,14 +60,14 @@ fn a_queue_left_to_the_broker_is_one_of_the_topics() {
 }
 
 #[test]
-fn what_cannot_be_kept_as_what_it_is_is_refused_and_nothing_of_it_is_stored() {
+fn invalid_sends_are_rejected_and_not_stored() {
     run(3, config(FlushMode::Async), async |scene| {
         assert_eq!(scene.send("first").await.code, ResponseCode::SUCCESS);
         let with = |properties: &str| send_header(properties);
         let refused = [
             (with("DELAY\u{1}soon"), ResponseCode::MESSAGE_ILLEGAL, "delay"),
             (with("TIMER_DELAY_SEC\u{1}999999999"), ResponseCode::MESSAGE_ILLEGAL, "10 years"),
-            // At its commit it would be too late to refuse it.
+            // It would be too late to reject this delay at commit time.
             (
                 SendMessageRequestHeader {
                     sys_flag: 4,
@@ -124,7 +125,7 @@ fn what_cannot_be_kept_as_what_it_is_is_refused_and_nothing_of_it_is_stored() {
 }
 
 #[test]
-fn who_sends_by_an_old_route_is_served_after_the_write_permission_went() {
+fn sends_with_a_stale_route_succeed_after_write_permission_is_removed() {
     run(4, config(FlushMode::Async), async |scene| {
         assert_eq!(scene.send("a").await.code, ResponseCode::SUCCESS);
         assert_eq!(scene.send("b").await.code, ResponseCode::SUCCESS);
@@ -143,12 +144,13 @@ fn who_sends_by_an_old_route_is_served_after_the_write_permission_went() {
     });
 }
 
-/// Its consumers have left the queue behind: what came now would come after what was sent elsewhere.
+/// Consumers have left the queue, so a new message there would be consumed after messages sent to
+/// other brokers.
 #[test]
-fn a_drained_broker_refuses_what_is_to_stay_in_order() {
+fn drained_broker_rejects_sends_to_ordered_topics() {
     let drained = broker::BrokerConfig { permission: 4, ..config(FlushMode::Async) };
     run(10, drained, async |scene| {
-        // The name server says which topics are ordered, whenever the broker registers.
+        // The name server reports the ordered topics in each registration response.
         let put = PutKvConfigRequestHeader {
             namespace: namesrv::ORDER_TOPIC_CONFIG.into(),
             key: TOPIC.into(),
@@ -170,7 +172,7 @@ fn a_drained_broker_refuses_what_is_to_stay_in_order() {
         let reply = scene.request(RequestCode::UPDATE_AND_CREATE_TOPIC, &topic).await;
         assert_eq!(reply.response_code(), ResponseCode::SUCCESS);
         scene.control.sleep(SECOND).await;
-        // The ordinary path, and the fast one.
+        // The first header takes the ordinary path, and the second starts on the fast path.
         let anywhere = SendMessageRequestHeader { queue_id: -1, ..send_header("") };
         for header in [anywhere, send_header("")] {
             assert_eq!(scene.send_as(&header, "x").await.code, ResponseCode::NO_PERMISSION);
@@ -179,14 +181,14 @@ fn a_drained_broker_refuses_what_is_to_stay_in_order() {
 }
 
 #[test]
-fn a_full_disk_is_answered_so_that_producers_try_another_broker() {
+fn full_disk_makes_producers_try_another_broker() {
     run(9, config(FlushMode::Async), async |scene| {
         assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
         let space = scene.control.runtime(&scene.broker).disk.space().expect("a disk has a size");
         let used = space.total - space.available;
         full_disk::capacity(&scene.control, &scene.broker, used * 100 / 95);
         scene.control.sleep(30 * SECOND).await;
-        // The ordinary path, and the fast one.
+        // The first header takes the ordinary path, and the second takes the fast path.
         let anywhere = SendMessageRequestHeader { queue_id: -1, ..send_header("") };
         for header in [anywhere, send_header("")] {
             let refused = scene.send_as(&header, "x").await;
@@ -206,7 +208,7 @@ fn a_batch_goes_into_one_queue_with_consecutive_offsets() {
             .map(|n| Message::new(TOPIC, vec![b'a' + (n % 26) as u8; 700]).with_tags("TagA"))
             .collect();
         let batch = SendMessageRequestHeader { batch: true, ..send_header("WAIT\u{1}true") };
-        // 28 kB each, so that several do not fit the segment of 64 KiB that they start in.
+        // Each batch is 28 kB, so some batches do not fit in the rest of their 64 KiB segment.
         for round in 0..5 {
             let request = RemotingCommand::request(RequestCode::SEND_BATCH_MESSAGE, &batch)
                 .with_body(message::batch::encode(&messages));
@@ -230,7 +232,7 @@ fn a_batch_goes_into_one_queue_with_consecutive_offsets() {
 }
 
 #[test]
-fn a_batch_that_is_no_batch_is_refused_whole() {
+fn malformed_batch_is_rejected_entirely() {
     run(6, config(FlushMode::Async), async |scene| {
         let whole = message::batch::encode(&[Message::new(TOPIC, "a"), Message::new(TOPIC, "b")]);
         let batch = SendMessageRequestHeader { batch: true, ..send_header("") };
@@ -248,12 +250,12 @@ fn a_batch_that_is_no_batch_is_refused_whole() {
 }
 
 #[test]
-fn a_oneway_send_is_stored_and_a_binary_header_is_answered_in_kind() {
+fn oneway_send_is_stored_and_binary_request_gets_binary_response() {
     run(7, config(FlushMode::Async), async |scene| {
         assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
         let oneway = send_request(&send_header(""), "oneway").into_oneway();
         let remoting = scene.clone();
-        // Nobody answers it: the request is given up after its 40 s, and the message is there.
+        // The request times out after 40 s without a response, but the message is stored.
         assert!(remoting.try_ask(oneway).await.is_none());
         let binary = RemotingCommand {
             serialize_type: SerializeType::RocketMq,
@@ -268,7 +270,7 @@ fn a_oneway_send_is_stored_and_a_binary_header_is_answered_in_kind() {
 }
 
 #[test]
-fn unknown_requests_are_answered_by_name() {
+fn unknown_and_malformed_requests_get_errors() {
     run(8, config(FlushMode::Async), async |scene| {
         let unknown = scene.ask(RemotingCommand::request_without_header(RequestCode(9_999))).await;
         assert_eq!(unknown.response_code(), ResponseCode::REQUEST_CODE_NOT_SUPPORTED);
@@ -293,7 +295,7 @@ fn unknown_requests_are_answered_by_name() {
 }
 
 #[test]
-fn messages_of_a_topic_with_several_tags_say_so() {
+fn multi_tag_topic_sets_the_system_flag() {
     run(31, config(FlushMode::Async), async |scene| {
         let several = CreateTopicRequestHeader {
             topic: TOPIC.into(),
@@ -304,7 +306,7 @@ fn messages_of_a_topic_with_several_tags_say_so() {
             ..CreateTopicRequestHeader::default()
         };
         scene.request(RequestCode::UPDATE_AND_CREATE_TOPIC, &several).await;
-        // The ordinary path, and the fast one.
+        // Both a batch and a single message must inherit the flag.
         let batch = SendMessageRequestHeader { batch: true, ..send_header("") };
         let request = RemotingCommand::request(RequestCode::SEND_BATCH_MESSAGE, &batch)
             .with_body(message::batch::encode(&[Message::new(TOPIC, "a")]));
@@ -341,7 +343,7 @@ fn a_batch_with_one_illegal_message_is_refused_whole() {
 }
 
 #[test]
-fn within_the_window_a_message_that_is_sent_again_is_stored_once() {
+fn resend_within_the_deduplication_window_is_stored_once() {
     let config = broker::BrokerConfig { duplicate_window_ms: 60_000, ..config(FlushMode::Sync) };
     run(42, config, async |scene| {
         let long = "x".repeat(30_000);

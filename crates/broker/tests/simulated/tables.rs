@@ -1,4 +1,4 @@
-//! The configuration tables: what RocketMQ left, and a disk without room.
+//! The metadata files: compatibility with RocketMQ, and startup on a full disk.
 
 use protocol::body::{DelayOffsetSerializeWrapper, KvTable};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -8,7 +8,7 @@ use store::FlushMode;
 use crate::scene::{SECOND, config, run};
 
 #[test]
-fn progress_of_delay_levels_that_rocketmq_left_is_told_and_survives() {
+fn delay_progress_from_rocketmq_is_clamped_and_reported() {
     run(41, config(FlushMode::Sync), async |scene| {
         let ask = async |code| scene.ask(RemotingCommand::request_without_header(code)).await;
         let none = ask(RequestCode::GET_ALL_DELAY_OFFSET).await;
@@ -21,7 +21,7 @@ fn progress_of_delay_levels_that_rocketmq_left_is_told_and_survives() {
             scene.power_cycle().await;
             let told = ask(RequestCode::GET_ALL_DELAY_OFFSET).await;
             let told = DelayOffsetSerializeWrapper::decode(&told.body).expect("a table");
-            // The levels' queues are empty: what another one held is not delivered here.
+            // The delay queues are empty, so the inherited progress is clamped to 0.
             assert_eq!(told.offset_table, [(1, 0), (18, 0)].into());
             let figures = ask(RequestCode::GET_BROKER_RUNTIME_INFO).await;
             let figures = KvTable::decode(&figures.body).expect("figures").table;
@@ -31,10 +31,10 @@ fn progress_of_delay_levels_that_rocketmq_left_is_told_and_survives() {
 }
 
 #[test]
-fn a_start_on_a_full_disk_serves_what_is_stored_and_goes_on_when_there_is_room() {
+fn broker_starts_on_a_full_disk_and_accepts_sends_once_space_is_freed() {
     run(42, config(FlushMode::Sync), async |scene| {
         assert_eq!(scene.send("before").await.code, ResponseCode::SUCCESS);
-        // The group's first pull writes a file.
+        // The group's first pull writes the group table.
         assert_eq!(scene.pull(0).await.bodies(), ["before"]);
         let broker = scene.restart().await;
         let ended = scene.control.on(&scene.broker, async move { broker.shutdown().await });

@@ -1,4 +1,4 @@
-//! Half messages: committed once, taken back, or asked about until somebody decides.
+//! Transactional messages: commit, rollback and transaction checks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,25 +18,25 @@ use store::FlushMode;
 use crate::retry::all;
 use crate::scene::{SECOND, Scene, Sent, TOPIC, config, run, send_header};
 
-/// Commits, as END_TRANSACTION says it.
+/// The `commitOrRollback` value of a commit.
 pub(crate) const COMMIT: i32 = 8;
 const ROLL_BACK: i32 = 12;
 const HALF: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 const GIVEN_UP: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
 
-/// Stores a half message by hand, of the group `PG`.
+/// Stores a half message of the group `PG` without using the client library.
 async fn half(scene: &Scene, body: &str) -> Sent {
     half_with(scene, body, "\u{2}UNIQ_KEY\u{1}U").await
 }
 
-/// The same with more properties.
+/// Like [`half`], but with additional properties.
 async fn half_with(scene: &Scene, body: &str, more: &str) -> Sent {
     let sent = scene.send_as(&half_header(more), body).await;
     assert_eq!(sent.code, ResponseCode::SUCCESS, "{}", sent.remark);
     sent
 }
 
-/// The header of a half message of the group `PG`.
+/// Returns the header of a half message of the group `PG`.
 pub(crate) fn half_header(more: &str) -> SendMessageRequestHeader {
     SendMessageRequestHeader {
         sys_flag: 4,
@@ -44,7 +44,7 @@ pub(crate) fn half_header(more: &str) -> SendMessageRequestHeader {
     }
 }
 
-/// The request that ends the transaction of `half`.
+/// Returns the header of the request that commits or rolls back `half`.
 pub(crate) fn ending(half: &Sent, decision: i32) -> EndTransactionRequestHeader {
     let header = half.header.as_ref().expect("it is stored");
     let (_, physical) = message_id::decode(&header.msg_id).expect("an offset message id");
@@ -57,7 +57,7 @@ pub(crate) fn ending(half: &Sent, decision: i32) -> EndTransactionRequestHeader 
     }
 }
 
-/// Decides, and gives the answer's code and text.
+/// Sends END_TRANSACTION and returns the response's code and remark.
 async fn end(scene: &Scene, header: &EndTransactionRequestHeader) -> (ResponseCode, String) {
     let reply = scene.request(RequestCode::END_TRANSACTION, header).await;
     (reply.response_code(), reply.remark.unwrap_or_default())
@@ -69,16 +69,16 @@ async fn bodies(scene: &Scene, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_first_decision_counts_and_a_message_comes_once() {
+fn first_decision_wins_and_message_is_delivered_once() {
     run(1, config(FlushMode::Sync), async |scene| {
-        let (committed, taken_back) = (half(&scene, "yes").await, half(&scene, "no").await);
+        let (committed, rolled_back) = (half(&scene, "yes").await, half(&scene, "no").await);
         scene.control.sleep(SECOND).await;
         assert_eq!(bodies(&scene, TOPIC).await, [""; 0], "nobody sees what is undecided");
         let success = (ResponseCode::SUCCESS, String::new());
         assert_eq!(end(&scene, &ending(&committed, COMMIT)).await, success);
-        assert_eq!(end(&scene, &ending(&taken_back, ROLL_BACK)).await, success);
+        assert_eq!(end(&scene, &ending(&rolled_back, ROLL_BACK)).await, success);
         for (half, decision) in
-            [(&committed, COMMIT), (&committed, ROLL_BACK), (&taken_back, COMMIT)]
+            [(&committed, COMMIT), (&committed, ROLL_BACK), (&rolled_back, COMMIT)]
         {
             let (code, remark) = end(&scene, &ending(half, decision)).await;
             assert_eq!(code, ResponseCode::SUCCESS);
@@ -93,12 +93,12 @@ fn the_first_decision_counts_and_a_message_comes_once() {
 }
 
 #[test]
-fn a_decision_is_answered_once_it_is_durable() {
+fn commit_returns_only_once_durable() {
     run(3, config(FlushMode::Sync), async |scene| {
         let header = ending(&half(&scene, "slow").await, COMMIT);
         slow_disk::stall(&scene.control, &scene.broker);
         let answers = Arc::new(Mutex::new(Vec::new()));
-        // The second one meets what the first has just decided.
+        // The second request finds the first request's decision, which is not yet durable.
         for _ in 0..2 {
             let (other, answers) = (scene.another_client(), answers.clone());
             let command = RemotingCommand::request(RequestCode::END_TRANSACTION, &header);
@@ -116,7 +116,7 @@ fn a_decision_is_answered_once_it_is_durable() {
 }
 
 #[test]
-fn what_is_no_half_message_of_the_group_is_refused_by_name() {
+fn commit_of_a_mismatched_half_message_is_rejected() {
     run(2, config(FlushMode::Async), async |scene| {
         let (half, plain) = (half(&scene, "half").await, scene.send("plain").await);
         let asked = ending(&half, COMMIT);
@@ -125,7 +125,8 @@ fn what_is_no_half_message_of_the_group_is_refused_by_name() {
         let moved = EndTransactionRequestHeader { tran_state_table_offset: 7, ..asked.clone() };
         let nowhere = EndTransactionRequestHeader { commit_log_offset: 1 << 40, ..asked.clone() };
         let negative = EndTransactionRequestHeader { commit_log_offset: -1, ..asked.clone() };
-        // What a producer asks for whose half message a loss of power has taken: its place is another's.
+        // A power failure lost this producer's half message, and another half message now has its
+        // offsets.
         let lost = EndTransactionRequestHeader { msg_id: "V".into(), ..asked.clone() };
         for (wrong, why) in [
             (others, "another producer group"),
@@ -146,7 +147,7 @@ fn what_is_no_half_message_of_the_group_is_refused_by_name() {
 }
 
 #[test]
-fn a_decision_outlives_every_end_and_what_is_undecided_stays_so() {
+fn resolved_and_pending_transactions_survive_crashes() {
     for (seed, by_power) in [(3, true), (4, false)] {
         run(seed, config(FlushMode::Sync), async |scene| {
             let halves =
@@ -166,7 +167,7 @@ fn a_decision_outlives_every_end_and_what_is_undecided_stays_so() {
     }
 }
 
-/// Takes the last record from the log of a broker that does not run, as a loss of power may.
+/// Removes the last record from a stopped broker's log, as a power failure might.
 fn cut_last_record(scene: &Scene) {
     let image = scene.control.disk_image(&scene.broker).cache;
     let (path, log) =
@@ -181,18 +182,19 @@ fn cut_last_record(scene: &Scene) {
 }
 
 #[test]
-fn a_commit_that_a_crash_has_cut_off_stands_after_every_start() {
+fn commit_with_a_lost_op_record_survives_repeated_restarts() {
     run(7, config(FlushMode::Sync), async |scene| {
-        // While this one is undecided, each start reads from here on.
+        // While this transaction is pending, every startup scans from here.
         half(&scene, "open").await;
         let asked = ending(&half(&scene, "once").await, COMMIT);
         assert_eq!(end(&scene, &asked).await.0, ResponseCode::SUCCESS);
         scene.control.kill(&scene.broker);
-        // The record that says that it is decided.
+        // The last record is the op record of the commit.
         cut_last_record(&scene);
         scene.control.restart(&scene.broker);
         let _broker = scene.start_broker().await;
-        // The next start begins behind the committed message.
+        // Wait until the checkpoint passes the committed message, so that the next recovery starts
+        // after it.
         scene.control.sleep(60 * SECOND).await;
         let _broker = scene.restart().await;
         let (_, remark) = end(&scene, &asked).await;
@@ -202,7 +204,7 @@ fn a_commit_that_a_crash_has_cut_off_stands_after_every_start() {
 }
 
 #[test]
-fn of_the_copies_that_rocketmq_makes_with_each_check_the_last_one_counts() {
+fn only_the_last_rocketmq_copy_of_a_half_message_is_pending() {
     run(7, config(FlushMode::Sync), async |scene| {
         let copy = async |body: &'static str, checks: u32| {
             let checks = match checks {
@@ -216,7 +218,7 @@ fn of_the_copies_that_rocketmq_makes_with_each_check_the_last_one_counts() {
         assert_eq!(name, Some("open"), "a transaction is named by its message's id");
         let late = [copy("late", 0).await, copy("late", 1).await];
         let done = [copy("done", 0).await, copy("done", 1).await];
-        // Its producer decided with what it was told first.
+        // This producer commits with the offsets of the original half message.
         end(&scene, &ending(&late[0], COMMIT)).await;
         end(&scene, &ending(&done[1], COMMIT)).await;
         let _broker = scene.restart().await;
@@ -230,16 +232,16 @@ fn of_the_copies_that_rocketmq_makes_with_each_check_the_last_one_counts() {
     });
 }
 
-/// Says what a test has written down for a body, and how often it was asked.
+/// A transaction listener that returns the configured state for each body and counts the checks.
 #[derive(Default)]
-struct Book {
+struct Listener {
     states: Mutex<BTreeMap<String, TransactionState>>,
     asked: Mutex<BTreeMap<String, u32>>,
-    /// Lets slow transactions end.
+    /// Unblocks the slow local transactions.
     done: Stop,
 }
 
-impl Book {
+impl Listener {
     fn say(&self, body: &str, state: TransactionState) {
         self.states.lock().expect("no test has failed").insert(body.to_owned(), state);
     }
@@ -249,7 +251,7 @@ impl Book {
     }
 }
 
-impl TransactionListener for Book {
+impl TransactionListener for Listener {
     fn execute<'a>(&'a self, message: &'a Message) -> Boxed<'a, TransactionState> {
         let is_slow = message.body == "slow";
         Box::pin(async move {
@@ -270,12 +272,12 @@ impl TransactionListener for Book {
     }
 }
 
-/// A transaction producer of the group `PG`, on the client's node.
-async fn producer(scene: &Scene, book: &Arc<Book>) -> Arc<TransactionProducer> {
-    let (runtime, book) = (scene.control.runtime(&scene.client), book.clone());
+/// Starts a transactional producer of the group `PG` on the client's node.
+async fn producer(scene: &Scene, listener: &Arc<Listener>) -> Arc<TransactionProducer> {
+    let (runtime, listener) = (scene.control.runtime(&scene.client), listener.clone());
     let started = scene.control.on(&scene.client, async move {
         let client = Client::start(&runtime, ClientConfig::new(vec!["namesrv:9876".into()]));
-        TransactionProducer::start(&client, "PG", ProducerConfig::default(), book)
+        TransactionProducer::start(&client, "PG", ProducerConfig::default(), listener)
     });
     Arc::new(started.await.expect("the node lives").expect("the group is free"))
 }
@@ -290,20 +292,20 @@ async fn send(scene: &Scene, producer: &Arc<TransactionProducer>, body: &'static
 }
 
 #[test]
-fn a_producer_is_asked_until_it_knows_and_fifteen_times_at_most() {
+fn transaction_is_checked_until_resolved_at_most_fifteen_times() {
     run(5, config(FlushMode::Sync), async |scene| {
         scene.send("first").await;
-        let book = Arc::new(Book::default());
-        let producer = producer(&scene, &book).await;
+        let listener = Arc::new(Listener::default());
+        let producer = producer(&scene, &listener).await;
         send(&scene, &producer, "late").await;
         send(&scene, &producer, "never").await;
         scene.control.sleep(5 * SECOND).await;
-        assert_eq!(book.asked("late"), 0, "it has 6 s to decide by itself");
+        assert_eq!(listener.asked("late"), 0, "it has 6 s to decide by itself");
         scene.control.sleep(3 * SECOND).await;
-        assert_eq!(book.asked("late"), 1);
-        book.say("late", TransactionState::Commit);
+        assert_eq!(listener.asked("late"), 1);
+        listener.say("late", TransactionState::Commit);
         scene.control.sleep(61 * SECOND).await;
-        assert_eq!(book.asked("late"), 2);
+        assert_eq!(listener.asked("late"), 2);
         let mut seen = Vec::new();
         for queue in 0..8 {
             seen.extend(of_queue(&scene, queue).await);
@@ -312,9 +314,9 @@ fn a_producer_is_asked_until_it_knows_and_fifteen_times_at_most() {
         assert_eq!(seen, ["first", "late"]);
         let _broker = scene.restart().await;
         scene.control.sleep(20 * 61 * SECOND).await;
-        assert_eq!(book.asked("late"), 2);
-        // What a killed process had not written down yet is asked once more.
-        assert!((15..=16).contains(&book.asked("never")), "{}", book.asked("never"));
+        assert_eq!(listener.asked("late"), 2);
+        // A check whose count was not yet persisted when the broker was killed is repeated.
+        assert!((15..=16).contains(&listener.asked("never")), "{}", listener.asked("never"));
         assert_eq!(bodies(&scene, GIVEN_UP).await, ["never"]);
         assert_eq!(all(&scene, HALF).await.len(), 2);
     });
@@ -329,45 +331,45 @@ async fn of_queue(scene: &Scene, queue_id: i32) -> Vec<String> {
 }
 
 #[test]
-fn without_a_producer_nothing_counts_and_the_next_one_is_asked_at_once() {
+fn checks_wait_for_a_producer_to_connect() {
     run(6, config(FlushMode::Sync), async |scene| {
         scene.send("first").await;
         half(&scene, "orphan").await;
         scene.control.sleep(3_600 * SECOND).await;
-        let book = Arc::new(Book::default());
-        book.say("orphan", TransactionState::Commit);
-        // It has connected and sent nothing: only its heartbeat tells of it.
-        let _producer = producer(&scene, &book).await;
+        let listener = Arc::new(Listener::default());
+        listener.say("orphan", TransactionState::Commit);
+        // The producer sends no message, so the broker learns of it only from its heartbeat.
+        let _producer = producer(&scene, &listener).await;
         scene.control.sleep(40 * SECOND).await;
-        assert_eq!(book.asked("orphan"), 1);
+        assert_eq!(listener.asked("orphan"), 1);
         assert_eq!(bodies(&scene, TOPIC).await, ["first", "orphan"]);
     });
 }
 
 #[test]
-fn a_clock_that_is_set_back_keeps_no_producer_from_being_asked() {
+fn checks_continue_after_the_clock_is_set_back() {
     run(8, config(FlushMode::Sync), async |scene| {
         scene.send("first").await;
-        let book = Arc::new(Book::default());
-        let producer = producer(&scene, &book).await;
+        let listener = Arc::new(Listener::default());
+        let producer = producer(&scene, &listener).await;
         send(&scene, &producer, "open").await;
         sim::fault::clock::jump(&scene.control, &scene.broker, -6 * 3_600_000);
         scene.control.sleep(10 * SECOND).await;
-        assert_eq!(book.asked("open"), 1);
+        assert_eq!(listener.asked("open"), 1);
         let _broker = scene.restart().await;
         scene.control.sleep(60 * SECOND).await;
-        assert!(book.asked("open") > 1);
+        assert!(listener.asked("open") > 1);
     });
 }
 
 #[test]
-fn a_producer_whose_decision_came_too_late_is_told_so() {
+fn late_commit_is_reported_as_unconfirmed() {
     run(9, config(FlushMode::Sync), async |scene| {
         scene.send("first").await;
-        let book = Arc::new(Book::default());
-        // Its own transaction takes longer than the broker waits, and it says there is none.
-        book.say("slow", TransactionState::RollBack);
-        let producer = producer(&scene, &book).await;
+        let listener = Arc::new(Listener::default());
+        // The local transaction outlasts the broker's timeout, and the check returns a rollback.
+        listener.say("slow", TransactionState::RollBack);
+        let producer = producer(&scene, &listener).await;
         let sent = Arc::new(Mutex::new(None));
         let result = sent.clone();
         scene.control.spawn_on(&scene.client, async move {
@@ -375,8 +377,8 @@ fn a_producer_whose_decision_came_too_late_is_told_so() {
             *result.lock().expect("nobody panicked") = Some(sent);
         });
         scene.control.sleep(20 * SECOND).await;
-        assert_eq!(book.asked("slow"), 1);
-        book.done.stop();
+        assert_eq!(listener.asked("slow"), 1);
+        listener.done.stop();
         scene.control.sleep(SECOND).await;
         let sent = sent.lock().expect("nobody panicked").take();
         let sent = sent.expect("it has ended").expect("it is stored");

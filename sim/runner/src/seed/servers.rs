@@ -1,4 +1,5 @@
-//! Starting name servers and brokers on their nodes, and what their disks say before and after.
+//! Starts name servers and brokers on their simulated nodes, and captures broker disks before and
+//! after recovery.
 
 use std::time::Duration;
 
@@ -19,14 +20,14 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::availability::LastServed;
 use super::config::NAMESRV_PORT;
 
-/// What a slave leaves for its next start when its log has gone another way than its master's.
+/// The file in which a slave whose log has diverged records where its next startup must truncate.
 const CUT_PLAN: &str = "store/cut-to";
-/// How often a broker that elects is asked for its round.
+/// The interval at which a replica of an elected group is polled for its term.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// A look that comes later than this was held up by a pause.
+/// A poll that is later than this was delayed by a process pause.
 const LATE_MAX: Duration = Duration::from_millis(100);
 
-/// What a server is.
+/// The kind of a server.
 #[derive(Clone)]
 pub(crate) enum Role {
     /// A name server.
@@ -35,14 +36,14 @@ pub(crate) enum Role {
     Broker(Box<BrokerConfig>),
 }
 
-/// A server and the node it lives on.
+/// A server and the node that it runs on.
 #[derive(Clone)]
 pub(crate) struct Server {
     /// The node.
     pub(crate) node: Node,
-    /// What runs there.
+    /// The kind of server that runs on the node.
     pub(crate) role: Role,
-    /// When it was last seen to lead a group with a quorum.
+    /// The last time at which the server was seen leading a group with a quorum.
     pub(crate) served: LastServed,
 }
 
@@ -53,43 +54,42 @@ impl Server {
     }
 }
 
-/// News of a server for whoever directs the run.
+/// An event that a server reports to the task that directs the run.
 pub(crate) enum News {
-    /// A start ended.
+    /// A startup attempt finished.
     Started {
         /// The node.
         node: Node,
         /// The incarnation that was started.
         incarnation: u64,
-        /// How it ended: `Err` is what the server said when it refused.
+        /// The result of the startup, with the server's error message if it failed.
         end: Result<(), String>,
-        /// For a broker that refused to start on a disk that was there before.
+        /// The observed recovery, if a broker failed to start on an existing store.
         recovery: Option<Box<Recovery>>,
     },
-    /// A broker's store recovered on a disk that was there before, and the process that will serve
-    /// was started.
+    /// A broker's existing store was recovered, and the broker is about to start.
     Revived {
         /// The node.
         node: Node,
-        /// What was seen.
+        /// The observed recovery.
         recovery: Box<Recovery>,
     },
-    /// A broker was asked to stop and did.
+    /// A broker completed a requested shutdown.
     Stopped {
         /// The node.
         node: Node,
         /// The incarnation that stopped.
         incarnation: u64,
-        /// Whether it said that all is stored.
+        /// Whether the shutdown was clean.
         clean: bool,
     },
-    /// A node was struck between two operations of its disk.
+    /// A fault was injected between two disk operations of a node.
     Struck {
         /// The node.
         node: Node,
-        /// What struck it.
+        /// The injected fault.
         fault: Fault,
-        /// The class of fault that it counts as.
+        /// The fault class under which it is counted.
         class: &'static str,
     },
     /// A broker reached the probe at which this fault was waiting.
@@ -99,30 +99,30 @@ pub(crate) enum News {
         /// The fault to inject now.
         strike: Box<Strike>,
     },
-    /// A broker takes the messages of its name from now on.
+    /// A broker became the master or leader.
     Leads {
         /// The node.
         node: Node,
-        /// Where its log ended when it began to.
+        /// The end of the broker's log at the start of its epoch.
         held_to: u64,
-        /// The number of its epoch.
+        /// The number of the broker's epoch.
         round: u64,
     },
-    /// Something was seen of a broker that belongs into the history.
+    /// An observation of a broker that belongs in the history.
     Seen(Box<What>),
-    /// A broker has stopped, and starts again at once as what it has become.
+    /// A broker stopped because its role changed, and restarts immediately.
     Changed {
         /// The node.
         node: Node,
-        /// Whether all went well.
+        /// Whether the shutdown was clean.
         clean: bool,
     },
-    /// A broker is the slave of another one from now on.
+    /// A broker became a slave or follower.
     Follows {
         /// The node.
         node: Node,
     },
-    /// A broker can store nothing more and must be started anew.
+    /// A broker's store failed, or its restart failed, so its process must be restarted.
     Failed {
         /// The node.
         node: Node,
@@ -131,7 +131,8 @@ pub(crate) enum News {
     },
 }
 
-/// Whether a server begins as the master of a pair, by its configuration and what it remembers.
+/// Returns true if the server will start as the master of a pair, according to its configuration
+/// and its persisted replication state.
 pub(crate) fn is_master(control: &Control, server: &Server) -> bool {
     let Role::Broker(config) = &server.role else { return false };
     if config.ha_listen.is_none() || config.peers.is_some() {
@@ -146,10 +147,12 @@ pub(crate) fn is_master(control: &Control, server: &Server) -> bool {
     }
 }
 
-/// Starts a server on its node, which runs nothing yet, and sends the news. Returns when the start
-/// has ended, or the node has died. Every start of a broker is watched, or what one of them cut off
-/// would be a riddle to the next; `twice` lets it recover once more without traffic. A broker that
-/// serves stops when `stop` is raised.
+/// Starts a server on its idle node and reports its events to `to`. Returns once the server's task
+/// is spawned, recovery has failed, or the node has died.
+///
+/// A broker's recovery is observed separately before it starts, because otherwise the data that one
+/// recovery truncated could not be accounted for after the next. `twice` repeats the recovery
+/// without traffic. A running broker shuts down when `stop` is signalled.
 pub(crate) async fn start(
     control: Control,
     server: Server,
@@ -174,7 +177,7 @@ async fn start_namesrv(control: &Control, node: Node, to: UnboundedSender<News>)
         let config = NamesrvConfig { listen, ..NamesrvConfig::default() };
         let started = Namesrv::start(&runtime, config).await;
         let end = started.as_ref().map(|_| ()).map_err(ToString::to_string);
-        // Nobody listens any more when the run is over.
+        // The receiver is gone once the run is over.
         let _ = news.send(News::Started { node: about, incarnation, end, recovery: None });
         if started.is_ok() {
             std::future::pending::<()>().await;
@@ -191,9 +194,10 @@ async fn start_broker(
 ) {
     let before = control.disk_image(&node);
     let mut recovery = None;
-    // A log that is to be cut is no log that a crash has shortened.
+    // A planned truncation must not be mistaken for data loss in a crash.
     let is_cut = before.cache.contains_key(CUT_PLAN);
-    // A store alone does not know how much of such a log was ever acknowledged.
+    // The store of an elected replica cannot determine by itself how much of its log was
+    // acknowledged.
     let is_elected = config.peers.is_some();
     if !before.cache.keys().any(|path| path.starts_with("store/")) {
         for (path, text) in
@@ -210,18 +214,18 @@ async fn start_broker(
         let seen = Box::new(seen);
         if let RecoveryEnd::Refused { error } = &seen.end {
             let (end, incarnation) = (Err(error.clone()), control.incarnation(&node));
-            // Nobody listens any more when the run is over.
+            // The receiver is gone once the run is over.
             let _ = to.send(News::Started { node, incarnation, end, recovery: Some(seen) });
             return;
         }
         recovery = Some(seen.clone());
-        // Told before the broker is started: it answers clients before its start returns.
+        // Report this first, because the broker serves clients before its startup returns.
         let _ = to.send(News::Revived { node: node.clone(), recovery: seen });
     }
     let runtime = control.runtime(&node);
     let incarnation = control.incarnation(&node);
     let about = node.clone();
-    // As `hotfire broker` does, if nobody kills it first.
+    // After a store failure, either shut down as `hotfire broker` does, or wait to be killed.
     let in_order = control.stream(&format!("fault/failed/{node}/{incarnation}")).chance(0.5);
     let truth = control.clone();
     control.spawn_on(&node, async move {
@@ -232,9 +236,9 @@ async fn start_broker(
             recovery.end = RecoveryEnd::Refused { error: error.clone() };
             Some(recovery)
         });
-        // Nobody listens any more when the run is over.
+        // The receiver is gone once the run is over.
         let _ = to.send(News::Started { node: about.clone(), incarnation, end, recovery });
-        // As `hotfire broker` does: one that has become another one starts again.
+        // Restart after each role change, as `hotfire broker` does.
         while let Ok(broker) = &started {
             let node = about.clone();
             let _ = match broker.copies() {
@@ -248,7 +252,7 @@ async fn start_broker(
             let watching = watch_member(broker, (&config, &about), &runtime.clock, (&to, serves));
             let ended = race(watching, race(broker.failed(), stop.stopped()));
             let Either::Left(()) = race(broker.changed(), ended).await else { break };
-            // The start recovers what is left.
+            // After an unclean stop, the next startup runs recovery.
             let mut election = broker.election();
             let clean = broker.stop().await.is_ok();
             if !clean && let Some(election) = election.take() {
@@ -268,7 +272,7 @@ async fn start_broker(
             let news = match ended {
                 Either::Left(_) => {
                     if in_order {
-                        // That it does not end cleanly is no news.
+                        // An unclean shutdown is expected after a store failure.
                         let _ = broker.shutdown().await;
                     }
                     News::Failed { node: about, incarnation }
@@ -284,8 +288,8 @@ async fn start_broker(
     });
 }
 
-/// Tells how a broker that elects stands: at its start, in each new round, and when it first shows more in
-/// that round or after a pause. Never returns.
+/// Reports the state of an elected replica at startup, in each new term, and when its visible
+/// offset first advances in a term or after a pause. Never returns.
 async fn watch_member(
     broker: &Broker,
     (config, node): (&BrokerConfig, &Node),
@@ -310,7 +314,7 @@ async fn watch_member(
         };
         let is_new = last.is_none_or(|last| last.round != standing.round);
         if is_new && last.is_some() && standing.leads {
-            // It was elected again, and went on without a start.
+            // The leader was re-elected and continued without a restart.
             tell(What::Led {
                 broker: name.into(),
                 node: node.name().into(),
@@ -326,7 +330,8 @@ async fn watch_member(
         match race(more, clock.sleep(LOOK_INTERVAL)).await {
             Either::Left(Err(_closed)) => break,
             Either::Left(Ok(())) => {}
-            // One that was paused takes in all that it has missed.
+            // After a pause, the replica catches up on everything that it missed, so report it
+            // again.
             Either::Right(()) => {
                 has_risen &= clock.monotonic().since(looked) <= LOOK_INTERVAL + LATE_MAX
             }
@@ -335,8 +340,8 @@ async fn watch_member(
     std::future::pending().await
 }
 
-/// Opens the store alone, without traffic, and `twice` once more after a kill, and takes the disk's
-/// image each time. `None` when somebody else killed the node meanwhile.
+/// Opens the store without a broker and captures the disk image after recovery. If `twice` is set,
+/// kills the node and repeats this. Returns `None` if a fault killed the node in the meantime.
 async fn watch_recovery(
     control: &Control,
     node: &Node,
@@ -347,7 +352,7 @@ async fn watch_recovery(
     let image = |control: &Control| NodeDisk::new(node.name(), control.disk_image(node).cache);
     let before = NodeDisk::new(node.name(), before.cache).on_device(before.durable);
     let first = open_alone(control, node, config.clone()).await?;
-    // Somebody else may have killed it in the moment between.
+    // A fault may have killed the node right after recovery.
     if control.life(node) != Life::Running {
         return None;
     }
@@ -386,11 +391,11 @@ async fn open_alone(
     let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let opened = control.on(node, async move {
         let store = Store::open(handles, config).await.map_err(|error| error.to_string())?;
-        // Queues hold again what the log holds only then.
+        // The queues match the log only once dispatch has caught up.
         store.caught_up().await.map_err(|closed| closed.to_string())
     });
     opened.await
 }
 
-/// How long after its death a node is started again, at the least and at the most.
+/// The minimum and maximum time between a node's death and its restart.
 pub(crate) const DOWN: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(8));
