@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ha::{Election, Ha, Memory};
@@ -13,31 +13,31 @@ use runtime::sync::{Stop, Watermark};
 use runtime::{Runtime, Task, Tasks};
 use store::{Store, StoreHandles};
 
-use crate::access::Access;
-use crate::carried::Carried;
-use crate::config::{BrokerConfig, Role};
-use crate::duplicates::Duplicates;
-use crate::durable_table::DurableTable;
+use crate::clients::registry::ClientRegistry;
+use crate::cluster::replication::{self, SlaveTables};
+use crate::config::dynamic::DynamicConfig;
+use crate::config::{BrokerConfig, Role, update};
+use crate::consume::offset_file;
+use crate::consume::queue_locks::QueueLocks;
+use crate::delay::compat_files::CompatFiles;
 use crate::error::{ShutdownError, StartError};
-use crate::gate::Gate;
-use crate::handed_back::HandedBack;
-use crate::http;
-use crate::live::LiveConfig;
-use crate::members::Members;
-use crate::offset_file;
-use crate::pops::Pops;
-use crate::processor::update_config;
-use crate::queue_locks::QueueLocks;
-use crate::replication::{self, SlaveTables};
-use crate::request_modes::{self, RequestModes};
-use crate::send_times::SendTimes;
-use crate::serving::Serving;
-use crate::state::{Began, State};
-use crate::statistics::Statistics;
-use crate::tables::Tables;
-use crate::transactions;
-use crate::undecided::Transactions;
-use crate::{config_file, jobs, registration};
+use crate::limiter::Limiter;
+use crate::metadata::durable_table::DurableTable;
+use crate::metadata::table_file;
+use crate::metadata::tables::Tables;
+use crate::metrics::http;
+use crate::metrics::send_times::SendTimes;
+use crate::metrics::statistics::Statistics;
+use crate::pop::request_modes::{self, RequestModes};
+use crate::pop::table::PopTable;
+use crate::retry::recent::RecentSendBacks;
+use crate::security::access::Access;
+use crate::send::deduplication::Deduplicator;
+use crate::service::BrokerService;
+use crate::state::{Startup, State};
+use crate::sync::Locked;
+use crate::transactions::state::Transactions;
+use crate::{jobs, transactions};
 
 /// Maximum time that startup waits for the first registration. An unreachable name server must not
 /// keep the broker from serving clients that already know its address.
@@ -64,7 +64,7 @@ impl Broker {
     /// # Errors
     /// Returns a [`StartError`] after closing everything that was opened.
     pub async fn start(runtime: &Runtime, config: BrokerConfig) -> Result<Broker, StartError> {
-        let election = replication::elect(runtime, &config).await?;
+        let election = replication::start_election(runtime, &config).await?;
         let started = Self::start_in(runtime, config, election.clone()).await;
         if let (Err(_), Some(election)) = (&started, election) {
             election.shutdown(false).await;
@@ -93,7 +93,7 @@ impl Broker {
         }
         loop {
             let mut config = config.clone();
-            let memory = replication::take_seat(runtime, &mut config, election.as_ref()).await?;
+            let memory = replication::resolve_role(runtime, &mut config, election.as_ref()).await?;
             let store = Store::open(store_handles.clone(), config.store.clone()).await?;
             let opened = (store.clone(), memory);
             let started = start_on(runtime, config, opened, (advertise, election.clone())).await;
@@ -110,7 +110,7 @@ impl Broker {
 
     /// Opens the metrics port, if one is configured. If the port is in use, for example by another
     /// broker on the same host, the broker runs without metrics.
-    async fn listen_for_watchers(&mut self, runtime: &Runtime) {
+    async fn listen_for_metrics(&mut self, runtime: &Runtime) {
         let Some(address) = self.state.config.metrics_listen.clone() else { return };
         match http::start(runtime, &address, self.state.clone()).await {
             Ok((address, job)) => {
@@ -131,7 +131,7 @@ impl Broker {
 
     /// Returns the address that appears in routes and message IDs.
     pub fn advertised_addr(&self) -> SocketAddr {
-        self.state.store_host(self.server.local_addr())
+        self.state.send_context().store_host(self.server.local_addr())
     }
 
     /// Returns the address of the `/metrics` endpoint, if it is enabled.
@@ -198,18 +198,18 @@ impl Broker {
             job.join().await;
         }
         if first {
-            registration::unregister(&self.state, &self.client, &self.tasks).await;
+            jobs::unregister(&self.state, &self.client, &self.tasks).await;
         }
         self.server.shutdown().await;
         if let Some(ha) = &self.state.ha {
             ha.shutdown().await;
         }
         self.client.shutdown().await;
-        let offsets = offset_file::write(&self.state).await.map_err(|source| {
+        let offsets = offset_file::write(&self.state.offset_file()).await.map_err(|source| {
             ShutdownError::Table { path: offset_file::path(&self.state.config), source }
         });
         if first
-            && !self.state.is_slave()
+            && !self.state.config.is_slave()
             && let Err(error) = jobs::write_delay_progress(&self.state).await
         {
             tracing::warn!(%error, "RocketMQ would deliver the last delayed messages again");
@@ -245,7 +245,7 @@ async fn advertise(
 
 /// Listens on the VIP port (the listen port minus two) if it is free. The RocketMQ dashboard and
 /// clients with `vipChannelEnabled` send most of their requests to that port.
-async fn listen_for_vips(server: &Server, config: &BrokerConfig) {
+async fn listen_on_vip_port(server: &Server, config: &BrokerConfig) {
     let Some((host, port)) = config.listen.rsplit_once(':') else { return };
     let port = port.parse::<u16>().ok().and_then(|port| port.checked_sub(2));
     let Some(port) = port.filter(|port| *port > 0 && config.vip_port) else { return };
@@ -266,8 +266,8 @@ async fn start_on(
     (store, memory): (Store, Option<Memory>),
     (advertise, election): (Option<SocketAddr>, Option<Election>),
 ) -> Result<Option<Broker>, StartError> {
-    let (config, changed) = update_config::restore(&runtime.disk, config).await?;
-    let config = Arc::new(LiveConfig::new(config));
+    let (config, changed) = update::restore(&runtime.disk, config).await?;
+    let config = Arc::new(DynamicConfig::new(config));
     let tables = Arc::new(SlaveTables::default());
     let ha = match memory {
         Some(memory) => {
@@ -293,7 +293,7 @@ async fn start_on(
 /// Finishes startup once the replication role is settled: loads the state, listens and registers.
 async fn serve_on(
     runtime: &Runtime,
-    (config, changed): (Arc<LiveConfig>, KvTable),
+    (config, changed): (Arc<DynamicConfig>, KvTable),
     (store, ha, tables): (Store, Option<Ha>, Arc<SlaveTables>),
     advertise: Option<SocketAddr>,
 ) -> Result<Broker, StartError> {
@@ -306,7 +306,7 @@ async fn serve_on(
     if let Some(address) = advertise {
         let _ = state.advertised.set(address);
     }
-    let serving = Arc::new(Serving(state.clone()));
+    let serving = Arc::new(BrokerService(state.clone()));
     let limits =
         ServerConfig { connections_max: config.connections_max, ..ServerConfig::default() };
     let server = Server::start(handles.clone(), &config.listen, serving, limits)
@@ -323,7 +323,7 @@ async fn serve_on(
                 .to_owned(),
         });
     }
-    listen_for_vips(&server, &config).await;
+    listen_on_vip_port(&server, &config).await;
     let client = Client::new(handles, None, ClientConfig::default());
     let _ = state.outbound.set(client.clone());
     let jobs = start_jobs(&runtime.tasks, &state, &client);
@@ -336,7 +336,7 @@ async fn serve_on(
         metrics_addr: None,
         election: None,
     };
-    broker.listen_for_watchers(runtime).await;
+    broker.listen_for_metrics(runtime).await;
     let registered = async {
         for registered in &state.registered {
             // The watermark is closed only at shutdown.
@@ -352,7 +352,7 @@ async fn serve_on(
 
 async fn open_state(
     runtime: &Runtime,
-    config: Arc<LiveConfig>,
+    config: Arc<DynamicConfig>,
     changed: KvTable,
     (store, ha): (Store, Option<Ha>),
 ) -> Result<State, StartError> {
@@ -367,8 +367,8 @@ async fn open_state(
         None => None,
     };
     let tables = Tables::open(&runtime.disk, &runtime.clock, &config).await?;
-    let carried = Carried::read(&runtime.disk, &config).await?;
-    carried.lower_to(|level| {
+    let compat_files = CompatFiles::read(&runtime.disk, &config).await?;
+    compat_files.lower_to(|level| {
         if store.lost_deliveries() {
             return 0;
         }
@@ -376,7 +376,7 @@ async fn open_state(
         queue.map_or(0, |queue| queue.known_end().0)
     });
     let written = match tables.persist().await {
-        Ok(()) => carried.write(&runtime.disk, &config).await,
+        Ok(()) => compat_files.write(&runtime.disk, &config).await,
         failed => failed,
     };
     match written {
@@ -387,7 +387,7 @@ async fn open_state(
         }
         written => written.map_err(|source| StartError::Disk { path: dir, source })?,
     }
-    carried.tell_what_rests();
+    compat_files.log_unused_filters();
     let mut offsets = offset_file::read(&runtime.disk, &config).await?;
     let lowered = offsets.lower_to(|topic, queue_id| {
         let queue = u32::try_from(queue_id).ok().and_then(|id| store.find_queue(topic, id));
@@ -399,27 +399,27 @@ async fn open_state(
         tracing::warn!(lowered, "committed offsets lay beyond the end of their queues");
     }
     let modes_path = config.table_path(request_modes::FILE);
-    let modes = config_file::load(&runtime.disk, &modes_path, RequestModes::from_json).await?;
+    let modes = table_file::load(&runtime.disk, &modes_path, RequestModes::from_json).await?;
     let request_modes = DurableTable::new(&runtime.disk, modes_path, modes.unwrap_or_default());
-    let asked_before = transactions::read_checks(&runtime.disk, &config).await?;
-    let transactions = Transactions::new(&store, asked_before);
-    let mut duplicates = None;
+    let checks_at_startup = transactions::read_checks(&runtime.disk, &config).await?;
+    let transactions = Transactions::new(&store, checks_at_startup);
+    let mut deduplicator = None;
     if config.duplicate_window_ms > 0 && config.role != Role::Slave {
         let window = Duration::from_millis(config.duplicate_window_ms);
-        let loaded = Duplicates::load(&store, runtime.clock.clone(), window).await;
-        duplicates =
+        let loaded = Deduplicator::load(&store, runtime.clock.clone(), window).await;
+        deduplicator =
             Some(loaded.map_err(|source| StartError::Disk { path: "commitlog".into(), source })?);
     }
-    let began = Began {
+    let startup = Startup {
         wall_ms: runtime.clock.now_ms(),
         at: runtime.clock.monotonic(),
         log_end: store.appended().reached(),
     };
     let queues = store.queues();
     let ends = queues.iter().map(|queue| (queue.topic(), queue.known_end().0));
-    let statistics = Mutex::new(Statistics::new(ends, began.at));
+    let statistics = Locked::new(Statistics::new(ends, startup.at));
     let send_times = SendTimes::default();
-    send_times.sample(&store, began.at);
+    send_times.sample(&store, startup.at);
     Ok(State {
         clock: runtime.clock.clone(),
         disk: runtime.disk.clone(),
@@ -427,49 +427,51 @@ async fn open_state(
         store,
         access,
         tables,
-        offsets: Mutex::new(offsets),
-        carried,
-        members: Members::default(),
-        locks: Mutex::new(QueueLocks::new(Duration::from_millis(config.queue_lock_lease_ms))),
-        sends: Gate::new(config.sends_in_flight_max),
-        pulls: Gate::new(config.pulls_in_flight_max),
+        offsets: Locked::new(offsets),
+        compat_files,
+        clients: ClientRegistry::default(),
+        queue_locks: Locked::new(QueueLocks::new(Duration::from_millis(
+            config.queue_lock_lease_ms,
+        ))),
+        send_limiter: Limiter::new(config.sends_in_flight_max),
+        pull_limiter: Limiter::new(config.pulls_in_flight_max),
         advertised: OnceLock::new(),
         outbound: OnceLock::new(),
         registered: config.namesrv.iter().map(|_| Watermark::default()).collect(),
-        pops: Pops::default(),
+        pops: PopTable::default(),
         request_modes,
-        duplicates,
-        handed_back: HandedBack::default(),
+        deduplicator,
+        recent_send_backs: RecentSendBacks::default(),
         transactions,
         statistics,
         send_times,
-        began,
+        startup,
         changed_settings: tokio::sync::Mutex::new(changed),
         draining: Stop::new(),
         ha,
-        committed_here: Mutex::default(),
+        slave_commits: Locked::default(),
         config,
     })
 }
 
 fn start_jobs(tasks: &Tasks, state: &Arc<State>, client: &Client) -> Vec<Task> {
     let mut jobs = vec![
-        tasks.spawn("broker.offsets", jobs::keep_offsets(state.clone())),
-        tasks.spawn("broker.expiry", jobs::keep_expiring(state.clone())),
-        tasks.spawn("broker.statistics", jobs::keep_counting(state.clone())),
+        tasks.spawn("broker.offsets", jobs::flush_offsets(state.clone())),
+        tasks.spawn("broker.expiry", jobs::expire_clients(state.clone())),
+        tasks.spawn("broker.statistics", jobs::sample_statistics(state.clone())),
     ];
     // Only the master runs jobs that append to the log.
-    if !state.is_slave() {
-        jobs.push(tasks.spawn("broker.delay", jobs::keep_delivering(state.clone())));
-        jobs.push(tasks.spawn("broker.transactions", transactions::keep_checking(state.clone())));
-        let progress = jobs::keep_delay_progress(state.clone());
+    if !state.config.is_slave() {
+        jobs.push(tasks.spawn("broker.delay", jobs::deliver_delayed(state.clone())));
+        jobs.push(tasks.spawn("broker.transactions", jobs::check_transactions(state.clone())));
+        let progress = jobs::flush_delay_progress(state.clone());
         jobs.push(tasks.spawn("broker.delay_progress", progress));
     }
     if state.access.is_some() {
-        jobs.push(tasks.spawn("broker.accounts", jobs::keep_accounts(state.clone())));
+        jobs.push(tasks.spawn("broker.accounts", jobs::reload_accounts(state.clone())));
     }
     for number in 0..state.config.namesrv.len() {
-        let task = registration::keep_registered(state.clone(), client.clone(), number);
+        let task = jobs::register(state.clone(), client.clone(), number);
         jobs.push(tasks.spawn("broker.register", task));
     }
     jobs

@@ -13,7 +13,7 @@ const PAIR_END: u8 = 2;
 
 /// The send options that a message's properties specify.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct SendOptions {
     /// `WAIT=false`: respond without waiting for the flush.
     pub(crate) no_wait: bool,
     /// True if the message may be delayed. [`crate::delay`] computes the due time.
@@ -22,7 +22,7 @@ pub(crate) struct Asked {
     pub(crate) transactional: bool,
 }
 
-impl Asked {
+impl SendOptions {
     /// Updates the options from one property.
     fn note(&mut self, name: &[u8], value: &[u8]) {
         match name {
@@ -40,13 +40,13 @@ impl Asked {
 
 /// Appends the stored form of a single message's properties `raw` to `to`, and returns their send
 /// options.
-pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> Asked {
+pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> SendOptions {
     let start = to.len();
-    let mut asked = Asked::default();
+    let mut options = SendOptions::default();
     let mut clustered = false;
     for pair in pairs(raw) {
         let (name, value) = split(pair);
-        asked.note(name, value);
+        options.note(name, value);
         clustered |= name == b"CLUSTER" && value == cluster.as_bytes();
         if name != b"WAIT" && !pair.is_empty() {
             separate(start, to);
@@ -56,7 +56,7 @@ pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> Asked
     if !clustered {
         append_cluster(start, cluster, to);
     }
-    asked
+    options
 }
 
 /// Appends the stored properties of one message of a batch to `to`: its own properties, `CLUSTER`,
@@ -72,17 +72,17 @@ pub(crate) fn store_batched(own: &[u8], request: &[u8], cluster: &str, to: &mut 
 }
 
 /// Returns the send options that the properties specify.
-pub(crate) fn asked(raw: &[u8]) -> Asked {
-    let mut asked = Asked::default();
+pub(crate) fn options(raw: &[u8]) -> SendOptions {
+    let mut options = SendOptions::default();
     for pair in pairs(raw) {
         let (name, value) = split(pair);
-        asked.note(name, value);
+        options.note(name, value);
     }
-    asked
+    options
 }
 
 /// Iterates over the encoded name-value pairs. A trailing separator yields an empty pair.
-pub(crate) fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(raw);
     std::iter::from_fn(move || {
         let all = rest?;
@@ -128,21 +128,45 @@ fn is_positive(value: &[u8]) -> bool {
     }
 }
 
+/// Sets a property, removing any previous values and appending the new value at the end.
+pub(crate) fn set(properties: &mut Vec<u8>, name: &str, value: &str) {
+    remove(properties, &[name]);
+    if properties.last().is_some_and(|last| *last != PAIR_END) {
+        properties.push(PAIR_END);
+    }
+    properties.extend_from_slice(name.as_bytes());
+    properties.push(NAME_END);
+    properties.extend_from_slice(value.as_bytes());
+}
+
+/// Removes every occurrence of these properties.
+pub(crate) fn remove(properties: &mut Vec<u8>, names: &[&str]) {
+    let is_named = |pair: &[u8]| {
+        let ends = |name: &str| pair.get(name.len()).is_none_or(|byte| *byte == NAME_END);
+        names.iter().any(|name| ends(name) && pair.starts_with(name.as_bytes()))
+    };
+    if !pairs(properties).any(is_named) {
+        return;
+    }
+    let kept: Vec<&[u8]> = pairs(properties).filter(|pair| !is_named(pair)).collect();
+    *properties = kept.join(&PAIR_END);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn single(raw: &str) -> (String, Asked) {
+    fn single(raw: &str) -> (String, SendOptions) {
         let mut to = b"before".to_vec();
-        let asked = store_single(raw.as_bytes(), "C", &mut to);
-        (String::from_utf8(to[6..].to_vec()).expect("text stays text"), asked)
+        let options = store_single(raw.as_bytes(), "C", &mut to);
+        (String::from_utf8(to[6..].to_vec()).expect("text stays text"), options)
     }
 
     #[test]
     fn keeps_order_removes_wait_and_adds_cluster() {
-        let (stored, asked) = single("KEYS\x01k\x02WAIT\x01true\x02TAGS\x01TagA");
+        let (stored, options) = single("KEYS\x01k\x02WAIT\x01true\x02TAGS\x01TagA");
         assert_eq!(stored, "KEYS\x01k\x02TAGS\x01TagA\x02CLUSTER\x01C");
-        assert_eq!(asked, Asked::default());
+        assert_eq!(options, SendOptions::default());
     }
 
     #[test]
@@ -168,8 +192,8 @@ mod tests {
         assert!(single("DELAY\x01soon").1.delayed);
         assert!(single("TRAN_MSG\x01true").1.transactional);
         assert!(!single("XTRAN_MSG\x01true").1.transactional);
-        assert_eq!(asked(b"DELAY\x013\x02TRAN_MSG\x01true"), {
-            Asked { no_wait: false, delayed: true, transactional: true }
+        assert_eq!(options(b"DELAY\x013\x02TRAN_MSG\x01true"), {
+            SendOptions { no_wait: false, delayed: true, transactional: true }
         });
     }
 

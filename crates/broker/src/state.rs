@@ -2,39 +2,50 @@
 //! receive.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, MutexGuard, OnceLock};
 
 use ha::Ha;
-use message::PhysicalOffset;
-use protocol::ResponseCode;
 use protocol::body::KvTable;
 use runtime::sync::{Stop, Watermark};
 use runtime::{Clock, Disk, Monotonic, Rng};
-use store::{FlushMode, Store};
+use store::Store;
 
-use crate::access::Access;
-use crate::carried::Carried;
-use crate::config::{BrokerConfig, Role};
-use crate::duplicates::Duplicates;
-use crate::durable_table::DurableTable;
-use crate::gate::Gate;
-use crate::handed_back::HandedBack;
-use crate::live::LiveConfig;
-use crate::members::Members;
-use crate::offsets::{CommittedHere, Offsets};
-use crate::pops::Pops;
-use crate::queue_locks::QueueLocks;
-use crate::refusal::Refusal;
-use crate::request_modes::RequestModes;
-use crate::send_times::SendTimes;
-use crate::statistics::Statistics;
-use crate::tables::Tables;
-use crate::undecided::Transactions;
+use crate::clients::heartbeat::ClientContext;
+use crate::clients::registry::ClientRegistry;
+use crate::cluster::registration::RegistrationContext;
+use crate::config::dynamic::DynamicConfig;
+use crate::config::update::ConfigContext;
+use crate::consume::assignment::AssignmentContext;
+use crate::consume::commit::Committer;
+use crate::consume::context::OffsetContext;
+use crate::consume::offset_file::OffsetFile;
+use crate::consume::offsets::{Offsets, SlaveCommits};
+use crate::consume::pull_message::PullContext;
+use crate::consume::queue_locks::QueueLocks;
+use crate::delay::compat_files::CompatFiles;
+use crate::limiter::Limiter;
+use crate::metadata::delete::DeleteContext;
+use crate::metadata::durable_table::DurableTable;
+use crate::metadata::tables::Tables;
+use crate::metrics::send_times::SendTimes;
+use crate::metrics::statistics::Statistics;
+use crate::pop::context::PopContext;
+use crate::pop::request_modes::RequestModes;
+use crate::pop::table::PopTable;
+use crate::retry::recent::RecentSendBacks;
+use crate::retry::send_back::RetryContext;
+use crate::security::access::Access;
+use crate::security::accounts::AccountContext;
+use crate::send::context::SendContext;
+use crate::send::deduplication::Deduplicator;
+use crate::send::writer::Writer;
+use crate::sync::Locked;
+use crate::transactions::context::TransactionContext;
+use crate::transactions::state::Transactions;
 
 /// The shared state of one broker.
 pub(crate) struct State {
-    pub(crate) config: Arc<LiveConfig>,
+    pub(crate) config: Arc<DynamicConfig>,
     /// The settings that operators changed at runtime. The lock is held while a change is written.
     pub(crate) changed_settings: tokio::sync::Mutex<KvTable>,
     pub(crate) clock: Clock,
@@ -47,21 +58,21 @@ pub(crate) struct State {
     /// The topics and subscription groups.
     pub(crate) tables: Tables,
     /// The committed consumer offsets.
-    pub(crate) offsets: Mutex<Offsets>,
+    pub(crate) offsets: Locked<Offsets>,
     /// The replication service, or `None` if replication is disabled.
     pub(crate) ha: Option<Ha>,
     /// On a slave, the local offset commits that the master may not have yet.
-    pub(crate) committed_here: Mutex<CommittedHere>,
+    pub(crate) slave_commits: Locked<SlaveCommits>,
     /// The files that keep the store compatible with RocketMQ.
-    pub(crate) carried: Carried,
+    pub(crate) compat_files: CompatFiles,
     /// The connected producers and consumers.
-    pub(crate) members: Members,
+    pub(crate) clients: ClientRegistry,
     /// The queue locks of ordered consumers.
-    pub(crate) locks: Mutex<QueueLocks>,
+    pub(crate) queue_locks: Locked<QueueLocks>,
     /// Limits in-flight batches, forwarded sends and sends on the ordinary path.
-    pub(crate) sends: Gate,
+    pub(crate) send_limiter: Limiter,
     /// Limits in-flight pulls and pops.
-    pub(crate) pulls: Gate,
+    pub(crate) pull_limiter: Limiter,
     /// The address in routes and message IDs. It is set by the time the broker has started.
     pub(crate) advertised: OnceLock<SocketAddr>,
     /// The client for requests to name servers and other brokers. It is set once the broker
@@ -70,155 +81,228 @@ pub(crate) struct State {
     /// For each name server, the version of the topic table that is registered there.
     pub(crate) registered: Vec<Watermark>,
     /// The leases on popped messages.
-    pub(crate) pops: Pops,
+    pub(crate) pops: PopTable,
     /// The groups that pop rather than pull.
     pub(crate) request_modes: DurableTable<RequestModes>,
     /// The index of recent sends, if deduplication is enabled.
-    pub(crate) duplicates: Option<Duplicates>,
+    pub(crate) deduplicator: Option<Deduplicator>,
     /// The recent send-backs, for deduplication.
-    pub(crate) handed_back: HandedBack,
+    pub(crate) recent_send_backs: RecentSendBacks,
     /// The pending transactions.
     pub(crate) transactions: Transactions,
     /// The message counters.
-    pub(crate) statistics: Mutex<Statistics>,
+    pub(crate) statistics: Locked<Statistics>,
     /// The send latency histograms.
     pub(crate) send_times: SendTimes,
     /// The time and the log end at startup.
-    pub(crate) began: Began,
+    pub(crate) startup: Startup,
     /// Signalled at shutdown, so that held requests respond and background tasks stop.
     pub(crate) draining: Stop,
 }
 
 /// The time and the log end offset at startup.
 #[derive(Clone, Copy)]
-pub(crate) struct Began {
+pub(crate) struct Startup {
     pub(crate) wall_ms: u64,
     pub(crate) at: Monotonic,
     pub(crate) log_end: u64,
 }
 
 impl State {
-    /// What is counted.
-    pub(crate) fn statistics(&self) -> MutexGuard<'_, Statistics> {
-        self.statistics.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The same, with everything counted that was stored until now.
+    /// Locks the statistics after counting the messages stored since the last sample.
     pub(crate) fn statistics_now(&self) -> MutexGuard<'_, Statistics> {
         let queues = self.store.queues();
         let ends = queues.iter().map(|queue| (queue.topic(), queue.known_end().0));
-        let mut statistics = self.statistics();
+        let mut statistics = self.statistics.lock();
         statistics.count_stored(ends, self.clock.monotonic());
         statistics
     }
 
-    /// The committed offsets.
-    pub(crate) fn offsets(&self) -> MutexGuard<'_, Offsets> {
-        self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// What was committed at this slave.
-    pub(crate) fn committed_here(&self) -> MutexGuard<'_, CommittedHere> {
-        self.committed_here.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Takes a consumer's commit. A slave tells its master, which takes it only if it is further: were
-    /// another one in force here, the two would differ until the next commit.
-    pub(crate) fn commit(&self, topic: &str, group: &str, queue_id: i32, offset: i64) {
-        if self.is_slave() {
-            if self.offsets().get(topic, group, queue_id).is_some_and(|known| offset < known) {
-                return;
-            }
-            self.committed_here().commit(topic, group, queue_id, offset);
-        }
-        self.offsets().commit(topic, group, queue_id, offset);
-    }
-
-    /// Whether another broker takes the messages.
-    pub(crate) fn is_slave(&self) -> bool {
-        self.config.role == Role::Slave
-    }
-
-    /// The answer to a send whose promise holds: a master without slaves says so.
-    pub(crate) fn code_when_kept(&self, end: u64) -> ResponseCode {
-        match &self.ha {
-            Some(ha) if !ha.hold(end) => {
-                runtime::sometimes!("broker: no slave was there for a send");
-                ResponseCode::SLAVE_NOT_AVAILABLE
-            }
-            _ => ResponseCode::SUCCESS,
-        }
-    }
-
-    /// Refuses to confirm a transaction's decision that stands, and that this copy alone holds. Who
-    /// promotes a slave later lets its broker ask the producer again.
-    pub(crate) fn check_copies(&self, end: u64) -> Result<(), Refusal> {
-        match self.code_when_kept(end) {
-            ResponseCode::SUCCESS => Ok(()),
-            code => {
-                let remark = "the transaction is decided, and this broker alone holds the decision: \
-                              no slave is in sync";
-                Err(Refusal::new(code, remark))
-            }
-        }
-    }
-
-    /// Why no message can be acknowledged at the moment, if so.
+    /// Returns the reason if this broker is an elected leader that has lost its quorum.
     pub(crate) fn lacks_majority(&self) -> Option<String> {
         self.ha.as_ref()?.lacks_majority()
     }
+}
 
-    /// The answer to a send whose promise does not hold in time.
-    pub(crate) fn code_when_late(&self, end: u64) -> ResponseCode {
-        if self.config.peers.is_some() {
-            // Another member may go on without it, and clients take "stored, but" for a success.
-            return ResponseCode::SYSTEM_ERROR;
-        }
-        match self.config.role == Role::SyncMaster && end <= self.store.held().reached() {
-            true => ResponseCode::FLUSH_SLAVE_TIMEOUT,
-            false => ResponseCode::FLUSH_DISK_TIMEOUT,
-        }
-    }
-
-    /// The leases of queues.
-    pub(crate) fn locks(&self) -> MutexGuard<'_, QueueLocks> {
-        self.locks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The address that a message stored through a connection to `local` names as its host.
-    pub(crate) fn store_host(&self, local: SocketAddr) -> SocketAddr {
-        self.advertised.get().copied().unwrap_or(local)
-    }
-
-    /// How long a send waits for its flush and its slaves.
-    pub(crate) fn sync_flush_timeout(&self) -> Duration {
-        let BrokerConfig { sync_flush_timeout_ms: flush, slave_timeout_ms: slave, .. } =
-            **self.config;
-        Duration::from_millis(match (self.config.role, self.config.store.flush) {
-            (Role::SyncMaster, FlushMode::Async) => slave,
-            (Role::SyncMaster, FlushMode::Sync) => flush.max(slave),
-            _ => flush,
-        })
-    }
-
-    /// How far a record lies behind the end of the log, in bytes.
-    pub(crate) fn bytes_behind(&self, offset: PhysicalOffset) -> u64 {
-        self.store.appended().reached().saturating_sub(offset.0)
-    }
-
-    /// A connection is gone, and whoever was a member by it; those who stay are told.
-    pub(crate) fn forget_members(&self, connection: u64) {
-        for group in self.members.closed(connection) {
-            self.notify_changed(&group);
+/// The per-feature views. Each borrows only the fields that its feature uses.
+impl State {
+    pub(crate) fn writer(&self) -> Writer<'_> {
+        Writer {
+            config: &self.config,
+            clock: &self.clock,
+            store: &self.store,
+            ha: self.ha.as_ref(),
+            deduplicator: self.deduplicator.as_ref(),
+            send_times: &self.send_times,
         }
     }
 
-    /// Tells the members of a group to rebalance, unless broker or group say otherwise.
-    pub(crate) fn notify_changed(&self, group: &str) {
-        let known = self.tables.groups().get(group);
-        let wanted = known.is_none_or(|group| group.notify_consumer_ids_changed_enable);
-        if wanted && self.config.notify_consumer_ids_changed {
-            self.members.notify_changed(group);
+    pub(crate) fn send_context(&self) -> SendContext<'_> {
+        SendContext {
+            config: &self.config,
+            clock: &self.clock,
+            rng: &self.rng,
+            store: &self.store,
+            tables: &self.tables,
+            clients: &self.clients,
+            send_limiter: &self.send_limiter,
+            advertised: &self.advertised,
+            draining: &self.draining,
+            writer: self.writer(),
+            transaction_context: self.transaction_context(),
+        }
+    }
+
+    pub(crate) fn transaction_context(&self) -> TransactionContext<'_> {
+        TransactionContext {
+            config: &self.config,
+            clock: &self.clock,
+            disk: &self.disk,
+            store: &self.store,
+            tables: &self.tables,
+            clients: &self.clients,
+            offsets: &self.offsets,
+            transactions: &self.transactions,
+            draining: &self.draining,
+            writer: self.writer(),
+        }
+    }
+
+    pub(crate) fn pull_context(&self) -> PullContext<'_> {
+        PullContext {
+            config: &self.config,
+            clock: &self.clock,
+            store: &self.store,
+            tables: &self.tables,
+            clients: &self.clients,
+            statistics: &self.statistics,
+            ha: self.ha.as_ref(),
+            pull_limiter: &self.pull_limiter,
+            draining: &self.draining,
+        }
+    }
+
+    pub(crate) fn offset_context(&self) -> OffsetContext<'_> {
+        OffsetContext {
+            config: &self.config,
+            clock: &self.clock,
+            store: &self.store,
+            tables: &self.tables,
+            clients: &self.clients,
+            offsets: &self.offsets,
+            statistics: &self.statistics,
+            advertised: &self.advertised,
+            draining: &self.draining,
+        }
+    }
+
+    pub(crate) fn committer(&self) -> Committer<'_> {
+        Committer {
+            config: &self.config,
+            ha: self.ha.as_ref(),
+            offsets: &self.offsets,
+            slave_commits: &self.slave_commits,
+        }
+    }
+
+    pub(crate) fn offset_file(&self) -> OffsetFile<'_> {
+        OffsetFile {
+            config: &self.config,
+            disk: &self.disk,
+            store: &self.store,
+            offsets: &self.offsets,
+            transactions: &self.transactions,
+        }
+    }
+
+    pub(crate) fn assignment_context(&self) -> AssignmentContext<'_> {
+        AssignmentContext {
+            config: &self.config,
+            tables: &self.tables,
+            clients: &self.clients,
+            request_modes: &self.request_modes,
+            outbound: &self.outbound,
+        }
+    }
+
+    pub(crate) fn pop_context(&self) -> PopContext<'_> {
+        PopContext {
+            config: &self.config,
+            clock: &self.clock,
+            rng: &self.rng,
+            store: &self.store,
+            tables: &self.tables,
+            offsets: &self.offsets,
+            statistics: &self.statistics,
+            pops: &self.pops,
+            pull_limiter: &self.pull_limiter,
+            draining: &self.draining,
+        }
+    }
+
+    pub(crate) fn retry_context(&self) -> RetryContext<'_> {
+        RetryContext {
+            config: &self.config,
+            clock: &self.clock,
+            rng: &self.rng,
+            store: &self.store,
+            tables: &self.tables,
+            statistics: &self.statistics,
+            recent_send_backs: &self.recent_send_backs,
+            draining: &self.draining,
+            writer: self.writer(),
+        }
+    }
+
+    pub(crate) fn client_context(&self) -> ClientContext<'_> {
+        ClientContext {
+            config: &self.config,
+            clock: &self.clock,
+            tables: &self.tables,
+            clients: &self.clients,
+            transactions: &self.transactions,
+        }
+    }
+
+    pub(crate) fn delete_context(&self) -> DeleteContext<'_> {
+        DeleteContext {
+            clock: &self.clock,
+            store: &self.store,
+            tables: &self.tables,
+            offsets: &self.offsets,
+            statistics: &self.statistics,
+            registered: &self.registered,
+            offset_file: self.offset_file(),
+        }
+    }
+
+    pub(crate) fn config_context(&self) -> ConfigContext<'_> {
+        ConfigContext {
+            config: &self.config,
+            disk: &self.disk,
+            tables: &self.tables,
+            changed_settings: &self.changed_settings,
+        }
+    }
+
+    pub(crate) fn account_context(&self) -> AccountContext<'_> {
+        AccountContext {
+            config: &self.config,
+            disk: &self.disk,
+            access: self.access.as_ref(),
+            advertised: &self.advertised,
+        }
+    }
+
+    pub(crate) fn registration_context(&self) -> RegistrationContext<'_> {
+        RegistrationContext {
+            config: &self.config,
+            clock: &self.clock,
+            tables: &self.tables,
+            ha: self.ha.as_ref(),
+            registered: &self.registered,
+            advertised: &self.advertised,
+            draining: &self.draining,
         }
     }
 }

@@ -74,7 +74,7 @@ pub(super) const SEND_TIMES: &[(&str, u64)] = &[
 ];
 
 /// The help strings of all other metrics.
-const MEANINGS: &[(&str, &str)] = &[
+const HELP: &[(&str, &str)] = &[
     ("hotfire_connections", "Open connections of clients."),
     ("hotfire_delay_lateness_seconds", "From when a delayed message was due until it was stored."),
     ("hotfire_delayed_set_aside", "Delayed messages that could not be delivered when due."),
@@ -132,8 +132,8 @@ const MEANINGS: &[(&str, &str)] = &[
 ];
 
 /// Returns the help string of a metric.
-pub(super) fn about(name: &str) -> String {
-    let meaning = MEANINGS.iter().find(|(known, _)| *known == name);
+pub(super) fn help(name: &str) -> String {
+    let meaning = HELP.iter().find(|(known, _)| *known == name);
     let runtime = || RUNTIME.iter().find(|(known, ..)| *known == name);
     match (meaning, runtime()) {
         (Some((_, meaning)), _) => (*meaning).to_owned(),

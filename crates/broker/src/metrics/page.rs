@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use store::Histogram;
 
-use super::names::about;
+use crate::metrics::names::help;
 
 /// A page of samples, grouped by metric name.
 #[derive(Default)]
@@ -57,8 +57,8 @@ impl Page {
     ) {
         let (_, lines) = self.families.entry(name).or_insert((kind, String::new()));
         lines.extend([name, suffix]);
-        for (place, (label, text)) in labels.iter().enumerate() {
-            lines.push(if place == 0 { '{' } else { ',' });
+        for (index, (label, text)) in labels.iter().enumerate() {
+            lines.push(if index == 0 { '{' } else { ',' });
             lines.push_str(label);
             lines.push_str("=\"");
             for letter in text.chars() {
@@ -79,8 +79,8 @@ impl Page {
     pub(super) fn text(self) -> String {
         let mut text = String::new();
         for (name, (kind, lines)) in self.families {
-            let about = about(name);
-            write!(text, "# HELP {name} {about}\n# TYPE {name} {kind}\n{lines}")
+            let help = help(name);
+            write!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{lines}")
                 .expect("memory takes it");
         }
         text

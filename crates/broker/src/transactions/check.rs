@@ -1,6 +1,5 @@
 //! Transaction checks, which query producers for the outcome of pending transactions.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,90 +9,100 @@ use protocol::header::CheckTransactionStateRequestHeader;
 use protocol::{RemotingCommand, RequestCode};
 use runtime::sync::{Either, race};
 
-use super::begin::own_queue;
-use super::decide::{destination, op_record};
-use super::load::load;
-use crate::halves::{Claim, Half};
-use crate::put::{self, Put};
-use crate::state::State;
-use crate::undecided::{QUEUE, steady_ms};
+use crate::send::put::{self, Put};
+use crate::transactions::begin::system_queue;
+use crate::transactions::context::TransactionContext;
+use crate::transactions::half_messages::{Claim, HalfMessage};
+use crate::transactions::load::load;
+use crate::transactions::resolve::{destination, op_record};
+use crate::transactions::state::{QUEUE, monotonic_ms};
 
 /// The maximum number of checks between yields to other tasks.
 const BATCH_MAX: usize = 256;
 /// The maximum sleep of the check task. A new half message wakes the task earlier.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 /// The backoff in ms after the store rejects an append.
-const PAUSE_WHILE_BUSY_MS: u64 = 5_000;
+const BUSY_BACKOFF_MS: u64 = 5_000;
 /// How long before its segment can expire a half message is moved to `TRANS_CHECK_MAX_TIME_TOPIC`,
 /// in ms. The margin is capped at a quarter of the retention time.
 const BEFORE_RETENTION_MS: u64 = 3_600_000;
 
 /// Loads the pending transactions from the log, and then checks each one when it is due, until
 /// shutdown.
-pub(crate) async fn keep_checking(state: Arc<State>) {
-    if !load(&state).await {
+pub(crate) async fn run_checks(cx: &TransactionContext<'_>) {
+    if !load(cx).await {
         return;
     }
-    let transactions = &state.transactions;
-    while !state.draining.is_stopped() {
+    let transactions = cx.transactions;
+    while !cx.draining.is_stopped() {
         let changed = transactions.changed.reached();
-        let now_ms = steady_ms(&state.clock);
-        let due = transactions.halves().take_due(now_ms, BATCH_MAX);
+        let now_ms = monotonic_ms(cx.clock);
+        let due = transactions.half_messages().take_due(now_ms, BATCH_MAX);
         if due.is_empty() {
-            let next_ms = transactions.halves().next_check_ms();
+            let next_ms = transactions.half_messages().next_check_ms();
             let until = next_ms.map_or(SLEEP_MAX, |next_ms| {
                 Duration::from_millis(next_ms.saturating_sub(now_ms)).min(SLEEP_MAX)
             });
-            let woken = race(transactions.changed.wait(changed + 1), state.clock.sleep(until));
-            let Either::Right(_) = race(state.draining.stopped(), woken).await else { return };
+            let woken = race(transactions.changed.wait(changed + 1), cx.clock.sleep(until));
+            let Either::Right(_) = race(cx.draining.stopped(), woken).await else { return };
             continue;
         }
-        let (begin, count) = (state.clock.monotonic(), due.len());
+        let (begin, count) = (cx.clock.monotonic(), due.len());
         for (queue_offset, half) in due {
-            check(&state, queue_offset, half).await;
+            check(cx, queue_offset, half).await;
         }
-        let took = state.clock.monotonic().since(begin);
+        let took = cx.clock.monotonic().since(begin);
         tracing::debug!(count, ?took, "looked at undecided half messages");
         runtime::sync::give_way().await;
     }
 }
 
 /// Checks one half message. A failure affects only this message.
-async fn check(state: &State, queue_offset: u64, half: Half) {
-    let halves = || state.transactions.halves();
-    let now_ms = steady_ms(&state.clock);
-    let record = match state.store.message_at(PhysicalOffset(half.physical)).await {
+async fn check(cx: &TransactionContext<'_>, queue_offset: u64, half: HalfMessage) {
+    let half_messages = || cx.transactions.half_messages();
+    let now_ms = monotonic_ms(cx.clock);
+    let record = match cx.store.message_at(PhysicalOffset(half.physical)).await {
         Ok(Some(record)) => record,
-        Ok(None) if half.physical < state.store.min_offset().0 => {
+        Ok(None) if half.physical < cx.store.min_offset().0 => {
             let offset = half.physical;
             tracing::error!(offset, "an undecided transaction was deleted with its segment");
-            return halves().forget(queue_offset);
+            return half_messages().forget(queue_offset);
         }
         // The record is not durable yet, or the disk is temporarily failing.
-        _ => return halves().postpone(queue_offset, now_ms + state.config.transaction_timeout_ms),
+        _ => {
+            return half_messages()
+                .postpone(queue_offset, now_ms + cx.config.transaction_timeout_ms);
+        }
     };
-    let Ok(view) = View::parse(&record) else { return halves().forget(queue_offset) };
-    let reserved_ms = state.config.store.retention.reserved_ms;
+    let Ok(view) = View::parse(&record) else { return half_messages().forget(queue_offset) };
+    let reserved_ms = cx.config.store.retention.reserved_ms;
     let before_ms = BEFORE_RETENTION_MS.min(reserved_ms / 4);
     // Retention uses the wall clock.
     let aside_ms = view.store_timestamp.saturating_add(reserved_ms - before_ms);
-    let aside_in_ms = aside_ms.saturating_sub(state.clock.now_ms());
-    if half.checks >= state.config.transaction_checks_max || aside_in_ms == 0 {
-        return set_aside(state, queue_offset, half, &record).await;
+    let aside_in_ms = aside_ms.saturating_sub(cx.clock.now_ms());
+    if half.checks >= cx.config.transaction_checks_max || aside_in_ms == 0 {
+        return set_aside(cx, queue_offset, half, &record).await;
     }
     let group = view.property(property::PGROUP).and_then(|group| std::str::from_utf8(group).ok());
     let group = group.unwrap_or_default();
-    if ask(state, group, half, queue_offset, &view) {
-        halves().asked(queue_offset, now_ms + state.config.transaction_check_interval_ms);
+    if send_check(cx, group, half, queue_offset, &view) {
+        half_messages()
+            .record_check(queue_offset, now_ms + cx.config.transaction_check_interval_ms);
     } else {
         runtime::sometimes!("broker: nobody could be asked about a half message");
-        halves().nobody_to_ask(queue_offset, group, now_ms + aside_in_ms);
+        half_messages().wait_for_producer(queue_offset, group, now_ms + aside_in_ms);
     }
 }
 
 /// Sends a check to one producer of the group, rotating between producers. Returns false if none is
 /// connected.
-fn ask(state: &State, group: &str, half: Half, queue_offset: u64, view: &View<'_>) -> bool {
+fn send_check(
+    cx: &TransactionContext<'_>,
+    group: &str,
+    half: HalfMessage,
+    queue_offset: u64,
+    view: &View<'_>,
+) -> bool {
     let Some((topic, queue_id)) = destination(view) else { return false };
     let text = |name| view.property(name).and_then(|text| std::str::from_utf8(text).ok());
     let unique_id = text(property::UNIQ_KEY).map(str::to_owned);
@@ -124,18 +133,23 @@ fn ask(state: &State, group: &str, half: Half, queue_offset: u64, view: &View<'_
     };
     let command = RemotingCommand::request(RequestCode::CHECK_TRANSACTION_STATE, &header);
     let command = command.with_body(Bytes::from(body.encode())).into_oneway();
-    state.members.tell_a_producer(group, half.checks as usize, &command)
+    cx.clients.send_to_producer(group, half.checks as usize, &command)
 }
 
 /// Stops checking a half message and moves it to `TRANS_CHECK_MAX_TIME_TOPIC`, where an operator
 /// can find it.
-async fn set_aside(state: &State, queue_offset: u64, half: Half, record: &Bytes) {
-    if state.transactions.halves().claim(queue_offset) != Claim::Granted {
+async fn set_aside(
+    cx: &TransactionContext<'_>,
+    queue_offset: u64,
+    half: HalfMessage,
+    record: &Bytes,
+) {
+    if cx.transactions.half_messages().claim(queue_offset) != Claim::Granted {
         return;
     }
     let Ok(view) = View::parse(record) else { return };
-    let Ok(queue) = own_queue(state, topic::TRANS_CHECK_MAX_TIME).await else {
-        return later(state, queue_offset);
+    let Ok(queue) = system_queue(cx.store, cx.tables, topic::TRANS_CHECK_MAX_TIME).await else {
+        return release_and_postpone(cx, queue_offset);
     };
     let aside = Put {
         queue: &queue,
@@ -150,15 +164,15 @@ async fn set_aside(state: &State, queue_offset: u64, half: Half, record: &Bytes)
         body_crc: view.body_crc,
         properties: view.properties,
     };
-    let ops = state.store.queue(topic::TRANS_OP_HALF, QUEUE);
+    let ops = cx.store.queue(topic::TRANS_OP_HALF, QUEUE);
     let op_body = queue_offset.to_string();
     let op = op_record(&view, &ops, op_body.as_bytes());
-    let decided = |places: &[store::Appended]| {
-        if let Some(op) = places.last() {
-            state.transactions.halves().decided(queue_offset, op.queue_offset.0, op.end);
+    let decided = |locations: &[store::Appended]| {
+        if let Some(op) = locations.last() {
+            cx.transactions.half_messages().mark_resolved(queue_offset, op.queue_offset.0, op.end);
         }
     };
-    match put::put_then(state, &[aside, op], true, decided).await {
+    match put::put_then(&cx.writer, &[aside, op], true, decided).await {
         Ok(_) => {
             runtime::sometimes!("broker: a half message was set aside");
             tracing::warn!(
@@ -169,14 +183,14 @@ async fn set_aside(state: &State, queue_offset: u64, half: Half, record: &Bytes)
         }
         Err(refusal) => {
             tracing::debug!(?refusal, "a transaction is set aside later");
-            later(state, queue_offset);
+            release_and_postpone(cx, queue_offset);
         }
     }
 }
 
 /// Releases the claim on a half message and schedules another attempt after a backoff.
-fn later(state: &State, queue_offset: u64) {
-    let mut halves = state.transactions.halves();
-    halves.give_back(queue_offset);
-    halves.postpone(queue_offset, steady_ms(&state.clock) + PAUSE_WHILE_BUSY_MS);
+fn release_and_postpone(cx: &TransactionContext<'_>, queue_offset: u64) {
+    let mut half_messages = cx.transactions.half_messages();
+    half_messages.release(queue_offset);
+    half_messages.postpone(queue_offset, monotonic_ms(cx.clock) + BUSY_BACKOFF_MS);
 }

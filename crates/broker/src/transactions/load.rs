@@ -14,15 +14,16 @@ use runtime::Disk;
 use runtime::sync::{Either, race};
 use store::{GetRequest, GetStatus};
 
-use super::decide::op_record;
 use crate::config::BrokerConfig;
-use crate::config_file;
+use crate::config::dynamic::DynamicConfig;
 use crate::error::StartError;
-use crate::halves::Half;
-use crate::put;
-use crate::refusal::Refusal;
-use crate::state::State;
-use crate::undecided::{Checks, QUEUE, immunity_ms, steady_ms};
+use crate::metadata::table_file;
+use crate::response::Refusal;
+use crate::send::put;
+use crate::transactions::context::TransactionContext;
+use crate::transactions::half_messages::HalfMessage;
+use crate::transactions::resolve::op_record;
+use crate::transactions::state::{Checks, QUEUE, Transactions, immunity_ms, monotonic_ms};
 
 /// The file that stores the check count of each pending half message, so that a restart does not
 /// reset the counts.
@@ -34,99 +35,105 @@ const BATCH_BYTES: u64 = 4 << 20;
 /// Added to the maximum body size to cover a record's header, its properties and segment padding.
 const RECORD_OVERHEAD_MAX: u64 = 256 << 10;
 /// The backoff after a failed read or append.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Reads the persisted check counts.
 pub(crate) async fn read_checks(disk: &Disk, config: &BrokerConfig) -> Result<Checks, StartError> {
     let path = config.table_path(CHECKS_FILE);
     let read = |text: &[u8]| serde_json::from_slice::<Checks>(text);
-    Ok(config_file::load(disk, &path, read).await?.unwrap_or_default())
+    Ok(table_file::load(disk, &path, read).await?.unwrap_or_default())
 }
 
 /// Persists the check counts if they have changed.
-pub(crate) async fn write_checks(state: &State) -> io::Result<()> {
-    if state.transactions.loaded.reached() == 0 {
+pub(crate) async fn write_checks(
+    config: &DynamicConfig,
+    disk: &Disk,
+    transactions: &Transactions,
+) -> io::Result<()> {
+    if transactions.loaded.reached() == 0 {
         // The counts are incomplete until the pending transactions have been loaded.
         return Ok(());
     }
-    let checks = state.transactions.halves().checks();
-    if *state.transactions.written() == checks {
+    let checks = transactions.half_messages().checks();
+    if *transactions.written() == checks {
         return Ok(());
     }
     let text = serde_json::to_vec(&checks)?;
-    config_file::replace(&state.disk, &state.config.table_path(CHECKS_FILE), &text).await?;
-    *state.transactions.written() = checks;
-    state.transactions.writes.fetch_add(1, Ordering::Relaxed);
+    table_file::replace(disk, &config.table_path(CHECKS_FILE), &text).await?;
+    *transactions.written() = checks;
+    transactions.writes.fetch_add(1, Ordering::Relaxed);
     Ok(())
 }
 
 /// Encodes the check counts as they were last persisted.
-pub(crate) fn checks_text(state: &State) -> Vec<u8> {
-    serde_json::to_vec(&*state.transactions.written()).unwrap_or_default()
+pub(crate) fn encode_checks(transactions: &Transactions) -> Vec<u8> {
+    serde_json::to_vec(&*transactions.written()).unwrap_or_default()
 }
 
 /// Persists the master's transaction check counts, which take effect if this broker becomes the master.
-pub(crate) async fn take_checks(state: &State, text: &[u8]) -> io::Result<()> {
+pub(crate) async fn replace_checks(cx: &TransactionContext<'_>, text: &[u8]) -> io::Result<()> {
     let checks: Checks = serde_json::from_slice(text)?;
-    if *state.transactions.written() != checks {
+    if *cx.transactions.written() != checks {
         // The counts are keyed by queue offset, so the half messages must be durable first.
-        state.store.flush().await.map_err(io::Error::other)?;
-        config_file::replace(&state.disk, &state.config.table_path(CHECKS_FILE), text).await?;
-        *state.transactions.written() = checks;
+        cx.store.flush().await.map_err(io::Error::other)?;
+        table_file::replace(cx.disk, &cx.config.table_path(CHECKS_FILE), text).await?;
+        *cx.transactions.written() = checks;
     }
     Ok(())
 }
 
 /// Loads the transactions that were pending at startup. Returns false if the broker shuts down
 /// first.
-pub(super) async fn load(state: &State) -> bool {
-    let draining = state.draining.stopped();
-    let Either::Right(Ok(())) = race(draining, state.store.caught_up()).await else { return false };
+pub(super) async fn load(cx: &TransactionContext<'_>) -> bool {
+    let draining = cx.draining.stopped();
+    let Either::Right(Ok(())) = race(draining, cx.store.caught_up()).await else { return false };
     let progress = |topic| {
-        let committed = state.offsets().get(topic, group::TRANSACTION, QUEUE as i32);
+        let committed = cx.offsets.lock().get(topic, group::TRANSACTION, QUEUE as i32);
         committed.and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0)
     };
     let ops_from = progress(topic::TRANS_OP_HALF);
     // Maps the queue offset of each resolved half message to the physical offset of its op record.
     let mut decided = BTreeMap::new();
-    let ops_to = state.transactions.ops_found_to;
-    let seen = read(state, topic::TRANS_OP_HALF, ops_from..ops_to, |view| {
-        decided.extend(named(view.body).into_iter().map(|half| (half, view.physical_offset.0)));
+    let ops_to = cx.transactions.op_end_at_startup;
+    let seen = read(cx, topic::TRANS_OP_HALF, ops_from..ops_to, |view| {
+        decided.extend(
+            parse_op_body(view.body).into_iter().map(|half| (half, view.physical_offset.0)),
+        );
     });
     if !seen.await {
         return false;
     }
     // A crash can lose the op record that follows a committed message. The message itself proves
     // the commit.
-    let mut committed = state.store.committed_halves();
-    if progress(topic::TRANS_HALF) < state.transactions.found_to {
-        let scan = race(state.draining.stopped(), commits_in_log_tail(state));
+    let mut committed = cx.store.committed_halves();
+    if progress(topic::TRANS_HALF) < cx.transactions.half_end_at_startup {
+        let scan = race(cx.draining.stopped(), commits_in_log_tail(cx));
         let Either::Right(in_tail) = scan.await else { return false };
         committed.extend(in_tail);
     }
-    let (mut found, mut cut_off) = (BTreeMap::new(), Vec::new());
-    let mut copies = Copies::default();
-    let (now_ms, wall_ms) = (steady_ms(&state.clock), state.clock.now_ms());
-    let halves = progress(topic::TRANS_HALF)..state.transactions.found_to;
-    let seen = read(state, topic::TRANS_HALF, halves.clone(), |view| {
+    let (mut found, mut incomplete) = (BTreeMap::new(), Vec::new());
+    let mut copies = CheckCopies::default();
+    let (now_ms, wall_ms) = (monotonic_ms(cx.clock), cx.clock.now_ms());
+    let half_messages = progress(topic::TRANS_HALF)..cx.transactions.half_end_at_startup;
+    let seen = read(cx, topic::TRANS_HALF, half_messages.clone(), |view| {
         let queue_offset = view.queue_offset.0;
         copies.note(view);
         if decided.contains_key(&queue_offset) {
             return;
         }
-        let immunity_ms = immunity_ms(&state.config, view.properties);
+        let immunity_ms = immunity_ms(cx.config, view.properties);
         let waited_ms = wall_ms.saturating_sub(view.store_timestamp);
         let counted = view.property(property::TRANSACTION_CHECK_TIMES);
         let counted = counted.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
-        let before = state.transactions.asked_before.get(&queue_offset).copied();
-        let half = Half {
+        let before = cx.transactions.checks_at_startup.get(&queue_offset).copied();
+        let half = HalfMessage {
             physical: view.physical_offset.0,
             check_ms: now_ms + immunity_ms.saturating_sub(waited_ms) + 1,
             checks: before.or(counted).unwrap_or(0),
             ops_from,
         };
         if committed.contains(&half.physical) {
-            cut_off.push((queue_offset, half));
+            incomplete.push((queue_offset, half));
         } else {
             found.insert(queue_offset, half);
         }
@@ -134,8 +141,8 @@ pub(super) async fn load(state: &State) -> bool {
     if !seen.await {
         return false;
     }
-    for (queue_offset, half) in cut_off {
-        if !say_decided(state, queue_offset, half).await {
+    for (queue_offset, half) in incomplete {
+        if !complete_commit(cx, queue_offset, half).await {
             return false;
         }
     }
@@ -144,8 +151,8 @@ pub(super) async fn load(state: &State) -> bool {
             let lost = committed.contains(&view.physical_offset.0).then_some(u64::MAX);
             decided.get(&view.queue_offset.0).copied().or(lost)
         };
-        let seen = read(state, topic::TRANS_HALF, halves, |view| {
-            copies.leave_out(view, decided_at(view), &mut found);
+        let seen = read(cx, topic::TRANS_HALF, half_messages, |view| {
+            copies.remove_superseded(view, decided_at(view), &mut found);
         });
         if !seen.await {
             return false;
@@ -156,12 +163,12 @@ pub(super) async fn load(state: &State) -> bool {
         tracing::info!(undecided = found.len(), "transactions wait for their producers");
     }
     {
-        let mut halves = state.transactions.halves();
+        let mut half_messages = cx.transactions.half_messages();
         for (queue_offset, half) in found {
-            halves.add(queue_offset, half);
+            half_messages.add(queue_offset, half);
         }
     }
-    state.transactions.loaded.raise_to(1);
+    cx.transactions.loaded.raise_to(1);
     true
 }
 
@@ -170,73 +177,85 @@ pub(super) async fn load(state: &State) -> bool {
 /// Replication can stop between a committed message and its op record. Recovery does not report that
 /// message if it precedes the checkpoint of a promoted slave, or if a master fetched it from a slave
 /// after recovery. The transaction would then be committed a second time.
-async fn commits_in_log_tail(state: &State) -> BTreeSet<u64> {
-    let (store, log_end) = (&state.store, state.transactions.log_end_at_startup);
-    let mut halves = BTreeSet::new();
+async fn commits_in_log_tail(cx: &TransactionContext<'_>) -> BTreeSet<u64> {
+    let (store, log_end) = (cx.store, cx.transactions.log_end_at_startup);
+    let mut half_messages = BTreeSet::new();
     if store.readable().wait(log_end).await.is_err() {
-        return halves;
+        return half_messages;
     }
     let appended_since = store.appended().reached() - log_end;
-    let len = appended_since + state.config.body_size_max as u64 + RECORD_OVERHEAD_MAX;
+    let len = appended_since + cx.config.body_size_max as u64 + RECORD_OVERHEAD_MAX;
     let any_age = Duration::from_millis(u64::MAX);
     let scanned = store.each_newest(any_age, len, |view| {
         let is_commit = view.sys_flag.transaction() == TransactionType::Commit;
         if is_commit && view.physical_offset.0 < log_end {
-            halves.insert(view.prepared_transaction_offset.0);
+            half_messages.insert(view.prepared_transaction_offset.0);
         }
     });
     if let Err(error) = scanned.await {
         tracing::warn!(%error, "failed to read the log tail; its last commit may be repeated");
     }
-    halves
+    half_messages
 }
 
 /// Writes the missing op record of a half message whose commit was interrupted by a crash.
 /// Otherwise a later recovery could start after the committed message and treat the transaction as
 /// pending. Returns false if the broker shuts down first.
-async fn say_decided(state: &State, queue_offset: u64, half: Half) -> bool {
-    let halves = || state.transactions.halves();
-    halves().add(queue_offset, half);
-    halves().claim(queue_offset);
+async fn complete_commit(
+    cx: &TransactionContext<'_>,
+    queue_offset: u64,
+    half: HalfMessage,
+) -> bool {
+    let half_messages = || cx.transactions.half_messages();
+    half_messages().add(queue_offset, half);
+    half_messages().claim(queue_offset);
     loop {
-        match store_op(state, queue_offset, half).await {
+        match store_op(cx, queue_offset, half).await {
             Ok(()) => {
                 runtime::sometimes!("broker: a start completed a commit that a crash had cut");
                 return true;
             }
             Err(refusal) => tracing::warn!(?refusal, "a commit is completed later"),
         }
-        let pause = state.clock.sleep(PAUSE_AFTER_FAILURE);
-        let Either::Right(()) = race(state.draining.stopped(), pause).await else { return false };
+        let pause = cx.clock.sleep(FAILURE_BACKOFF);
+        let Either::Right(()) = race(cx.draining.stopped(), pause).await else { return false };
     }
 }
 
-async fn store_op(state: &State, queue_offset: u64, half: Half) -> Result<(), Refusal> {
-    let record = state.store.message_at(PhysicalOffset(half.physical)).await;
+async fn store_op(
+    cx: &TransactionContext<'_>,
+    queue_offset: u64,
+    half: HalfMessage,
+) -> Result<(), Refusal> {
+    let record = cx.store.message_at(PhysicalOffset(half.physical)).await;
     let refuse = |why: String| Refusal::new(ResponseCode::SYSTEM_ERROR, why);
     let record = record.map_err(|error| refuse(error.to_string()))?;
     let Some(record) = record else {
-        let mut halves = state.transactions.halves();
-        halves.give_back(queue_offset);
-        halves.forget(queue_offset);
+        let mut half_messages = cx.transactions.half_messages();
+        half_messages.release(queue_offset);
+        half_messages.forget(queue_offset);
         return Ok(());
     };
     let view = View::parse(&record).map_err(|error| refuse(error.to_string()))?;
-    let (queue, body) = (state.store.queue(topic::TRANS_OP_HALF, QUEUE), queue_offset.to_string());
+    let (queue, body) = (cx.store.queue(topic::TRANS_OP_HALF, QUEUE), queue_offset.to_string());
     let op = op_record(&view, &queue, body.as_bytes());
-    let decided = |places: &[store::Appended]| {
-        state.transactions.halves().decided(queue_offset, places[0].queue_offset.0, places[0].end);
+    let decided = |locations: &[store::Appended]| {
+        cx.transactions.half_messages().mark_resolved(
+            queue_offset,
+            locations[0].queue_offset.0,
+            locations[0].end,
+        );
     };
-    put::put_then(state, &[op], true, decided).await.map(drop)
+    put::put_then(&cx.writer, &[op], true, decided).await.map(drop)
 }
 
 /// The copies that RocketMQ makes of a half message on each check. After a RocketMQ crash, stale
 /// progress can make loading find several copies, of which only the last is valid. Maps each unique
 /// key to the queue offset and physical offset of its last copy.
 #[derive(Default)]
-struct Copies(BTreeMap<Vec<u8>, (u64, u64)>);
+struct CheckCopies(BTreeMap<Vec<u8>, (u64, u64)>);
 
-impl Copies {
+impl CheckCopies {
     /// Records a half message if it is a copy. Call it for every half message in queue order.
     fn note(&mut self, view: &View<'_>) {
         if view.property(property::TRANSACTION_CHECK_TIMES).is_some()
@@ -248,7 +267,12 @@ impl Copies {
 
     /// Removes a half message from `found` if a later copy exists. Also removes the last copy if
     /// this older one was resolved after that copy was stored.
-    fn leave_out(&self, view: &View<'_>, decided_at: Option<u64>, found: &mut BTreeMap<u64, Half>) {
+    fn remove_superseded(
+        &self,
+        view: &View<'_>,
+        decided_at: Option<u64>,
+        found: &mut BTreeMap<u64, HalfMessage>,
+    ) {
         let key = view.property(property::UNIQ_KEY);
         let Some(&(last, physical)) = key.and_then(|key| self.0.get(key)) else { return };
         if view.queue_offset.0 < last {
@@ -261,7 +285,7 @@ impl Copies {
 }
 
 /// Parses the queue offsets in an op record. RocketMQ 5 writes several, separated by commas.
-fn named(body: &[u8]) -> Vec<u64> {
+fn parse_op_body(body: &[u8]) -> Vec<u64> {
     let text = std::str::from_utf8(body).unwrap_or_default();
     text.split(',').filter_map(|number| number.trim().parse().ok()).collect()
 }
@@ -269,12 +293,12 @@ fn named(body: &[u8]) -> Vec<u64> {
 /// Calls `each` for every retained message in this range of the queue. Returns false if the broker
 /// shuts down first.
 async fn read(
-    state: &State,
+    cx: &TransactionContext<'_>,
     topic: &str,
     range: std::ops::Range<u64>,
     mut each: impl FnMut(&View<'_>),
 ) -> bool {
-    let Some(queue) = state.store.find_queue(topic, QUEUE) else { return true };
+    let Some(queue) = cx.store.find_queue(topic, QUEUE) else { return true };
     let mut from = range.start;
     while from < range.end {
         let request = GetRequest {
@@ -284,7 +308,7 @@ async fn read(
             bytes_max: BATCH_BYTES,
             filter: &|_| true,
         };
-        let got = state.store.get(&request).await;
+        let got = cx.store.get(&request).await;
         for run in &got.messages {
             each_in(run, &mut each);
         }
@@ -293,14 +317,14 @@ async fn read(
             | GetStatus::NoMatchedLogicQueue
             | GetStatus::OffsetOverflowBadly => return true,
             GetStatus::ReadFailed | GetStatus::OffsetOverflowOne => {
-                let pause = state.clock.sleep(PAUSE_AFTER_FAILURE);
-                let Either::Right(()) = race(state.draining.stopped(), pause).await else {
+                let pause = cx.clock.sleep(FAILURE_BACKOFF);
+                let Either::Right(()) = race(cx.draining.stopped(), pause).await else {
                     return false;
                 };
             }
             _ => from = got.next_begin.0.max(from + u64::from(got.count == 0)),
         }
-        if state.draining.is_stopped() {
+        if cx.draining.is_stopped() {
             return false;
         }
     }
@@ -321,8 +345,8 @@ mod tests {
 
     #[test]
     fn parses_op_records_of_rocketmq_4_and_5() {
-        assert_eq!(named(b"17"), [17]);
-        assert_eq!(named(b"17,18,21,"), [17, 18, 21]);
-        assert!(named(b"").is_empty() && named(b"\xff").is_empty());
+        assert_eq!(parse_op_body(b"17"), [17]);
+        assert_eq!(parse_op_body(b"17,18,21,"), [17, 18, 21]);
+        assert!(parse_op_body(b"").is_empty() && parse_op_body(b"\xff").is_empty());
     }
 }

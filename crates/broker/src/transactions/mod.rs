@@ -11,12 +11,17 @@
 //! The pending transactions are kept in memory and rebuilt from the two queues at startup. As in
 //! RocketMQ, the offsets at which that scan starts are stored with the consumer offsets.
 
+pub(crate) mod admin;
 mod begin;
 mod check;
-mod decide;
+pub(crate) mod context;
+pub(crate) mod end_transaction;
+mod half_messages;
 mod load;
+mod resolve;
+pub(crate) mod state;
 
-pub(crate) use begin::{begun, resume, store_half};
-pub(crate) use check::keep_checking;
-pub(crate) use decide::{Decision, Ended, HalfName, decide, decide_now};
-pub(crate) use load::{checks_text, read_checks, take_checks, write_checks};
+pub(crate) use begin::{register_half, resume, store_half};
+pub(crate) use check::run_checks;
+pub(crate) use load::{encode_checks, read_checks, replace_checks, write_checks};
+pub(crate) use resolve::{Decision, HalfMessageId, Resolution, resolve, try_resolve_all};

@@ -1,0 +1,189 @@
+//! Group membership requests: HEART_BEAT (34) and UNREGISTER_CLIENT (35).
+
+use protocol::RemotingCommand;
+use protocol::body::{ConsumerData, HeartbeatData, SubscriptionData};
+use protocol::header::UnregisterClientRequestHeader;
+use remoting::Connection;
+use runtime::Clock;
+
+use crate::clients::consumers::{Conflict, ConsumeMode, Heartbeat, Subscription};
+use crate::clients::registry::ClientRegistry;
+use crate::clients::software::Software;
+use crate::config::dynamic::DynamicConfig;
+use crate::consume::subscription::{Filter, TagFilter, is_tag_type};
+use crate::metadata::tables::Tables;
+use crate::response::{HandlerResult, Refusal, success};
+use crate::transactions::state::{Transactions, monotonic_ms};
+
+/// The response field that makes a 5.x client resend its subscriptions.
+const RESEND_SUBSCRIPTIONS: &str = "IS_SUB_CHANGE";
+
+/// The parts of the broker's state that are used for group membership.
+pub(crate) struct ClientContext<'a> {
+    pub(crate) config: &'a DynamicConfig,
+    pub(crate) clock: &'a Clock,
+    pub(crate) tables: &'a Tables,
+    pub(crate) clients: &'a ClientRegistry,
+    pub(crate) transactions: &'a Transactions,
+}
+
+impl ClientContext<'_> {
+    /// Removes the clients of a closed connection and notifies the remaining consumers.
+    pub(crate) fn remove_connection(&self, connection: u64) {
+        for group in self.clients.closed(connection) {
+            self.notify_changed(&group);
+        }
+    }
+
+    /// Notifies a group's consumers to rebalance, unless the broker or the group disables that.
+    pub(crate) fn notify_changed(&self, group: &str) {
+        let known = self.tables.groups().get(group);
+        let wanted = known.is_none_or(|group| group.notify_consumer_ids_changed_enable);
+        if wanted && self.config.notify_consumer_ids_changed {
+            self.clients.notify_changed(group);
+        }
+    }
+}
+
+/// Registers the client in its groups, creates missing groups and retry topics, and notifies the
+/// groups whose membership changed.
+pub(crate) async fn serve(
+    cx: &ClientContext<'_>,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let data = HeartbeatData::decode(&request.body)?;
+    let now = cx.clock.monotonic();
+    let client = (&*data.client_id, Software::of(request));
+    for producer in &data.producer_data_set {
+        let group = &producer.group_name;
+        cx.clients.producers().heartbeat(group, connection.id(), client, now);
+        cx.transactions.producer_connected(&producer.group_name, monotonic_ms(cx.clock));
+    }
+    let mut subscriptions_unknown = false;
+    let mut refused = None;
+    for consumer in data.consumer_data_set {
+        match register(cx, connection, client, consumer, data.without_sub).await {
+            Ok(unknown) => subscriptions_unknown |= unknown,
+            // Keep registering the client in its other groups.
+            Err(refusal) => refused = refused.or(Some(refusal)),
+        }
+    }
+    // If the connection closed during an await, its cleanup ran before this heartbeat registered
+    // it.
+    if connection.is_closed() {
+        cx.remove_connection(connection.id());
+    }
+    if let Some(refusal) = refused {
+        return Err(refusal);
+    }
+    let mut reply = success(request);
+    if subscriptions_unknown {
+        reply.ext_fields.insert(RESEND_SUBSCRIPTIONS, "true");
+    }
+    Ok(reply.into())
+}
+
+/// Registers a client in one consumer group. Returns true if the client must resend its
+/// subscriptions.
+async fn register(
+    cx: &ClientContext<'_>,
+    connection: &Connection,
+    (client, software): (&str, Software),
+    consumer: ConsumerData,
+    without_subscriptions: bool,
+) -> Result<bool, Refusal> {
+    let name = &consumer.group_name;
+    let Some(group) = cx.tables.group_or_default(name).await? else {
+        tracing::warn!(group = name, client, "unknown group: heartbeat skipped");
+        return Ok(false);
+    };
+    cx.tables.retry_topic(&group, consumer.unit_mode).await?;
+    let data = consumer.subscription_data_set.into_iter();
+    let subscriptions = data.map(|data| (data.topic.clone(), subscription(cx.clients, name, data)));
+    let beat = Heartbeat {
+        group: name,
+        connection: connection.id(),
+        client,
+        software,
+        consume_mode: ConsumeMode {
+            consume_type: consumer.consume_type,
+            message_model: consumer.message_model,
+            consume_from_where: consumer.consume_from_where,
+        },
+        subscriptions: (!without_subscriptions).then(|| subscriptions.collect()),
+    };
+    let result = cx.clients.consumers().heartbeat(beat, cx.clock.monotonic());
+    if result.changed {
+        cx.notify_changed(name);
+    }
+    if let Some(conflict) = result.conflict {
+        warn(name, client, &conflict);
+    }
+    Ok(result.subscriptions_unknown)
+}
+
+/// Logs a subscription conflict between two consumers of a group.
+fn warn(group: &str, client: &str, conflict: &Conflict) {
+    let nothing = || "nothing".to_owned();
+    tracing::warn!(
+        group,
+        client,
+        other = conflict.other,
+        topic = conflict.topic,
+        wants = conflict.wants.clone().unwrap_or_else(nothing),
+        other_wants = conflict.other_wants.clone().unwrap_or_else(nothing),
+        "members of one consumer group have different subscriptions, so each misses messages; \
+         give every service a group of its own"
+    );
+}
+
+/// Builds a subscription from heartbeat data. An unchanged SQL92 expression reuses its compiled
+/// filter.
+fn subscription(clients: &ClientRegistry, group: &str, data: SubscriptionData) -> Subscription {
+    if is_tag_type(Some(&data.expression_type)) {
+        let (codes, tags) = (data.code_set.clone(), data.tags_set.clone());
+        let filter = TagFilter::of_subscription(&data.sub_string, codes, tags);
+        return Subscription { data, filter: Some(Filter::Tags(filter)) };
+    }
+    let mut subscription = Subscription { data, filter: None };
+    let held = clients.consumers().subscription(group, &subscription.data.topic);
+    subscription.filter = match held.filter(|held| held.has_same_expression(&subscription)) {
+        Some(held) => held.filter.clone(),
+        None => {
+            let SubscriptionData { expression_type, sub_string, topic, .. } = &subscription.data;
+            let filter = Filter::parse(Some(expression_type), sub_string);
+            let warn = |refusal: &Refusal| {
+                tracing::warn!(
+                    group,
+                    topic,
+                    why = refusal.remark,
+                    "a subscription selects nothing"
+                );
+            };
+            filter.inspect_err(warn).ok()
+        }
+    };
+    subscription
+}
+
+/// Removes a client from its groups and notifies the remaining consumers.
+pub(crate) fn unregister(
+    cx: &ClientContext<'_>,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let header: UnregisterClientRequestHeader = request.header()?;
+    let named = |group: Option<String>| group.filter(|group| !group.is_empty());
+    let (client, id) = (&header.client_id, connection.id());
+    if let Some(group) = named(header.producer_group) {
+        cx.clients.producers().unregister(&group, id, client);
+    }
+    if let Some(group) = named(header.consumer_group) {
+        let changed = cx.clients.consumers().unregister(&group, id, client);
+        if changed {
+            cx.notify_changed(&group);
+        }
+    }
+    Ok(success(request).into())
+}

@@ -1,0 +1,9 @@
+//! Connected producers and consumers: heartbeats, group membership and admin queries.
+
+pub(crate) mod connections;
+pub(crate) mod consumers;
+pub(crate) mod heartbeat;
+mod producers;
+pub(crate) mod registry;
+pub(crate) mod relay;
+pub(crate) mod software;

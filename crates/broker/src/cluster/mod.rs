@@ -1,0 +1,20 @@
+//! Name server registration, replication, and forwarding from followers to the leader.
+
+pub(crate) mod forward;
+pub(crate) mod ha_admin;
+pub(crate) mod registration;
+pub(crate) mod replication;
+
+use crate::config::BrokerConfig;
+
+/// Returns the broker's client address and its replication address.
+fn addresses(config: &BrokerConfig) -> (String, String) {
+    let listen = config.ha_listen.as_deref().unwrap_or_default();
+    let known = config.peers.as_ref().and_then(|peers| peers.addresses.get(&peers.own));
+    let port = |address: &str| address.rsplit_once(':').map(|(_, port)| port.to_owned());
+    let address = config.advertise.clone().unwrap_or_else(|| config.listen.clone());
+    let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+    let ha_address = format!("{host}:{}", port(listen).unwrap_or_default());
+    let ha_address = known.cloned().unwrap_or(ha_address);
+    (address, ha_address)
+}

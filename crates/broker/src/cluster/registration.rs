@@ -1,0 +1,397 @@
+//! Registers the broker and its topics with each name server independently.
+
+use std::net::SocketAddr;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use ha::Ha;
+use message::permission;
+use protocol::body::{
+    DataVersion, KvTable, RegisterBrokerBody, TopicConfig, TopicConfigSerializeWrapper,
+};
+use protocol::header::{
+    QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
+    RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
+};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Client, Connection, RemotingError};
+use runtime::Clock;
+use runtime::sync::{Either, Stop, Watermark, race};
+
+use crate::cluster::addresses;
+use crate::config::BrokerConfig;
+use crate::config::dynamic::DynamicConfig;
+use crate::metadata::tables::Tables;
+
+/// The initial backoff after a failed registration. It doubles up to the registration interval.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The maximum size in bytes of the topics in one registration. A frame above 16 MiB closes the
+/// connection, so a larger table is sent in parts, which the name server merges.
+const PART_BYTES_MAX: usize = 8 << 20;
+
+/// The timeout for unregistering from one name server.
+const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The parts of the broker's state that are used for name server registration.
+pub(crate) struct RegistrationContext<'a> {
+    pub(crate) config: &'a DynamicConfig,
+    pub(crate) clock: &'a Clock,
+    pub(crate) tables: &'a Tables,
+    pub(crate) ha: Option<&'a Ha>,
+    pub(crate) registered: &'a [Watermark],
+    pub(crate) advertised: &'a OnceLock<SocketAddr>,
+    pub(crate) draining: &'a Stop,
+}
+
+/// Keeps the broker registered with name server `number` until shutdown. Registers periodically
+/// (every 30 s by default), whenever a topic changes, and whenever the connection breaks, because a
+/// restarted name server has no state.
+pub(crate) async fn keep_registered(cx: &RegistrationContext<'_>, client: &Client, number: usize) {
+    let address = &cx.config.namesrv[number];
+    let interval = Duration::from_millis(cx.config.register_interval_ms);
+    let first_retry = INITIAL_BACKOFF.min(interval);
+    let mut retry = first_retry;
+    let mut must_unregister = cx.tables.are_new();
+    let mut registered_over = None;
+    let mut silent = String::new();
+    loop {
+        let changes = cx.tables.topics_changed().reached();
+        let registering = async {
+            // Without a quorum, another replica may already be registered as the leader.
+            while cx.ha.and_then(Ha::lacks_majority).is_some() {
+                cx.clock.sleep(first_retry).await;
+            }
+            if must_unregister {
+                unregister(cx, client, address).await?;
+            }
+            register(cx, client, number, registered_over, &silent).await
+        };
+        let Either::Right(registered) = race(cx.draining.stopped(), registering).await else {
+            return;
+        };
+        let pause = match registered {
+            Ok(connection) => {
+                cx.registered[number].raise_to(changes);
+                registered_over = Some(connection.id());
+                must_unregister = false;
+                retry = first_retry;
+                let lost = race(connection.closed(), cx.clock.sleep(interval));
+                let changed = race(cx.tables.topics_changed().wait(changes + 1), lost);
+                let others_silent = unreachable_replicas_changed(cx, &silent);
+                if let Either::Right(others) =
+                    race(race(cx.draining.stopped(), changed), others_silent).await
+                {
+                    // Force a full registration even though the topics are unchanged.
+                    (registered_over, silent) = (None, others);
+                }
+                Duration::ZERO
+            }
+            Err(error) => {
+                registered_over = None;
+                tracing::warn!(namesrv = %address, %error, "not registered; trying again");
+                let pause = retry;
+                retry = (retry * 2).min(interval);
+                pause
+            }
+        };
+        let wait = race(cx.draining.stopped(), cx.clock.sleep(pause)).await;
+        if wait == Either::Left(()) || cx.draining.is_stopped() {
+            return;
+        }
+    }
+}
+
+/// On an elected leader with `dLegerWriteNames`, returns the comma-separated broker IDs of the
+/// replicas that are not following it.
+fn unreachable_replicas(cx: &RegistrationContext<'_>) -> Option<String> {
+    let has_write_names = cx.config.peers.as_ref()?.write_names;
+    let status = cx.ha?.status();
+    let ids = status.members.iter().map(|member| member.id as i64);
+    let silent = ids.filter(|id| status.replicas.iter().all(|replica| replica.id != *id));
+    let silent: Vec<String> = silent.map(|id| id.to_string()).collect();
+    (has_write_names && status.leads).then(|| silent.join(","))
+}
+
+/// Waits until the set of unreachable replicas differs from `reported`, and returns the new set.
+/// The set must be the same in two consecutive polls, because no replica is connected right after
+/// an election.
+async fn unreachable_replicas_changed(cx: &RegistrationContext<'_>, reported: &str) -> String {
+    let mut last = None;
+    while let Some(silent) = unreachable_replicas(cx) {
+        if silent != reported && last.as_ref() == Some(&silent) {
+            return silent;
+        }
+        last = Some(silent);
+        cx.clock.sleep(Duration::from_millis(cx.config.ha_silence_ms_max / 2)).await;
+    }
+    std::future::pending().await
+}
+
+/// The reason why a registration failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RegisterError {
+    #[error(transparent)]
+    Remoting(#[from] RemotingError),
+    #[error("refused with code {code}: {remark}")]
+    Refused { code: ResponseCode, remark: String },
+}
+
+/// Registers with name server `number`. `registered_over` is the connection used by the previous
+/// registration.
+///
+/// Returns the connection on which this registration started. A name server drops a broker when its
+/// connection closes, so everything must be registered again once that connection has closed.
+async fn register(
+    cx: &RegistrationContext<'_>,
+    client: &Client,
+    number: usize,
+    registered_over: Option<u64>,
+    silent: &str,
+) -> Result<Connection, RegisterError> {
+    let address = &cx.config.namesrv[number];
+    let parts = parts(cx.tables.topics().to_wrapper(), cx.config.permission, PART_BYTES_MAX);
+    let connection = client.connection(address).await?;
+    if parts.len() > 1
+        && registered_over == Some(connection.id())
+        && let Some(last) = parts.last()
+        && is_known(cx, client, address, last.data_version).await?
+    {
+        return Ok(connection);
+    }
+    for part in parts {
+        let body = RegisterBrokerBody {
+            filter_server_list: Vec::new(),
+            topic_config_serialize_wrapper: part,
+        }
+        .encode();
+        let header = RegisterBrokerRequestHeader {
+            broker_name: cx.config.name.clone(),
+            broker_addr: advertised_address(cx.config, cx.advertised),
+            cluster_name: cx.config.cluster.clone(),
+            ha_server_addr: ha_address(cx),
+            broker_id: cx.config.id,
+            compressed: false,
+            body_crc32: RegisterBrokerBody::crc32(&body),
+            heartbeat_timeout_millis: None,
+            enable_acting_master: None,
+        };
+        let mut request = RemotingCommand::request(RequestCode::REGISTER_BROKER, &header);
+        // RocketMQ's name servers ignore these extra fields.
+        let epoch = cx.ha.map_or(0, |ha| ha.epoch());
+        if epoch > 0 {
+            request.ext_fields.insert("epoch", epoch.to_string());
+        }
+        let has_write_names = cx.config.peers.as_ref().is_some_and(|peers| peers.write_names);
+        let election = cx.ha.and_then(|ha| ha.election()).filter(|_| has_write_names);
+        if let Some(election) = election {
+            let counts = |member: &ha::Member| member.standing == Some(ha::Standing::Member);
+            let others = election.members().iter().filter(|member| counts(member)).count();
+            request.ext_fields.insert("writeNames", others.to_string());
+        }
+        if !silent.is_empty() {
+            request.ext_fields.insert("silentIds", silent.to_owned());
+        }
+        let reply =
+            request_ok(client, address, request.with_body(body), timeout(cx.config)).await?;
+        if let Some(remark) = reply.remark.as_ref().filter(|remark| !remark.is_empty()) {
+            tracing::warn!(namesrv = %address, "registered, but: {remark}");
+        }
+        if let (Some(ha), Ok(known)) = (cx.ha, reply.header::<RegisterBrokerResponseHeader>()) {
+            ha.hear_of_master(known.ha_server_addr.as_deref().unwrap_or_default());
+        }
+        // If name servers disagree about which topics are ordered, the first name server wins.
+        if number == 0 && !reply.body.is_empty() {
+            apply_ordered_topics(cx, &reply).await;
+        }
+    }
+    Ok(connection)
+}
+
+/// Applies the name server's cluster-wide list of ordered topics. A failure does not fail the
+/// registration.
+async fn apply_ordered_topics(cx: &RegistrationContext<'_>, reply: &RemotingCommand) {
+    let set = match KvTable::decode(&reply.body) {
+        Ok(ordered) => cx.tables.set_orders(&ordered).await,
+        Err(error) => Err(error.into()),
+    };
+    if let Err(refusal) = set {
+        tracing::warn!(cause = refusal.remark, "which topics are ordered is not taken over");
+    }
+}
+
+/// Returns true if the name server has this version of the broker's topics. The query also acts as
+/// a heartbeat.
+async fn is_known(
+    cx: &RegistrationContext<'_>,
+    client: &Client,
+    address: &str,
+    version: DataVersion,
+) -> Result<bool, RegisterError> {
+    let header = QueryDataVersionRequestHeader {
+        broker_name: cx.config.name.clone(),
+        broker_addr: advertised_address(cx.config, cx.advertised),
+        cluster_name: cx.config.cluster.clone(),
+        broker_id: cx.config.id,
+    };
+    let request = RemotingCommand::request(RequestCode::QUERY_DATA_VERSION, &header);
+    let reply =
+        request_ok(client, address, request.with_body(version.encode()), timeout(cx.config))
+            .await?;
+    let header = reply.header::<QueryDataVersionResponseHeader>();
+    Ok(header.is_ok_and(|header| !header.changed))
+}
+
+/// Masks the topics' permissions with the broker's `permission`, and splits the table into parts of
+/// at most `bytes_max`.
+///
+/// A name server processes a registration only if its version has changed, and never removes topics
+/// that are missing from it. Every part except the last therefore has a unique placeholder version.
+fn parts(
+    mut topics: TopicConfigSerializeWrapper,
+    permission: u32,
+    bytes_max: usize,
+) -> Vec<TopicConfigSerializeWrapper> {
+    if !permission::is_readable(permission) || !permission::is_writable(permission) {
+        for topic in topics.topic_config_table.values_mut() {
+            topic.perm &= permission;
+        }
+    }
+    // The size of the key, the value and the JSON punctuation.
+    let len = |topic: &TopicConfig| topic.encode().len() + topic.topic_name.len() + 4;
+    let mut parts = vec![TopicConfigSerializeWrapper::default()];
+    let mut bytes = 0;
+    for (name, topic) in topics.topic_config_table {
+        let more = len(&topic);
+        if bytes > 0 && bytes + more > bytes_max {
+            parts.push(TopicConfigSerializeWrapper::default());
+            bytes = 0;
+        }
+        bytes += more;
+        if let Some(part) = parts.last_mut() {
+            part.topic_config_table.insert(name, topic);
+        }
+    }
+    let last = parts.len() - 1;
+    for (number, part) in parts.iter_mut().enumerate() {
+        part.data_version = match number == last {
+            true => topics.data_version,
+            false => DataVersion { counter: -1 - number as i64, ..topics.data_version },
+        };
+    }
+    parts
+}
+
+fn timeout(config: &BrokerConfig) -> Duration {
+    Duration::from_millis(config.register_timeout_ms)
+}
+
+/// Unregisters from one name server. A broker without a topic file does this before its first
+/// registration, to clear any predecessor with the same address, name and ID.
+///
+/// A registration never removes topics, because it may be incremental. After a disk replacement, a
+/// long-running name server would therefore keep the old topics while a restarted one would not.
+/// Consumers would then rebalance against different routes, and a queue could have two owners.
+pub(crate) async fn unregister(
+    cx: &RegistrationContext<'_>,
+    client: &Client,
+    address: &str,
+) -> Result<(), RegisterError> {
+    request_ok(client, address, unregister_request(cx), UNREGISTER_TIMEOUT).await.map(drop)
+}
+
+/// Builds the UNREGISTER_BROKER request.
+fn unregister_request(cx: &RegistrationContext<'_>) -> RemotingCommand {
+    let header = UnregisterBrokerRequestHeader {
+        broker_name: cx.config.name.clone(),
+        broker_addr: advertised_address(cx.config, cx.advertised),
+        cluster_name: cx.config.cluster.clone(),
+        broker_id: cx.config.id,
+    };
+    RemotingCommand::request(RequestCode::UNREGISTER_BROKER, &header)
+}
+
+async fn request_ok(
+    client: &Client,
+    address: &str,
+    request: RemotingCommand,
+    timeout: Duration,
+) -> Result<RemotingCommand, RegisterError> {
+    let response = client.request(address, request, timeout).await?;
+    if response.response_code() != ResponseCode::SUCCESS {
+        let remark = response.remark.unwrap_or_default();
+        return Err(RegisterError::Refused { code: ResponseCode(response.code), remark });
+    }
+    Ok(response)
+}
+
+pub(crate) fn advertised_address(
+    config: &BrokerConfig,
+    advertised: &OnceLock<SocketAddr>,
+) -> String {
+    match (advertised.get(), &config.advertise_host) {
+        (Some(address), Some(host)) => format!("{host}:{}", address.port()),
+        (Some(address), None) => address.to_string(),
+        (None, _) => String::new(),
+    }
+}
+
+/// Returns the replication address to register. Without replication, it is the port after the
+/// advertised one, as in RocketMQ.
+fn ha_address(cx: &RegistrationContext<'_>) -> String {
+    if cx.ha.is_some() {
+        return addresses(cx.config).1;
+    }
+    cx.advertised.get().map_or_else(String::new, |address| {
+        let mut address = *address;
+        address.set_port(address.port().wrapping_add(1));
+        address.to_string()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::topics::plain;
+
+    fn table(count: u32) -> TopicConfigSerializeWrapper {
+        let topic = |n| (format!("topic-{n}"), plain(&format!("topic-{n}"), 4, 7));
+        TopicConfigSerializeWrapper {
+            topic_config_table: (0..count).map(topic).collect(),
+            data_version: DataVersion { counter: 9, state_version: 0, timestamp: 5 },
+        }
+    }
+
+    #[test]
+    fn small_table_is_sent_in_one_part() {
+        assert_eq!(parts(table(3), 6, PART_BYTES_MAX), [table(3)]);
+        assert_eq!(parts(table(0), 6, PART_BYTES_MAX), [table(0)]);
+    }
+
+    #[test]
+    fn large_table_is_split_into_parts_with_distinct_versions() {
+        let parts = parts(table(1_000), 6, 10_000);
+        assert!(parts.len() > 10);
+        let mut all = TopicConfigSerializeWrapper::default();
+        let mut known = table(0).data_version;
+        for part in parts {
+            assert!(part.encode().len() < 10_200, "{}", part.encode().len());
+            assert_ne!(part.data_version, known, "a name server would not look into it");
+            known = part.data_version;
+            all.topic_config_table.extend(part.topic_config_table);
+        }
+        assert_eq!(known, table(0).data_version);
+        assert_eq!(all.topic_config_table, table(1_000).topic_config_table);
+    }
+
+    #[test]
+    fn broker_permission_masks_every_topic() {
+        let perms = |permission| {
+            let parts = parts(table(2), permission, PART_BYTES_MAX);
+            parts[0].topic_config_table.values().map(|topic| topic.perm).collect::<Vec<_>>()
+        };
+        assert_eq!(perms(6), [7, 7]);
+        assert_eq!(perms(4), [4, 4]);
+        assert_eq!(perms(2), [2, 2]);
+    }
+}

@@ -1,0 +1,403 @@
+//! Connects the broker to the `ha` crate: determines the replication role at startup, and
+//! replicates the metadata tables to slaves.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ha::{
+    Election, ElectionConfig, ElectionError, Foreign, Ha, HaConfig, Handles, Memory, Seat, Table,
+    seat_at_start,
+};
+use protocol::body::{ClusterInfo, KvTable};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Client, ClientConfig};
+use runtime::{Boxed, Runtime};
+use store::{Copies, FlushMode, Store};
+
+use crate::cluster::addresses;
+use crate::config::{BrokerConfig, Role};
+use crate::consume::offsets::Offsets;
+use crate::error::StartError;
+use crate::state::State;
+use crate::transactions;
+
+const MEMORY_FILE: &str = "replication.json";
+const ELECTION_FILE: &str = "election.json";
+/// The timeout for queries that locate or identify a master.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Starts the leader election, if this broker belongs to an elected replica group.
+pub(crate) async fn start_election(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+) -> Result<Option<Election>, StartError> {
+    let Some(peers) = &config.peers else { return Ok(None) };
+    create_root(runtime, config).await?;
+    let listen = config.ha_listen.clone().unwrap_or_default();
+    let election = ElectionConfig {
+        cluster: config.cluster.clone(),
+        name: peers.group.clone(),
+        id: peers.own,
+        members: peers.addresses.clone(),
+        listen: listen.clone(),
+        preferred: peers.preferred,
+        tick: Duration::from_millis(peers.tick_ms),
+        is_synced: config.store.flush == FlushMode::Sync,
+        path: path(config, ELECTION_FILE),
+    };
+    // Messages in the transient store pool are lost with the process, whether or not the machine reboots.
+    let boot_id = runtime.disk.boot_id().filter(|_| config.store.pool_in_use().is_none());
+    let started = Election::start_in_boot(handles(runtime), election, boot_id).await;
+    started.map(Some).map_err(|error| match error {
+        ElectionError::Listen(source) => StartError::Listen { address: listen, source },
+        ElectionError::File(source) => {
+            StartError::Disk { path: path(config, ELECTION_FILE), source }
+        }
+    })
+}
+
+/// Loads the persisted replication state and updates `config` to the broker's actual role. A
+/// promoted slave becomes a master, and a master that has been replaced becomes a slave. Returns
+/// `None` if replication is disabled.
+pub(crate) async fn resolve_role(
+    runtime: &Runtime,
+    config: &mut BrokerConfig,
+    election: Option<&Election>,
+) -> Result<Option<Memory>, StartError> {
+    if config.ha_listen.is_none() {
+        return Ok(None);
+    }
+    let path = path(config, MEMORY_FILE);
+    let known = Memory::load(&runtime.disk, &path).await?;
+    let mut memory = known.unwrap_or_default();
+    if let (Some(election), Some(peers)) = (election, &config.peers) {
+        let leads = election.is_chosen();
+        (config.role, config.id) =
+            if leads { (Role::SyncMaster, 0) } else { (Role::Slave, peers.own as i64) };
+        config.copies_wanted = election.majority();
+        (config.ha_heartbeat_ms, config.ha_silence_ms_max) = (peers.tick_ms, 20 * peers.tick_ms);
+        config.store.copies = if leads { Copies::Counted } else { Copies::Followed };
+        config.store.shows_found = false;
+        return Ok(Some(memory));
+    }
+    let leads = match &memory.seat {
+        Some(seat) => *seat == Seat::Master,
+        None => config.role != Role::Slave,
+    };
+    // Skip the search for another master right after a promotion, which an operator has requested.
+    if leads && !memory.promoting {
+        let own = (config.cluster.as_str(), config.name.as_str(), config.id);
+        // A master on a new disk remembers no replicas, although one of them may have replaced it.
+        let mut known = memory.clone();
+        if known.epochs.is_empty() {
+            known.peers.extend(registered_master(runtime, config).await);
+        }
+        if let Some(seat) = seat_at_start(&handles(runtime), own, &known).await {
+            tracing::warn!("another broker leads by now; this one follows it");
+            (memory.seat, memory.promoting) = (Some(seat), false);
+            create_root(runtime, config).await?;
+            memory.save(&runtime.disk, &path).await?;
+        }
+    }
+    match &memory.seat {
+        Some(Seat::Master) => {
+            config.id = 0;
+            if config.role == Role::Slave {
+                config.role = if memory.sync { Role::SyncMaster } else { Role::AsyncMaster };
+            }
+        }
+        Some(Seat::Slave { master, id }) => {
+            (config.role, config.id) = (Role::Slave, *id);
+            config.ha_master = Some(master.clone());
+        }
+        None => {}
+    }
+    config.store.copies = match config.role {
+        Role::AsyncMaster => Copies::Ignored,
+        Role::SyncMaster => Copies::Counted,
+        Role::Slave => Copies::Followed,
+    };
+    Ok(Some(memory))
+}
+
+/// Creates the store's directory, for files that are written before the store opens.
+async fn create_root(runtime: &Runtime, config: &BrokerConfig) -> Result<(), StartError> {
+    let root = &config.store.root;
+    if root.is_empty() {
+        return Ok(());
+    }
+    let created = runtime.disk.create_dir(root).await;
+    created.map_err(|source| StartError::Disk { path: root.clone(), source })
+}
+
+/// Returns the replication address of another master that is registered under this broker's name.
+async fn registered_master(runtime: &Runtime, config: &BrokerConfig) -> Option<String> {
+    let client = Client::new(runtime.into(), None, ClientConfig::default());
+    let found = async {
+        let master = find_master(&client, config).await.filter(|it| *it != addresses(config).0)?;
+        let status = request(&client, &master, RequestCode::GET_BROKER_HA_STATUS).await.ok()?;
+        let status: serde_json::Value = serde_json::from_slice(&status.body).unwrap_or_default();
+        if let Some(address) = status["haServerAddr"].as_str() {
+            return Some(address.to_owned());
+        }
+        // The master is an older version or denies the request, so assume the default haListenPort.
+        let (host, port) = master.rsplit_once(':')?;
+        Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(1)?))
+    };
+    let found = found.await;
+    client.shutdown().await;
+    found
+}
+
+fn path(config: &BrokerConfig, file: &str) -> String {
+    match config.store.root.as_str() {
+        "" => file.to_owned(),
+        root => format!("{root}/{file}"),
+    }
+}
+
+fn handles(runtime: &Runtime) -> Handles {
+    Handles {
+        disk: runtime.disk.clone(),
+        clock: runtime.clock.clone(),
+        net: runtime.net.clone(),
+        rng: runtime.rng.clone(),
+        tasks: runtime.tasks.clone(),
+    }
+}
+
+/// Starts replication on an open store. When this returns, a master has begun its epoch. Returns
+/// `None` if another broker has become the master in the meantime.
+pub(crate) async fn start(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    memory: Memory,
+    (store, tables): (Store, Arc<SlaveTables>),
+    election: Option<Election>,
+) -> Result<Option<Ha>, StartError> {
+    let (listen, is_optional) = (config.ha_listen.clone(), config.ha_optional);
+    let (address, ha_address) = addresses(config);
+    let copies = config.copies_wanted.max(2);
+    let config = HaConfig {
+        cluster: config.cluster.clone(),
+        name: config.name.clone(),
+        id: config.id,
+        configured_id: config.configured_id,
+        leads: config.role != Role::Slave,
+        copies: (config.role == Role::SyncMaster).then_some(copies),
+        address,
+        ha_address,
+        master: config.ha_master.clone(),
+        segment_size: config.store.segment_size,
+        path: path(config, MEMORY_FILE),
+        behind_max: config.slave_behind_bytes_max,
+        catch_up_rate: config.slave_catch_up_rate.filter(|_| config.role != Role::Slave),
+        heartbeat: Duration::from_millis(config.ha_heartbeat_ms),
+        silence_max: Duration::from_millis(config.ha_silence_ms_max),
+    };
+    let ha = Ha::new(handles(runtime), config, store, tables, (memory, election));
+    let started = async {
+        if let Some(address) = listen {
+            match ha.listen(&address).await {
+                Err(source) if !is_optional => {
+                    return Err(StartError::Listen { address, source });
+                }
+                Err(error) => {
+                    tracing::warn!(address, %error, "no port for slaves; there can be none");
+                }
+                Ok(()) => {}
+            }
+        }
+        Ok(ha.take_the_lead().await?)
+    };
+    match started.await {
+        Ok(true) => Ok(Some(ha)),
+        ended => {
+            ha.shutdown().await;
+            ended.map(|_| None)
+        }
+    }
+}
+
+async fn ask(state: &State, address: &str, code: RequestCode) -> Result<RemotingCommand, String> {
+    let client = state.outbound.get().ok_or("the broker starts")?;
+    request(client, address, code).await
+}
+
+async fn request(
+    client: &Client,
+    address: &str,
+    code: RequestCode,
+) -> Result<RemotingCommand, String> {
+    let reply =
+        client.request(address, RemotingCommand::request_without_header(code), QUERY_TIMEOUT);
+    reply.await.map_err(|error| error.to_string())
+}
+
+async fn master_of(state: &State) -> Option<String> {
+    find_master(state.outbound.get()?, &state.config).await
+}
+
+/// Returns the client address of this broker name's master, from the first name server that has one.
+async fn find_master(client: &Client, config: &BrokerConfig) -> Option<String> {
+    for namesrv in &config.namesrv {
+        let Ok(reply) = request(client, namesrv, RequestCode::GET_BROKER_CLUSTER_INFO).await else {
+            continue;
+        };
+        let Ok(clusters) = ClusterInfo::decode(&reply.body) else { continue };
+        let broker = clusters.broker_addr_table.get(&config.name);
+        if let Some(master) = broker.and_then(|broker| broker.broker_addrs.get(&0)) {
+            return Some(master.clone());
+        }
+    }
+    None
+}
+
+/// Determines whether a master is RocketMQ or hotfire. Only hotfire's replication status has the
+/// key `hotfire`.
+async fn identify_master(state: &State, master: &str) -> Foreign {
+    let Ok(reply) = ask(state, master, RequestCode::GET_BROKER_HA_STATUS).await else {
+        return Foreign::Unknown;
+    };
+    let is_ours = reply.body.windows(9).any(|window| window == b"\"hotfire\"")
+        || reply.response_code() == ResponseCode::NO_PERMISSION;
+    if is_ours {
+        return Foreign::No;
+    }
+    let figures = ask(state, master, RequestCode::GET_BROKER_RUNTIME_INFO).await;
+    let Some(Ok(figures)) = figures.ok().map(|reply| KvTable::decode(&reply.body)) else {
+        return Foreign::Unknown;
+    };
+    let offset = |name: &str| figures.table.get(name).and_then(|text| text.parse().ok());
+    match (offset("commitLogMinOffset"), offset("commitLogMaxOffset")) {
+        (Some(first), Some(end)) => Foreign::Yes(first..end),
+        _ => Foreign::Unknown,
+    }
+}
+
+/// Gives the `ha` crate access to the broker's metadata tables once the broker has started.
+#[derive(Default)]
+pub(crate) struct SlaveTables(OnceLock<Weak<State>>);
+
+impl SlaveTables {
+    /// Attaches the broker's state. The reference is weak, to avoid a reference cycle.
+    pub(crate) fn set(&self, state: &Arc<State>) {
+        let _ = self.0.set(Arc::downgrade(state));
+    }
+
+    fn state(&self) -> Option<Arc<State>> {
+        self.0.get()?.upgrade()
+    }
+}
+
+impl ha::Tables for SlaveTables {
+    fn version(&self, table: Table) -> u64 {
+        let Some(state) = self.state() else { return 0 };
+        match table {
+            Table::Topics => state.tables.topics_changed().reached(),
+            Table::Groups => state.tables.groups_changed().reached(),
+            Table::Offsets => state.offsets.lock().changes() + 1,
+            Table::Delays => state.compat_files.changes() + 1,
+            Table::Checks => state.transactions.writes.load(Ordering::Relaxed) + 1,
+            Table::Deletions => state.store.deletions_made() + 1,
+        }
+    }
+
+    fn text(&self, table: Table) -> Bytes {
+        let Some(state) = self.state() else { return Bytes::new() };
+        match table {
+            Table::Topics | Table::Groups => state.tables.text(table == Table::Topics),
+            Table::Offsets => state.offsets.lock().to_json(),
+            Table::Delays => state.compat_files.delays().encode(),
+            Table::Checks => transactions::encode_checks(&state.transactions).into(),
+            Table::Deletions => state.store.deletions(),
+        }
+    }
+
+    fn take<'a>(&'a self, table: Table, text: Bytes) -> Boxed<'a, Result<(), String>> {
+        Box::pin(async move {
+            let Some(state) = self.state() else { return Err("the broker ends".into()) };
+            match table {
+                Table::Topics | Table::Groups => {
+                    let taken =
+                        state.tables.replace_from_master(table == Table::Topics, &text).await;
+                    taken.map_err(|refusal| refusal.remark)
+                }
+                Table::Offsets => {
+                    let mut here = state.slave_commits.lock();
+                    let taken = state.offsets.lock().replace_from_master(&text, &mut here);
+                    taken.map_err(|error| error.to_string())
+                }
+                Table::Checks => {
+                    let taken =
+                        transactions::replace_checks(&state.transaction_context(), &text).await;
+                    taken.map_err(|error| error.to_string())
+                }
+                Table::Deletions => {
+                    let taken = state.store.take_deletions(&text).await;
+                    taken.map_err(|error| error.to_string())
+                }
+                Table::Delays => {
+                    // The progress covers deliveries in the log, so those must be durable first.
+                    state.store.flush().await.map_err(|error| error.to_string())?;
+                    let taken = state
+                        .compat_files
+                        .replace_from_master(&state.disk, &state.config, &text)
+                        .await;
+                    taken.map_err(|error| error.to_string())
+                }
+            }
+        })
+    }
+
+    fn commits(&self, again: bool) -> Option<Bytes> {
+        self.state()?.slave_commits.lock().unreported(again)
+    }
+
+    fn foreign_master(&self) -> Boxed<'_, Foreign> {
+        Box::pin(async move {
+            let Some(state) = self.state() else { return Foreign::Unknown };
+            if state.config.namesrv.is_empty() {
+                return Foreign::No;
+            }
+            match master_of(&state).await {
+                Some(master) => identify_master(&state, &master).await,
+                None => Foreign::Unknown,
+            }
+        })
+    }
+
+    fn fetch(&self) -> Boxed<'_, Result<(), String>> {
+        Box::pin(async move {
+            let state = self.state().ok_or("the broker ends")?;
+            let master = master_of(&state).await.ok_or("the name servers know no master")?;
+            for (code, table) in [
+                (RequestCode::GET_ALL_TOPIC_CONFIG, Table::Topics),
+                (RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, Table::Groups),
+                (RequestCode::GET_ALL_CONSUMER_OFFSET, Table::Offsets),
+                (RequestCode::GET_ALL_DELAY_OFFSET, Table::Delays),
+            ] {
+                let reply = ask(&state, &master, code).await?;
+                if reply.response_code() != ResponseCode::SUCCESS {
+                    let (code, remark) = (reply.code, reply.remark.unwrap_or_default());
+                    return Err(format!("{master} answered {code} to {table:?}: {remark}"));
+                }
+                // The body is empty if the master has never delivered a delayed message.
+                if !reply.body.is_empty() {
+                    self.take(table, reply.body).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn take_commits(&self, text: &Bytes) {
+        let Some(state) = self.state() else { return };
+        match Offsets::from_json(text) {
+            Ok(further) => state.offsets.lock().raise_to(&further),
+            Err(error) => tracing::warn!(%error, "a slave's commits cannot be read"),
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! GET_BROKER_CONFIG (26), which reports the current settings under their RocketMQ names.
+
+use std::collections::BTreeMap;
+
+use protocol::RemotingCommand;
+use store::FlushMode;
+
+use crate::config::{BrokerConfig, settings};
+use crate::metadata::tables::Tables;
+use crate::response::{HandlerResult, success};
+
+/// Returns the settings as `name=value` lines.
+pub(crate) fn serve(
+    config: &BrokerConfig,
+    tables: &Tables,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let mut reply = success(request).with_body(text(config).into_bytes());
+    let version = tables.topics().data_version().encode();
+    reply.ext_fields.insert("version", String::from_utf8_lossy(&version));
+    Ok(reply.into())
+}
+
+fn text(config: &BrokerConfig) -> String {
+    let flush = match config.store.flush {
+        FlushMode::Sync => "SYNC_FLUSH",
+        FlushMode::Async => "ASYNC_FLUSH",
+    };
+    let of_the_start = [
+        ("brokerName", config.name.clone()),
+        ("brokerClusterName", config.cluster.clone()),
+        ("brokerId", config.id.to_string()),
+        ("namesrvAddr", config.namesrv.join(";")),
+        ("defaultTopicQueueNums", config.default_topic_queue_nums.to_string()),
+        ("flushDiskType", flush.to_owned()),
+        ("mappedFileSizeCommitLog", config.store.segment_size.to_string()),
+        ("storePathRootDir", config.store.root.clone()),
+    ];
+    // The current values override the configured ones, because settings can change at runtime.
+    let mut all: BTreeMap<String, String> = config.properties.iter().cloned().collect();
+    let current = of_the_start.into_iter().chain(settings::all(config));
+    all.extend(current.map(|(name, value)| (name.to_owned(), value)));
+    all.iter().map(|(name, value)| format!("{name}={value}\n")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use store::StoreConfig;
+
+    use super::*;
+
+    #[test]
+    fn lists_one_setting_per_line_under_rocketmq_names() {
+        let properties = [("deleteWhen", "04"), ("brokerPermission", "6")];
+        let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let config = BrokerConfig {
+            properties,
+            permission: 4,
+            ..BrokerConfig::new("broker-a", StoreConfig::default())
+        };
+        let text = text(&config);
+        for line in [
+            "brokerName=broker-a",
+            "flushDiskType=ASYNC_FLUSH",
+            "deleteWhen=04",
+            "brokerPermission=4",
+        ] {
+            assert_eq!(text.lines().filter(|it| *it == line).count(), 1, "{line}");
+        }
+        assert!(text.lines().all(|line| line.split_once('=').is_some()));
+    }
+}

@@ -1,0 +1,88 @@
+//! UPDATE_BROKER_CONFIG (25), which changes settings at runtime.
+//!
+//! The changes are saved in `config/changedSettings.json` and override the configuration file after
+//! a restart. RocketMQ achieves the same by rewriting its configuration file.
+
+use protocol::body::KvTable;
+use protocol::{RemotingCommand, ResponseCode};
+use runtime::Disk;
+
+use crate::config::dynamic::DynamicConfig;
+use crate::config::{BrokerConfig, settings};
+use crate::error::StartError;
+use crate::metadata::table_file;
+use crate::metadata::tables::Tables;
+use crate::response::{HandlerResult, Refusal, success};
+
+const CHANGES_FILE: &str = "changedSettings.json";
+
+/// The parts of the broker's state that are used for configuration updates.
+pub(crate) struct ConfigContext<'a> {
+    pub(crate) config: &'a DynamicConfig,
+    pub(crate) disk: &'a Disk,
+    pub(crate) tables: &'a Tables,
+    pub(crate) changed_settings: &'a tokio::sync::Mutex<KvTable>,
+}
+
+/// Applies all settings in the request, or none if any is invalid.
+pub(crate) async fn serve(cx: &ConfigContext<'_>, request: &RemotingCommand) -> HandlerResult {
+    let error = |remark: String| Refusal::new(ResponseCode::SYSTEM_ERROR, remark);
+    let text = std::str::from_utf8(&request.body)
+        .map_err(|_| error("the settings are no UTF-8".to_owned()))?;
+    let changes =
+        text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let changes: Vec<(&str, &str)> = changes
+        .map(|line| line.split_once('=').map(|(name, value)| (name.trim(), value.trim())))
+        .collect::<Option<_>>()
+        .ok_or_else(|| error("send lines of name=value".to_owned()))?;
+    let mut changed = cx.changed_settings.lock().await;
+    let mut next = (**cx.config).clone();
+    for (name, value) in &changes {
+        next = settings::change(&next, name, value).map_err(error)?;
+    }
+    let mut table = changed.clone();
+    table.table.extend(changes.iter().map(|(name, value)| ((*name).into(), (*value).into())));
+    let path = cx.config.table_path(CHANGES_FILE);
+    let written = table_file::replace(cx.disk, &path, &table.encode()).await;
+    written.map_err(|cause| error(format!("{CHANGES_FILE} could not be written: {cause}")))?;
+    let permission_changes = next.permission != cx.config.permission;
+    if !cx.config.change(next) {
+        return Err(error(
+            "too many changes since the start; they hold after a restart".to_owned(),
+        ));
+    }
+    *changed = table;
+    tracing::info!(?changes, "settings changed by an operator");
+    if permission_changes {
+        // Routes contain the permission, so the broker must register again.
+        cx.tables.renew_topics().await?;
+    }
+    Ok(success(request).into())
+}
+
+/// Applies the saved runtime changes to `config`. Returns the result and the changes that are still
+/// valid.
+pub(crate) async fn restore(
+    disk: &Disk,
+    mut config: BrokerConfig,
+) -> Result<(BrokerConfig, KvTable), StartError> {
+    let path = config.table_path(CHANGES_FILE);
+    let mut changed = table_file::load(disk, &path, KvTable::decode).await?.unwrap_or_default();
+    changed.table.retain(|name, value| match settings::change(&config, name, value) {
+        Ok(next) => {
+            tracing::warn!(
+                name,
+                value,
+                path,
+                "an operator set this while the broker ran; it holds"
+            );
+            config = next;
+            true
+        }
+        Err(why) => {
+            tracing::warn!(why, path, "a setting from there does not count any more");
+            false
+        }
+    });
+    Ok((config, changed))
+}

@@ -1,0 +1,123 @@
+//! QUERY_CONSUMER_OFFSET (14), UPDATE_CONSUMER_OFFSET (15), GET_ALL_CONSUMER_OFFSET (43) and
+//! GET_ALL_DELAY_OFFSET (45).
+
+use std::time::Duration;
+
+use message::record::View;
+use message::{PhysicalOffset, QueueOffset};
+use protocol::header::{QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader};
+use protocol::{RemotingCommand, ResponseCode};
+use remoting::{Connection, Reply};
+use runtime::sync::{Either, race};
+use store::{GetRequest, QueueHandle, Store};
+
+use crate::config::dynamic::DynamicConfig;
+use crate::consume::commit::{self, Committer};
+use crate::consume::context::OffsetContext;
+use crate::consume::offsets::Offsets;
+use crate::delay::compat_files::CompatFiles;
+use crate::query::queue_offset::{bytes_behind, find_recovered_within};
+use crate::response::{HandlerResult, Refusal, success};
+use crate::sync::Locked;
+
+/// Maximum time that a new group's offset query waits for its queue to be recovered after a
+/// restart. No client waits longer for a response.
+const NEW_GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Returns a group's committed offset in a queue.
+///
+/// While the queue is being recovered after a restart, a new group receives a late response or
+/// none, but never an error. Java clients before 5.0 and the C++ and Node clients treat any error
+/// as "no offset" and start at the end of the queue, which skips all earlier messages. After a
+/// timeout, they repeat the query.
+pub(crate) async fn query(
+    cx: &OffsetContext<'_>,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let header: QueryConsumerOffsetRequestHeader = request.header()?;
+    let committed = cx.offsets.lock().get(&header.topic, &header.consumer_group, header.queue_id);
+    let offset = match committed {
+        Some(offset) => offset,
+        None if header.set_zero_if_not_found != Some(false)
+            && is_young(cx, connection, &header).await? =>
+        {
+            0
+        }
+        None => {
+            let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
+            return Err(Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark));
+        }
+    };
+    Ok(success(request).with_header(&QueryConsumerOffsetResponseHeader { offset }).into())
+}
+
+/// Returns true if the queue still has its first message and that message is close to the end of
+/// the log. A new group starts at the beginning of such a queue regardless of its policy, so that
+/// it does not miss messages sent before its first heartbeat.
+///
+/// # Errors
+/// Returns an error that suppresses the response if the queue is not recovered in time.
+async fn is_young(
+    cx: &OffsetContext<'_>,
+    connection: &Connection,
+    header: &QueryConsumerOffsetRequestHeader,
+) -> Result<bool, Refusal> {
+    let finding = find_recovered_within(
+        cx.clock,
+        cx.store,
+        &header.topic,
+        header.queue_id,
+        NEW_GROUP_WAIT_MAX,
+    );
+    let given_up = race(cx.draining.stopped(), connection.closed());
+    let silence = |refusal| Refusal { suppress_response: true, ..refusal };
+    let queue = match race(finding, given_up).await {
+        Either::Left(found) => found.map_err(silence)?,
+        Either::Right(_) => {
+            let remark = "the broker ends before it knows the queue";
+            return Err(silence(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark)));
+        }
+    };
+    let Some(queue) = queue else { return Ok(true) };
+    Ok(is_first_message_recent(cx.config, cx.store, &queue).await)
+}
+
+/// Performs the test of [`is_young`] on a fully recovered queue.
+pub(crate) async fn is_first_message_recent(
+    config: &DynamicConfig,
+    store: &Store,
+    queue: &QueueHandle,
+) -> bool {
+    if queue.min_offset().0 > 0 {
+        return false;
+    }
+    let first = first_record(store, queue).await;
+    first.is_none_or(|first| bytes_behind(store, first) <= config.young_queue_bytes_max)
+}
+
+/// Returns the physical offset of the queue's first message.
+async fn first_record(store: &Store, queue: &QueueHandle) -> Option<PhysicalOffset> {
+    let request =
+        GetRequest { queue, from: QueueOffset(0), count_max: 1, bytes_max: 1, filter: &|_| true };
+    let result = store.get(&request).await;
+    let record = result.messages.first()?;
+    View::parse(record).ok().map(|view| view.physical_offset)
+}
+
+/// Applies an offset commit that the connection's task left to the ordinary path.
+pub(crate) fn update(committer: &Committer<'_>, request: &RemotingCommand) -> HandlerResult {
+    commit::apply(committer, request)?;
+    Ok(success(request).into())
+}
+
+/// Returns all committed offsets. Slaves use this request to replicate them.
+pub(crate) fn all(offsets: &Locked<Offsets>, request: &RemotingCommand) -> Reply {
+    let table = offsets.lock().to_json();
+    success(request).with_body(table).into()
+}
+
+/// Returns the progress of the delay levels. Slaves use this request to replicate it.
+pub(crate) fn delays(compat_files: &CompatFiles, request: &RemotingCommand) -> Reply {
+    success(request).with_body(compat_files.delays().encode()).into()
+}

@@ -1,0 +1,14 @@
+//! Pull consumption: pulls, filters, committed offsets, queue locks and queue assignment.
+
+pub(crate) mod assignment;
+pub(crate) mod commit;
+pub(crate) mod consumer_filters;
+pub(crate) mod consumer_offset;
+pub(crate) mod context;
+pub(crate) mod offset_file;
+pub(crate) mod offsets;
+pub(crate) mod progress;
+pub(crate) mod pull_message;
+pub(crate) mod queue_locks;
+pub(crate) mod reset_offset;
+pub(crate) mod subscription;

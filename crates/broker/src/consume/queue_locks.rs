@@ -1,0 +1,164 @@
+//! Queue locks for ordered consumption. A lock is a lease that one client holds on a queue for its
+//! consumer group.
+//!
+//! Leases use the monotonic clock, so a wall-clock jump can neither release nor extend them. They
+//! are kept only in memory, and a restarted broker grants them again. A client therefore trusts its
+//! lock for only half the lease.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use message::MessageQueue;
+use protocol::RemotingCommand;
+use protocol::body::{LockBatchRequestBody, LockBatchResponseBody, UnlockBatchRequestBody};
+use runtime::{Clock, Monotonic};
+
+use crate::response::{HandlerResult, success};
+use crate::sync::Locked;
+
+/// The leases of all groups.
+pub(crate) struct QueueLocks {
+    /// How long a lease lasts unless it is renewed.
+    lease: Duration,
+    held: BTreeMap<String, BTreeMap<MessageQueue, Lease>>,
+}
+
+struct Lease {
+    client: String,
+    renewed: Monotonic,
+}
+
+impl QueueLocks {
+    /// Creates an empty table whose leases last for `lease` after their last renewal.
+    pub(crate) fn new(lease: Duration) -> Self {
+        Self { lease, held: BTreeMap::new() }
+    }
+
+    /// Acquires or renews each queue in `wanted` that is free or already held by `client`, and
+    /// returns those queues.
+    pub(crate) fn acquire(
+        &mut self,
+        group: &str,
+        client: &str,
+        wanted: Vec<MessageQueue>,
+        now: Monotonic,
+    ) -> Vec<MessageQueue> {
+        let held = self.held.entry(group.to_owned()).or_default();
+        let lease = self.lease;
+        let mut granted = Vec::new();
+        for queue in wanted {
+            let free = held
+                .get(&queue)
+                .is_none_or(|held| held.client == client || now.since(held.renewed) >= lease);
+            if free {
+                held.insert(queue.clone(), Lease { client: client.to_owned(), renewed: now });
+                granted.push(queue);
+            }
+        }
+        granted
+    }
+
+    /// Releases the queues in `queues` that `client` holds. Other clients' leases are unaffected.
+    pub(crate) fn release(&mut self, group: &str, client: &str, queues: &[MessageQueue]) {
+        let Some(held) = self.held.get_mut(group) else { return };
+        for queue in queues {
+            if held.get(queue).is_some_and(|lease| lease.client == client) {
+                held.remove(queue);
+            }
+        }
+        if held.is_empty() {
+            self.held.remove(group);
+        }
+    }
+
+    /// Removes expired leases to free their memory.
+    pub(crate) fn expire(&mut self, now: Monotonic) {
+        let lease = self.lease;
+        self.held.retain(|_, held| {
+            held.retain(|_, held| now.since(held.renewed) < lease);
+            !held.is_empty()
+        });
+    }
+}
+
+/// Serves LOCK_BATCH_MQ (41). The response lists the requested queues that the client now holds,
+/// which may be none.
+pub(crate) fn lock(
+    clock: &Clock,
+    queue_locks: &Locked<QueueLocks>,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let body = LockBatchRequestBody::decode(&request.body)?;
+    let now = clock.monotonic();
+    let lock_ok_mq_set =
+        queue_locks.lock().acquire(&body.consumer_group, &body.client_id, body.mq_set, now);
+    Ok(success(request).with_body(LockBatchResponseBody { lock_ok_mq_set }.encode()).into())
+}
+
+/// Serves UNLOCK_BATCH_MQ (42), which releases the client's locks on the given queues.
+pub(crate) fn unlock(queue_locks: &Locked<QueueLocks>, request: &RemotingCommand) -> HandlerResult {
+    let body = UnlockBatchRequestBody::decode(&request.body)?;
+    queue_locks.lock().release(&body.consumer_group, &body.client_id, &body.mq_set);
+    Ok(success(request).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Monotonic {
+        Monotonic(Duration::from_secs(seconds))
+    }
+
+    fn queue(queue_id: u32) -> MessageQueue {
+        MessageQueue { topic: "T".into(), broker_name: "b".into(), queue_id }
+    }
+
+    fn locks() -> QueueLocks {
+        QueueLocks::new(Duration::from_secs(60))
+    }
+
+    #[test]
+    fn locked_queue_is_granted_only_to_its_holder() {
+        let mut locks = locks();
+        assert_eq!(locks.acquire("g", "a", vec![queue(0), queue(1)], at(0)).len(), 2);
+        assert_eq!(locks.acquire("g", "b", vec![queue(0), queue(2)], at(1)), [queue(2)]);
+        assert_eq!(locks.acquire("g", "a", vec![queue(0)], at(2)), [queue(0)]);
+    }
+
+    #[test]
+    fn groups_do_not_share_their_leases() {
+        let mut locks = locks();
+        locks.acquire("g", "a", vec![queue(0)], at(0));
+        assert_eq!(locks.acquire("h", "b", vec![queue(0)], at(0)), [queue(0)]);
+    }
+
+    #[test]
+    fn a_lease_runs_out_sixty_seconds_after_its_last_renewal() {
+        let mut locks = locks();
+        locks.acquire("g", "a", vec![queue(0)], at(0));
+        locks.acquire("g", "a", vec![queue(0)], at(30));
+        assert!(locks.acquire("g", "b", vec![queue(0)], at(89)).is_empty());
+        assert_eq!(locks.acquire("g", "b", vec![queue(0)], at(90)), [queue(0)]);
+    }
+
+    #[test]
+    fn only_the_holder_can_unlock() {
+        let mut locks = locks();
+        locks.acquire("g", "a", vec![queue(0)], at(0));
+        locks.release("g", "b", &[queue(0)]);
+        assert!(locks.acquire("g", "b", vec![queue(0)], at(1)).is_empty());
+        locks.release("g", "a", &[queue(0)]);
+        assert_eq!(locks.acquire("g", "b", vec![queue(0)], at(2)), [queue(0)]);
+    }
+
+    #[test]
+    fn expired_leases_take_no_memory() {
+        let mut locks = locks();
+        locks.acquire("g", "a", vec![queue(0)], at(0));
+        locks.expire(at(59));
+        assert_eq!(locks.held.len(), 1);
+        locks.expire(at(60));
+        assert!(locks.held.is_empty());
+    }
+}

@@ -1,0 +1,53 @@
+//! Manual cleanup of old data: DELETE_EXPIRED_COMMITLOG (329), CLEAN_EXPIRED_CONSUMEQUEUE (306) and
+//! CLEAN_UNUSED_TOPIC (316). These requests and their responses have no header or body.
+
+use message::topic;
+use protocol::{RemotingCommand, ResponseCode};
+use remoting::Reply;
+use store::Store;
+
+use crate::metadata::tables::Tables;
+use crate::response::{HandlerResult, Refusal, success};
+
+/// Triggers the deletion of expired segments regardless of the time of day. As in RocketMQ, the
+/// response is sent before anything is deleted.
+pub(crate) fn delete_expired(store: &Store, request: &RemotingCommand) -> Reply {
+    store.delete_expired();
+    success(request).into()
+}
+
+/// Removes the queue entries that point below the start of the log.
+pub(crate) async fn clean_queues(store: &Store, request: &RemotingCommand) -> HandlerResult {
+    let cleaned = store.clean_queues().await;
+    cleaned.map_err(|closed| {
+        Refusal::new(ResponseCode::SYSTEM_ERROR, format!("not cleaned: {closed}"))
+    })?;
+    Ok(success(request).into())
+}
+
+/// Deletes the messages of topics that exist in the store but not in the topic table, for example
+/// because they were removed while the broker was down. System topics are kept.
+pub(crate) async fn unused_topics(
+    store: &Store,
+    tables: &Tables,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let is_used = |topic: &str| tables.topic(topic).is_some();
+    let mut unused: Vec<String> = store.queues().iter().map(|q| q.topic().into()).collect();
+    unused.dedup();
+    unused.retain(|topic| !is_used(topic) && !is_system_topic(topic));
+    for topic in unused {
+        let deleted = store.delete_topic_unless(&topic, || is_used(&topic)).await;
+        let deleted = deleted.map_err(|error| {
+            Refusal::new(ResponseCode::SYSTEM_ERROR, format!("{topic} is not cleaned: {error}"))
+        })?;
+        if deleted {
+            tracing::info!(topic, "the messages of a topic that nobody has are deleted");
+        }
+    }
+    Ok(success(request).into())
+}
+
+fn is_system_topic(name: &str) -> bool {
+    topic::is_system(name) || name.starts_with("%LMQ%")
+}

@@ -1,0 +1,200 @@
+//! Topic administration: UPDATE_AND_CREATE_TOPIC (17), UPDATE_AND_CREATE_TOPIC_LIST (18),
+//! GET_ALL_TOPIC_CONFIG (21), GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305) and GET_TOPIC_CONFIG (351).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use message::topic;
+use protocol::body::{CreateTopicListRequestBody, TopicConfig, TopicList};
+use protocol::header::{CreateTopicRequestHeader, TopicRequestHeader};
+use protocol::{RemotingCommand, ResponseCode};
+use remoting::Reply;
+use runtime::Clock;
+use runtime::sync::Watermark;
+
+use crate::config::BrokerConfig;
+use crate::metadata::tables::Tables;
+use crate::metadata::topic_attributes;
+use crate::response::{HandlerResult, Refusal, success};
+
+/// Maximum time that a response waits for unresponsive name servers. Admin tools time out after 5
+/// s.
+const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The maximum number of queues in a topic. RocketMQ's largest built-in topic has 1,024.
+pub(crate) const QUEUE_NUMS_MAX: u32 = 16_384;
+
+/// Creates or updates a topic. Responds once the change is durable and registered with the
+/// reachable name servers, because tools query the route immediately afterwards.
+pub(crate) async fn serve(
+    clock: &Clock,
+    tables: &Tables,
+    registered: &[Watermark],
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let header: CreateTopicRequestHeader = request.header()?;
+    let known = tables.topic(&header.topic);
+    let current = known.map(|known| known.attributes.clone()).unwrap_or_default();
+    tables.put_topic(wanted(header, &current)?).await?;
+    wait_until_registered(clock, tables, registered).await;
+    Ok(success(request).into())
+}
+
+/// Creates or updates several topics. Changes nothing if any of them is invalid.
+pub(crate) async fn serve_list(
+    clock: &Clock,
+    tables: &Tables,
+    registered: &[Watermark],
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let list = CreateTopicListRequestBody::decode(&request.body)?.topic_config_list;
+    list.iter().try_for_each(check)?;
+    for config in list {
+        tables.put_topic(config).await?;
+    }
+    wait_until_registered(clock, tables, registered).await;
+    Ok(success(request).into())
+}
+
+/// Waits, up to a timeout, until the current topics are registered with every name server.
+pub(crate) async fn wait_until_registered(
+    clock: &Clock,
+    tables: &Tables,
+    registered: &[Watermark],
+) {
+    let changes = tables.topics_changed().reached();
+    let all = async {
+        for registered in registered {
+            // The watermark is closed only at shutdown.
+            let _ = registered.wait(changes).await;
+        }
+    };
+    let in_time = clock.timeout(REGISTRATION_WAIT_MAX, all).await;
+    if in_time.is_err() {
+        tracing::warn!("a name server has not heard of a topic change yet");
+    }
+}
+
+/// Builds and validates the topic configuration that the request specifies.
+fn wanted(
+    header: CreateTopicRequestHeader,
+    current: &BTreeMap<String, String>,
+) -> Result<TopicConfig, Refusal> {
+    let attributes = topic_attributes::alter(current, header.attributes.as_deref().unwrap_or(""));
+    let config = TopicConfig {
+        attributes: attributes.map_err(error)?,
+        read_queue_nums: number("readQueueNums", header.read_queue_nums)?,
+        write_queue_nums: number("writeQueueNums", header.write_queue_nums)?,
+        perm: number("perm", header.perm)?,
+        topic_sys_flag: number("topicSysFlag", header.topic_sys_flag.unwrap_or(0))?,
+        topic_filter_type: header.topic_filter_type,
+        topic_name: header.topic,
+        ..TopicConfig::default()
+    };
+    check(&config)?;
+    Ok(config)
+}
+
+fn number(name: &str, value: i32) -> Result<u32, Refusal> {
+    let number = u32::try_from(value).ok().filter(|number| *number <= QUEUE_NUMS_MAX);
+    number.ok_or_else(|| error(format!("{name} is {value}; send 0 to {QUEUE_NUMS_MAX}")))
+}
+
+/// Validates a topic configuration.
+fn check(config: &TopicConfig) -> Result<(), Refusal> {
+    check_name(&config.topic_name)?;
+    let kind = &config.topic_filter_type;
+    if kind != TopicConfig::SINGLE_TAG && kind != TopicConfig::MULTI_TAG {
+        return Err(error(format!(
+            "topicFilterType is {kind:?}; send {} or {}",
+            TopicConfig::SINGLE_TAG,
+            TopicConfig::MULTI_TAG
+        )));
+    }
+    for (name, nums) in
+        [("readQueueNums", config.read_queue_nums), ("writeQueueNums", config.write_queue_nums)]
+    {
+        if nums > QUEUE_NUMS_MAX {
+            return Err(error(format!("{name} is {nums}; send 0 to {QUEUE_NUMS_MAX}")));
+        }
+    }
+    let mut attributes = config.attributes.iter();
+    attributes.try_for_each(|(name, value)| topic_attributes::check(name, value)).map_err(error)
+}
+
+/// Checks that an operator may create, update or delete a topic with this name.
+pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
+    topic::validate(name).map_err(|cause| error(cause.to_string()))?;
+    if topic::is_system(name) {
+        return Err(error(format!("The topic[{name}] is conflict with system topic.")));
+    }
+    Ok(())
+}
+
+fn error(remark: String) -> Refusal {
+    Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
+}
+
+/// Returns the configuration of one topic.
+pub(crate) fn get(tables: &Tables, request: &RemotingCommand) -> HandlerResult {
+    let header: TopicRequestHeader = request.header()?;
+    let config = tables.topic(&header.topic).ok_or_else(|| {
+        let remark = format!("No topic in this broker. topic: {}", header.topic);
+        Refusal::new(ResponseCode::TOPIC_NOT_EXIST, remark)
+    })?;
+    Ok(success(request).with_body(config.encode()).into())
+}
+
+/// Returns the names of the system topics.
+pub(crate) fn system_topics(config: &BrokerConfig, request: &RemotingCommand) -> Reply {
+    let mut topic_list: Vec<String> = topic::SYSTEM.iter().map(|name| (*name).to_owned()).collect();
+
+    topic_list.extend([config.cluster.clone(), config.name.clone(), topic::reply(&config.cluster)]);
+    success(request).with_body(TopicList { broker_addr: None, topic_list }.encode()).into()
+}
+
+/// Returns the configurations of all topics.
+pub(crate) fn all(tables: &Tables, request: &RemotingCommand) -> Reply {
+    success(request).with_body(tables.topics().to_wrapper().encode()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn header(topic: &str, queue_nums: i32) -> CreateTopicRequestHeader {
+        CreateTopicRequestHeader {
+            topic: topic.into(),
+            read_queue_nums: queue_nums,
+            write_queue_nums: queue_nums,
+            perm: 6,
+            topic_filter_type: "SINGLE_TAG".into(),
+            ..CreateTopicRequestHeader::default()
+        }
+    }
+
+    #[test]
+    fn topic_has_requested_settings() {
+        let topic = wanted(header("T", 3), &BTreeMap::new()).expect("it is ordinary");
+        assert_eq!((topic.topic_name.as_str(), topic.write_queue_nums, topic.perm), ("T", 3, 6));
+    }
+
+    #[test]
+    fn system_topics_bad_names_and_absurd_numbers_are_refused() {
+        let of_a_kind = |kind: &str| CreateTopicRequestHeader {
+            topic_filter_type: kind.into(),
+            ..header("T", 3)
+        };
+        assert!(wanted(of_a_kind("MULTI_TAG"), &BTreeMap::new()).is_ok());
+        for refused in [
+            header("TBW102", 3),
+            header("a b", 3),
+            header("T", -1),
+            header("T", 1 << 20),
+            of_a_kind("SOME_TAG"),
+        ] {
+            let refusal = wanted(refused, &BTreeMap::new()).expect_err("it must be refused");
+            assert_eq!(refusal.code, ResponseCode::SYSTEM_ERROR);
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Statistics requests: GET_BROKER_RUNTIME_INFO (28) and VIEW_BROKER_STATS_DATA (315). Values that
+//! the broker does not know are omitted or empty, never invented.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use message::{delay, topic};
+use protocol::body::KvTable;
+use protocol::header::ViewBrokerStatsDataRequestHeader;
+use protocol::{RemotingCommand, ResponseCode};
+use runtime::DiskSpace;
+
+use crate::response::{HandlerResult, Refusal, success};
+use crate::state::State;
+
+/// Returns the broker's runtime statistics.
+pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> HandlerResult {
+    let table = runtime_stats(state).await;
+    Ok(success(request).with_body(KvTable { table }.encode()).into())
+}
+
+/// Collects the runtime statistics as strings, keyed by their RocketMQ names.
+pub(crate) async fn runtime_stats(state: &State) -> BTreeMap<String, String> {
+    let store = &state.store;
+    let earliest = store.earliest_store_time().await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "the age of the first message is unknown");
+        None
+    });
+    // If the disk space is unknown, its values are empty.
+    let space = store.disk_space().ok().filter(|space| space.total > 0);
+    let stats = [
+        ("brokerVersionDesc", format!("hotfire {}", env!("CARGO_PKG_VERSION"))),
+        ("brokerVersion", protocol::VERSION.to_string()),
+        ("commitLogMinOffset", store.min_offset().to_string()),
+        ("commitLogMaxOffset", store.appended().reached().to_string()),
+        ("commitLogFlushedOffset", store.flushed().reached().to_string()),
+        ("dispatchBehindBytes", dispatch_behind(state).to_string()),
+        ("commitLogDirCapacity", space.map_or_else(String::new, capacity)),
+        ("commitLogDiskRatio", space.map_or_else(String::new, ratio)),
+        ("consumeQueueDiskRatio", space.map_or_else(String::new, ratio)),
+        ("diskFull", store.disk_full().unwrap_or_default().to_owned()),
+        ("storePoisoned", store.poisoned().map_or(String::new(), |closed| closed.to_string())),
+        ("sendThreadPoolQueueSize", state.send_limiter.in_use().to_string()),
+        ("sendThreadPoolQueueCapacity", state.config.sends_in_flight_max.to_string()),
+        ("pullThreadPoolQueueSize", state.pull_limiter.in_use().to_string()),
+        ("pullThreadPoolQueueCapacity", state.config.pulls_in_flight_max.to_string()),
+        ("connections", state.clients.connection_count().to_string()),
+        ("transactionsUndecided", state.transactions.half_messages().len().to_string()),
+        ("delayedSetAside", store.delays_set_aside().to_string()),
+        ("consumerGroups", state.clients.consumers().group_count().to_string()),
+        ("producerGroups", state.clients.producers().group_count().to_string()),
+    ];
+    let delays = state.compat_files.delays();
+    let levels = delays.offset_table.iter().map(|(level, progress)| {
+        let queue = u32::try_from(*level).ok().map(delay::queue_id);
+        let queue = queue.and_then(|id| store.find_queue(topic::SCHEDULE, id));
+        let end = queue.map_or(0, |queue| queue.known_end().0);
+        (format!("scheduleMessageOffset_{level}"), format!("{progress},{end}"))
+    });
+    let stats = stats.into_iter().chain(traffic(state));
+    let stats = stats.map(|(name, value)| (name.to_owned(), value));
+    let mut table: BTreeMap<String, String> = stats.chain(levels).collect();
+    let earliest = earliest.map_or("-1".to_owned(), |time| time.to_string());
+    table.insert("earliestMessageTimeStamp".to_owned(), earliest);
+    table
+}
+
+/// Returns the message totals since startup and the current rates.
+fn traffic(state: &State) -> Vec<(&'static str, String)> {
+    let now = state.clock.monotonic();
+    let statistics = state.statistics_now();
+    let (stored, delivered) = (&statistics.stored_total, &statistics.delivered_total);
+    let (yesterday, today) = (statistics.yesterday_start, statistics.today_start);
+    let appended = state.store.appended().reached();
+    let bytes = appended.saturating_sub(state.startup.log_end);
+    let size = if stored.sum() > 0 { bytes as f64 / stored.sum() as f64 } else { 0.0 };
+    let to_flush = appended.saturating_sub(state.store.flushed().reached());
+    let mut pulls = statistics.pulls_found.clone();
+    pulls.join(&statistics.pulls_missed);
+    vec![
+        ("bootTimestamp", state.startup.wall_ms.to_string()),
+        ("runtime", since(now.since(state.startup.at))),
+        ("brokerActive", "true".to_owned()),
+        ("putMessageTimesTotal", stored.sum().to_string()),
+        ("putMessageSizeTotal", bytes.to_string()),
+        ("putMessageAverageSize", format!("{size:?}")),
+        ("remainHowManyDataToFlush", readable(to_flush)),
+        ("putTps", stored.rates(now)),
+        ("getFoundTps", statistics.pulls_found.rates(now)),
+        ("getMissTps", statistics.pulls_missed.rates(now)),
+        ("getTotalTps", pulls.rates(now)),
+        // RocketMQ 4.9 and 5.x spell this key differently.
+        ("getTransferedTps", delivered.rates(now)),
+        ("getTransferredTps", delivered.rates(now)),
+        ("msgPutTotalYesterdayMorning", yesterday.stored.to_string()),
+        ("msgPutTotalTodayMorning", today.stored.to_string()),
+        ("msgPutTotalTodayNow", stored.sum().to_string()),
+        ("msgGetTotalYesterdayMorning", yesterday.delivered.to_string()),
+        ("msgGetTotalTodayMorning", today.delivered.to_string()),
+        ("msgGetTotalTodayNow", delivered.sum().to_string()),
+        // Requests start immediately, so there are no thread pool queues.
+        ("sendThreadPoolQueueHeadWaitTimeMills", "0".to_owned()),
+        ("pullThreadPoolQueueHeadWaitTimeMills", "0".to_owned()),
+        ("queryThreadPoolQueueHeadWaitTimeMills", "0".to_owned()),
+        ("queryThreadPoolQueueSize", "0".to_owned()),
+        ("EndTransactionQueueSize", "0".to_owned()),
+        ("startAcceptSendRequestTimeStamp", "0".to_owned()),
+        ("pageCacheLockTimeMills", state.store.append_held_ms().to_string()),
+    ]
+}
+
+/// Formats a duration as RocketMQ does: `[ 0 days, 0 hours, 2 minutes, 15 seconds ]`.
+fn since(time: Duration) -> String {
+    let seconds = time.as_secs();
+    let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
+    format!("[ {days} days, {hours} hours, {minutes} minutes, {} seconds ]", seconds % 60)
+}
+
+/// Returns the number of acknowledged log bytes that have not been dispatched to their queues.
+fn dispatch_behind(state: &State) -> u64 {
+    let promised = state.store.promised().reached();
+    promised.saturating_sub(state.store.dispatched().reached())
+}
+
+/// Formats the disk capacity as RocketMQ does: `Total : 252.0 GiB, Free : 74.1 GiB.`
+fn capacity(space: DiskSpace) -> String {
+    format!("Total : {}, Free : {}.", readable(space.total), readable(space.available))
+}
+
+/// Formats the used fraction of the disk, from 0 to 1.
+fn ratio(space: DiskSpace) -> String {
+    let used = space.total.saturating_sub(space.available);
+    format!("{:.2}", used as f64 / space.total as f64)
+}
+
+/// Formats a byte count with a binary unit.
+fn readable(bytes: u64) -> String {
+    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let (mut amount, mut unit) = (bytes as f64, 0);
+    while amount >= 1024.0 && unit + 1 < UNITS.len() {
+        (amount, unit) = (amount / 1024.0, unit + 1);
+    }
+    if unit == 0 { format!("{bytes} B") } else { format!("{amount:.1} {}", UNITS[unit]) }
+}
+
+/// Returns one statistic over the last minute, hour and day, or an error if it was never recorded.
+pub(crate) fn view(state: &State, request: &RemotingCommand) -> HandlerResult {
+    let header: ViewBrokerStatsDataRequestHeader = request.header()?;
+    let (name, key) = (&header.stats_name, &header.stats_key);
+    let data = state.statistics_now().view(name, key, state.clock.monotonic());
+    let data = data.ok_or_else(|| {
+        Refusal::new(ResponseCode::SYSTEM_ERROR, format!("The stats <{name}> <{key}> not exist"))
+    })?;
+    Ok(success(request).with_body(data.encode()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn space_is_written_as_rocketmq_writes_it() {
+        let space = DiskSpace { total: 252 << 30, available: (74 << 30) + (103 << 20) };
+        assert_eq!(capacity(space), "Total : 252.0 GiB, Free : 74.1 GiB.");
+        assert_eq!(ratio(DiskSpace { total: 100, available: 81 }), "0.19");
+        assert_eq!(readable(1_023), "1023 B");
+        let time = Duration::from_secs(86_400 + 2 * 3_600 + 3 * 60 + 4);
+        assert_eq!(since(time), "[ 1 days, 2 hours, 3 minutes, 4 seconds ]");
+    }
+}

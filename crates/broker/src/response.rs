@@ -1,0 +1,69 @@
+//! The results of request handlers, and their conversion to responses.
+
+use protocol::{BodyError, HeaderError, RemotingCommand, ResponseCode};
+use remoting::Reply;
+
+/// An error response: a code and a remark for the client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) code: ResponseCode,
+    pub(crate) remark: String,
+    /// The suggested retry delay in ms. It is set only by flow control.
+    pub(crate) retry_after_ms: Option<u64>,
+    /// If true, no response is sent, because the client would misinterpret an error but retries
+    /// after a timeout.
+    pub(crate) suppress_response: bool,
+}
+
+/// The response field that carries the suggested retry delay in ms.
+const RETRY_AFTER: &str = "retryAfterMs";
+/// The suggested retry delay in ms after an in-flight limit was reached. It spans a few group
+/// commits.
+pub(crate) const RETRY_AFTER_OVERLOAD_MS: u64 = 100;
+
+impl Refusal {
+    /// Creates an error with this code and remark.
+    pub(crate) fn new(code: ResponseCode, remark: impl Into<String>) -> Self {
+        Self { code, remark: remark.into(), retry_after_ms: None, suppress_response: false }
+    }
+
+    /// Creates a flow control error: SYSTEM_BUSY with a retry delay. The request had no effect.
+    pub(crate) fn busy(remark: impl Into<String>, retry_after_ms: u64) -> Self {
+        let retry_after_ms = Some(retry_after_ms);
+        Self { retry_after_ms, ..Self::new(ResponseCode::SYSTEM_BUSY, remark) }
+    }
+
+    /// Returns this error as a response to `request`.
+    pub(crate) fn reply_to(&self, request: &RemotingCommand) -> RemotingCommand {
+        let mut reply = RemotingCommand::response_to(request, self.code).with_remark(&*self.remark);
+        if let Some(ms) = self.retry_after_ms {
+            reply.ext_fields.insert(RETRY_AFTER, ms.to_string());
+        }
+        reply
+    }
+}
+
+impl From<HeaderError> for Refusal {
+    fn from(error: HeaderError) -> Self {
+        Self::new(ResponseCode::SYSTEM_ERROR, error.to_string())
+    }
+}
+
+impl From<BodyError> for Refusal {
+    fn from(error: BodyError) -> Self {
+        Self::new(ResponseCode::SYSTEM_ERROR, error.to_string())
+    }
+}
+
+/// The result of a request handler.
+pub(crate) type HandlerResult = Result<Reply, Refusal>;
+
+/// Returns a SUCCESS response to `request`, without a header or body.
+pub(crate) fn success(request: &RemotingCommand) -> RemotingCommand {
+    RemotingCommand::response_to(request, ResponseCode::SUCCESS)
+}
+
+/// Returns the error response to `request`.
+pub(crate) fn refuse(request: &RemotingCommand, refusal: &Refusal) -> Reply {
+    refusal.reply_to(request).into()
+}

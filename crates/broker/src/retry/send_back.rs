@@ -1,0 +1,190 @@
+//! CONSUMER_SEND_MSG_BACK (36), which schedules a failed message for redelivery to its group or
+//! moves it to the group's dead letter topic.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use message::record::View;
+use message::{PhysicalOffset, TransactionType, message_id, property, topic};
+use protocol::body::SubscriptionGroupConfig;
+use protocol::header::ConsumerSendMsgBackRequestHeader;
+use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
+use runtime::sync::Stop;
+use runtime::{Clock, Rng};
+use store::Store;
+
+use crate::config::dynamic::DynamicConfig;
+use crate::delay::{self, Due};
+use crate::metadata::tables::Tables;
+use crate::metrics::statistics::Statistics;
+use crate::response::{HandlerResult, Refusal, success};
+use crate::retry::recent::{Claimed, RecentSendBacks};
+use crate::send::put::{self, Put};
+use crate::send::writer::Writer;
+use crate::send::{ack, admission};
+use crate::sync::Locked;
+use crate::{properties, retry};
+
+/// The properties that a retry message does not inherit, because it is not part of a transaction
+/// and is not dispatched to additional queues.
+const NOT_INHERITED: [&str; 6] = [
+    property::TRAN_MSG,
+    property::TRAN_PREPARED_QUEUE_OFFSET,
+    property::TRANSACTION_CHECK_TIMES,
+    property::CHECK_IMMUNITY_TIME_IN_SECONDS,
+    property::INNER_MULTI_DISPATCH,
+    property::INNER_MULTI_QUEUE_OFFSET,
+];
+
+/// The parts of the broker's state that are used for send-backs.
+pub(crate) struct RetryContext<'a> {
+    pub(crate) config: &'a DynamicConfig,
+    pub(crate) clock: &'a Clock,
+    pub(crate) rng: &'a Rng,
+    pub(crate) store: &'a Store,
+    pub(crate) tables: &'a Tables,
+    pub(crate) statistics: &'a Locked<Statistics>,
+    pub(crate) recent_send_backs: &'a RecentSendBacks,
+    pub(crate) draining: &'a Stop,
+    pub(crate) writer: Writer<'a>,
+}
+
+/// Serves one send-back. Responds only once the retry message meets the durability guarantee,
+/// because the client then commits past the original message.
+pub(crate) async fn serve(cx: &RetryContext<'_>, request: &RemotingCommand) -> HandlerResult {
+    send_back(cx, request).await?;
+    Ok(success(request).into())
+}
+
+/// Returns true for a send-back from the Go client, which treats any response as success and would
+/// lose the message after an error. That client receives no error response, so it times out and
+/// consumes the message again.
+pub(crate) fn must_suppress_errors(request: &RemotingCommand) -> bool {
+    request.request_code() == RequestCode::CONSUMER_SEND_MSG_BACK
+        && request.language == Language::GO
+}
+
+async fn send_back(cx: &RetryContext<'_>, request: &RemotingCommand) -> Result<(), Refusal> {
+    let header: ConsumerSendMsgBackRequestHeader = request.header()?;
+    if cx.draining.is_stopped() {
+        let remark = "the broker is shutting down; hand the message to another one";
+        return Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark));
+    }
+    let Some(group) = cx.tables.group_or_default(&header.group).await? else {
+        let remark =
+            format!("subscription group not exist, {}{}", header.group, admission::SEE_FAQ);
+        return Err(Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));
+    };
+    let offset = u64::try_from(header.offset).map_err(|_| no_message(header.offset))?;
+    let end = loop {
+        match cx.recent_send_backs.claim(&header.group, offset, cx.clock.monotonic()) {
+            Claimed::Granted(claim) => {
+                let Some(end) = store_retry(cx, &header, &group, offset).await? else {
+                    return Ok(());
+                };
+                claim.stored(end);
+                break end;
+            }
+            // If the earlier request fails, loop and claim the send-back.
+            Claimed::Duplicate(end) => {
+                if end.wait(1).await.is_ok() {
+                    break end.reached();
+                }
+            }
+        }
+    };
+    ack::wait_indefinitely(end, cx.store.promised()).await
+}
+
+/// Stores the retry message or dead letter, and returns the end of its record. Returns `None` if
+/// the message is dropped because the group has no retry queue.
+async fn store_retry(
+    cx: &RetryContext<'_>,
+    header: &ConsumerSendMsgBackRequestHeader,
+    group: &Arc<SubscriptionGroupConfig>,
+    offset: u64,
+) -> Result<Option<u64>, Refusal> {
+    let record = find(cx.store, offset).await?.ok_or_else(|| no_message(header.offset))?;
+    let view = View::parse(&record).map_err(|_| no_message(header.offset))?;
+    if !view.is_called(header.origin_msg_id.as_deref().unwrap_or_default()) {
+        return Err(no_message(header.offset));
+    }
+    let failures = i32::try_from(view.reconsume_times).unwrap_or(i32::MAX);
+    let is_dead = header.delay_level < 0
+        || failures >= retry::attempts_max(header.max_reconsume_times, group);
+    let topic = if is_dead {
+        retry::dead_letters(cx.tables, &group.group_name).await?
+    } else if group.retry_queue_nums <= 0 {
+        tracing::debug!(group = group.group_name, offset, "dropped: the group has no retry queue");
+        return Ok(None);
+    } else {
+        let topic = cx.tables.retry_topic(group, false).await?;
+        topic.ok_or_else(|| admission::unknown_topic(&topic::retry(&group.group_name)))?
+    };
+    admission::check_writable(cx.config, &topic)?;
+    let queue_id = cx.rng.below(u64::from(topic.write_queue_nums.max(1))) as u32;
+    let levels = &cx.config.store.delay_levels;
+    let due = match u32::try_from(header.delay_level) {
+        _ if is_dead => Due::Now,
+        Ok(asked) if asked > 0 => Due::Level(asked.min(levels.max())),
+        _ => Due::Level(delay::retry_level(view.reconsume_times, levels)),
+    };
+    let mut properties = retry_properties(&view, is_dead);
+    let name = topic.topic_name.as_str();
+    let parked = delay::park(due, (name, queue_id), &mut properties);
+    let (name, queue_id) = parked.unwrap_or((name, queue_id));
+    let queue = cx.store.queue(name, queue_id);
+    let copy = Put {
+        queue: &queue,
+        flag: view.flag,
+        sys_flag: view.sys_flag.with_transaction(TransactionType::None),
+        born_timestamp: view.born_timestamp,
+        born_host: view.born_host,
+        store_host: view.store_host,
+        reconsume_times: view.reconsume_times.saturating_add(1),
+        prepared_transaction_offset: PhysicalOffset(0),
+        body: view.body,
+        body_crc: view.body_crc,
+        properties: &properties,
+    };
+    let stored = put::put(&cx.writer, &[copy], true).await?;
+    cx.statistics.lock().record_send_back(&group.group_name, view.topic, cx.clock.monotonic());
+    Ok(stored.locations.last().map(|place| place.end))
+}
+
+async fn find(store: &Store, offset: u64) -> Result<Option<Bytes>, Refusal> {
+    let found = store.message_at(PhysicalOffset(offset)).await;
+    found.map_err(|error| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string()))
+}
+
+/// Returns the properties of a retry message or dead letter: those of the original, plus its
+/// origin.
+fn retry_properties(view: &View<'_>, is_dead: bool) -> Vec<u8> {
+    let mut properties = view.properties.to_vec();
+    properties::remove(&mut properties, &NOT_INHERITED);
+    delay::clear(&mut properties);
+    let mut keep_first = |name: &str, value: &str| {
+        if property::find(&properties, name).is_none() {
+            properties::set(&mut properties, name, value);
+        }
+    };
+    let id = message_id::encode(view.store_host, view.physical_offset);
+    keep_first(property::RETRY_TOPIC, view.topic);
+    keep_first(property::ORIGIN_MESSAGE_ID, &id);
+    if is_dead {
+        let topic = text(view, property::RETRY_TOPIC).unwrap_or(view.topic);
+        let id = text(view, property::ORIGIN_MESSAGE_ID).unwrap_or(&id);
+        keep_first(property::DLQ_ORIGIN_TOPIC, topic);
+        keep_first(property::DLQ_ORIGIN_MESSAGE_ID, id);
+    }
+    properties
+}
+
+fn text<'a>(view: &View<'a>, name: &str) -> Option<&'a str> {
+    std::str::from_utf8(view.property(name)?).ok()
+}
+
+fn no_message(offset: i64) -> Refusal {
+    let remark = format!("look message by offset failed, {offset}: it is not stored any more");
+    Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
+}

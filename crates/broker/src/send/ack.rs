@@ -1,0 +1,77 @@
+//! Decides when a send is acknowledged, and with which response code.
+//!
+//! A message is acknowledged once the store's `promised` watermark reaches the end of its record.
+//! That watermark is the flushed offset under SYNC_FLUSH and the appended offset under ASYNC_FLUSH.
+//! The fast path and the ordinary path both test it with [`is_reached`].
+
+use protocol::ResponseCode;
+use runtime::sync::{Either, Watermark, race};
+
+use crate::response::Refusal;
+use crate::send::writer::Writer;
+
+/// Returns true if the record that ends at `end` may be acknowledged.
+pub(crate) fn is_reached(end: u64, promised: &Watermark) -> bool {
+    end <= promised.reached()
+}
+
+/// Waits, up to the configured timeout, until the record that ends at `end` may be acknowledged.
+/// Returns SUCCESS, or a code that names the unmet guarantee. The message is stored in either case.
+///
+/// # Errors
+/// Returns SYSTEM_ERROR if the store failed or no quorum confirmed the message. The message may or
+/// may not survive, so it is neither acknowledged nor reported as rejected.
+pub(crate) async fn wait(writer: &Writer<'_>, end: u64) -> Result<ResponseCode, Refusal> {
+    let promised = writer.store.promised();
+    if is_reached(end, promised) {
+        return Ok(writer.ack_code(end));
+    }
+    match race(promised.wait(end), writer.clock.sleep(writer.config.ack_timeout())).await {
+        Either::Left(Ok(())) => Ok(writer.ack_code(end)),
+        Either::Left(Err(closed)) => Err(store_failed(&closed.reason)),
+        Either::Right(()) => {
+            runtime::sometimes!("broker: an ordinary send was not flushed in time");
+            match writer.timeout_code(end) {
+                ResponseCode::SYSTEM_ERROR => Err(quorum_timeout()),
+                code => Ok(code),
+            }
+        }
+    }
+}
+
+/// Waits without a timeout until the record that ends at `end` may be acknowledged. Used for
+/// requests that have no response code for "stored, but not yet durable".
+///
+/// # Errors
+/// Returns SYSTEM_ERROR if the store failed.
+pub(crate) async fn wait_indefinitely(end: u64, promised: &Watermark) -> Result<(), Refusal> {
+    promised.wait(end).await.map_err(|closed| store_failed(&closed.reason))
+}
+
+/// Returns the error for a message that no quorum confirmed in time.
+pub(crate) fn quorum_timeout() -> Refusal {
+    let remark = "no majority of this broker's members has confirmed the message in time; whether it \
+                  survives is unknown";
+    Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
+}
+
+/// Returns the error for a message that was appended before the store failed.
+pub(crate) fn store_failed(reason: &str) -> Refusal {
+    let remark = format!("the message was appended, but whether it survives is unknown: {reason}");
+    Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn record_is_acknowledged_only_once_watermark_reaches_its_end() {
+        let promised = Watermark::new(100);
+        assert!(is_reached(100, &promised));
+        assert!(!is_reached(101, &promised));
+        promised.close("a sync failed");
+        assert!(is_reached(100, &promised));
+        assert!(!is_reached(101, &promised));
+    }
+}

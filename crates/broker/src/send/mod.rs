@@ -1,0 +1,14 @@
+//! Sends: admission, the fast and the ordinary path, deduplication and acknowledgement.
+
+pub(crate) mod ack;
+pub(crate) mod admission;
+pub(crate) mod context;
+pub(crate) mod deduplication;
+pub(crate) mod fast_path;
+mod pending;
+pub(crate) mod put;
+pub(crate) mod reply;
+pub(crate) mod request;
+mod send_batch;
+pub(crate) mod send_message;
+pub(crate) mod writer;

@@ -1,0 +1,61 @@
+//! The state that appending and acknowledging a message needs.
+
+use ha::Ha;
+use protocol::ResponseCode;
+use runtime::Clock;
+use store::Store;
+
+use crate::config::Role;
+use crate::config::dynamic::DynamicConfig;
+use crate::metrics::send_times::SendTimes;
+use crate::response::Refusal;
+use crate::send::deduplication::Deduplicator;
+
+/// The parts of the broker's state that are used for appending and acknowledging messages.
+pub(crate) struct Writer<'a> {
+    pub(crate) config: &'a DynamicConfig,
+    pub(crate) clock: &'a Clock,
+    pub(crate) store: &'a Store,
+    pub(crate) ha: Option<&'a Ha>,
+    pub(crate) deduplicator: Option<&'a Deduplicator>,
+    pub(crate) send_times: &'a SendTimes,
+}
+
+impl Writer<'_> {
+    /// Returns the response code for a message that may be acknowledged: SUCCESS, or
+    /// SLAVE_NOT_AVAILABLE if a synchronous master has no in-sync slave.
+    pub(crate) fn ack_code(&self, end: u64) -> ResponseCode {
+        match self.ha {
+            Some(ha) if !ha.hold(end) => {
+                runtime::sometimes!("broker: no slave was there for a send");
+                ResponseCode::SLAVE_NOT_AVAILABLE
+            }
+            _ => ResponseCode::SUCCESS,
+        }
+    }
+
+    /// Returns an error if only this broker has the transaction decision that ends at `end`. If a
+    /// slave were promoted, it would check the transaction again.
+    pub(crate) fn check_replicated(&self, end: u64) -> Result<(), Refusal> {
+        match self.ack_code(end) {
+            ResponseCode::SUCCESS => Ok(()),
+            code => {
+                let remark = "the transaction is decided, and this broker alone holds the decision: \
+                              no slave is in sync";
+                Err(Refusal::new(code, remark))
+            }
+        }
+    }
+
+    /// Returns the response code for a message that did not meet the durability guarantee in time.
+    pub(crate) fn timeout_code(&self, end: u64) -> ResponseCode {
+        if self.config.peers.is_some() {
+            // A new leader may lack the message, and clients treat the timeout codes as success.
+            return ResponseCode::SYSTEM_ERROR;
+        }
+        match self.config.role == Role::SyncMaster && end <= self.store.held().reached() {
+            true => ResponseCode::FLUSH_SLAVE_TIMEOUT,
+            false => ResponseCode::FLUSH_DISK_TIMEOUT,
+        }
+    }
+}

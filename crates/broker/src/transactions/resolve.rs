@@ -1,0 +1,305 @@
+//! Commits and rolls back half messages.
+
+use bytes::Bytes;
+use message::record::{View, body_crc};
+use message::{PhysicalOffset, TransactionType, property, topic};
+use protocol::ResponseCode;
+use store::{Appended, QueueHandle, Store};
+
+use crate::delay::{self, Due};
+use crate::properties;
+use crate::response::Refusal;
+use crate::send::ack;
+use crate::send::put::{self, Put};
+use crate::transactions::context::TransactionContext;
+use crate::transactions::half_messages::Claim;
+use crate::transactions::state::QUEUE;
+
+/// A producer's decision about a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    /// Deliver the message.
+    Commit,
+    /// Discard the message.
+    RollBack,
+}
+
+/// Identifies a half message by the values that its producer received in the send response.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HalfMessageId<'a> {
+    /// The physical offset of the record.
+    pub(crate) physical: u64,
+    /// The offset in the half message queue.
+    pub(crate) queue_offset: u64,
+    /// The producer group that makes the request.
+    pub(crate) group: &'a str,
+    /// The message's unique key, or an empty string if the request omits it.
+    pub(crate) unique_key: &'a str,
+}
+
+/// The outcome of a commit or rollback request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resolution {
+    /// The decision was applied and meets the durability guarantee.
+    Applied,
+    /// An earlier decision had already been applied and remains in effect.
+    AlreadyResolved,
+}
+
+/// Commits or rolls back a half message. Only the first decision is applied, even if several arrive
+/// on different connections.
+///
+/// # Errors
+/// Returns an error if the ID does not match a half message of that group, or if the decision cannot
+/// be stored. A transaction whose decision was not stored remains pending.
+pub(crate) async fn resolve(
+    cx: &TransactionContext<'_>,
+    half: HalfMessageId<'_>,
+    decision: Decision,
+) -> Result<Resolution, Refusal> {
+    let record = find(cx.store, half).await?;
+    let transactions = cx.transactions;
+    if half.queue_offset < transactions.half_end_at_startup {
+        // The state of a half message from before startup is unknown until loading has finished.
+        let loaded = transactions.loaded.wait(1);
+        let in_time = cx.clock.timeout(cx.config.ack_timeout(), loaded).await;
+        if !matches!(in_time, Ok(Ok(()))) {
+            let remark = "the broker has restarted and still reads which transactions are \
+                          undecided; it will ask again";
+            return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark));
+        }
+    }
+    let right = transactions.half_messages().claim(half.queue_offset);
+    match right {
+        Claim::Granted => {}
+        Claim::Resolved => {
+            let end = transactions.half_messages().decision_end(half.queue_offset);
+            ack::wait_indefinitely(end, cx.store.promised()).await?;
+            cx.writer.check_replicated(end)?;
+            return Ok(Resolution::AlreadyResolved);
+        }
+        Claim::Busy => {
+            runtime::sometimes!("broker: two decided about a half message at the same time");
+            let remark = "the transaction is just being decided by another request";
+            return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark));
+        }
+    }
+    let mut claim = ClaimGuard { cx, queue_offset: Some(half.queue_offset) };
+    let view = View::parse(&record).map_err(|_| no_half(half))?;
+    let records = Records::new(cx, half, decision, view)?;
+    let end = put::put_and_wait(&cx.writer, &records.puts(), claim.mark_resolved()).await?;
+    cx.writer.check_replicated(end)?;
+    Ok(Resolution::Applied)
+}
+
+/// A claim on a half message. Dropping it releases the claim unless the decision was stored, which
+/// also covers cancelled requests.
+struct ClaimGuard<'a> {
+    cx: &'a TransactionContext<'a>,
+    queue_offset: Option<u64>,
+}
+
+impl ClaimGuard<'_> {
+    /// Returns an append callback that marks the half message as resolved by the last record.
+    fn mark_resolved(&mut self) -> impl FnMut(&[Appended]) {
+        |locations| {
+            if let (Some(op), Some(half)) = (locations.last(), self.queue_offset.take()) {
+                self.cx.transactions.half_messages().mark_resolved(half, op.queue_offset.0, op.end);
+            }
+        }
+    }
+}
+
+impl Drop for ClaimGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(queue_offset) = self.queue_offset {
+            self.cx.transactions.half_messages().release(queue_offset);
+            self.cx.transactions.wake();
+        }
+    }
+}
+
+/// Appends, in one write, the decisions that need no waiting. Returns the location of each
+/// decision's op record, which must meet the durability guarantee before the response is sent.
+/// `None` means that nothing was done, and the caller must use [`resolve`].
+pub(crate) fn try_resolve_all(
+    cx: &TransactionContext<'_>,
+    decisions: &[(HalfMessageId<'_>, Decision)],
+) -> Vec<Option<Appended>> {
+    let read = |(half, _): &(HalfMessageId<'_>, _)| {
+        cx.store.recent_message_at(PhysicalOffset(half.physical))
+    };
+    let half_messages: Vec<Option<Bytes>> = decisions.iter().map(read).collect();
+    let mut ready: Vec<Option<Ready<'_>>> = decisions
+        .iter()
+        .zip(&half_messages)
+        .map(|((half, decision), record)| prepare(cx, *half, *decision, record.as_ref()?))
+        .collect();
+    let mut appender = cx.store.admit().ok();
+    let append = |ready: &mut Option<Ready<'_>>| {
+        let Ready { records, claim } = ready.as_mut()?;
+        put::append_all(appender.as_mut()?, &records.puts(), &mut claim.mark_resolved())
+            .ok()??
+            .pop()
+    };
+    ready.iter_mut().map(append).collect()
+}
+
+/// A claimed decision that is ready to be appended.
+struct Ready<'a> {
+    records: Records<'a>,
+    claim: ClaimGuard<'a>,
+}
+
+/// Validates and claims a decision before the append lock is taken.
+fn prepare<'a>(
+    cx: &'a TransactionContext<'a>,
+    half: HalfMessageId<'_>,
+    decision: Decision,
+    record: &'a Bytes,
+) -> Option<Ready<'a>> {
+    let transactions = cx.transactions;
+    if half.queue_offset < transactions.half_end_at_startup && transactions.loaded.reached() == 0 {
+        return None;
+    }
+    let view = View::parse(record).ok()?;
+    check(&view, half).ok()?;
+    let records = Records::new(cx, half, decision, view).ok()?;
+    if transactions.half_messages().claim(half.queue_offset) != Claim::Granted {
+        return None;
+    }
+    let claim = ClaimGuard { cx, queue_offset: Some(half.queue_offset) };
+    Some(Ready { records, claim })
+}
+
+/// The records that apply a decision.
+struct Records<'a> {
+    half: View<'a>,
+    physical: u64,
+    ops: QueueHandle,
+    /// The body of the op record, which is the queue offset of the half message.
+    op_body: String,
+    /// The destination queue and properties of the message, if the decision is a commit.
+    committed: Option<(QueueHandle, Vec<u8>)>,
+}
+
+impl<'a> Records<'a> {
+    fn new(
+        cx: &TransactionContext<'_>,
+        half: HalfMessageId<'_>,
+        decision: Decision,
+        view: View<'a>,
+    ) -> Result<Self, Refusal> {
+        let committed = match decision {
+            Decision::RollBack => None,
+            Decision::Commit => {
+                let (topic, queue_id) = destination(&view).ok_or_else(|| no_half(half))?;
+                let mut properties = view.properties.to_vec();
+                properties::remove(&mut properties, &HALF_MESSAGE_PROPERTIES);
+                // The delay starts at the commit, because the message is not considered sent until
+                // then.
+                let levels = &cx.config.store.delay_levels;
+                let due = match properties::options(&properties).delayed {
+                    true => delay::due(&properties, levels, cx.clock.now_ms()).unwrap_or(Due::Now),
+                    false => Due::Now,
+                };
+                let parked = delay::park(due, (topic, queue_id), &mut properties);
+                let (topic, queue_id) = parked.unwrap_or((topic, queue_id));
+                Some((cx.store.queue(topic, queue_id), properties))
+            }
+        };
+        let ops = cx.store.queue(topic::TRANS_OP_HALF, QUEUE);
+        let op_body = half.queue_offset.to_string();
+        Ok(Self { half: view, physical: half.physical, ops, op_body, committed })
+    }
+
+    /// Returns the committed message, if any, followed by the op record. They are appended together
+    /// under one lock acquisition.
+    fn puts(&self) -> Vec<Put<'_>> {
+        let committed = self.committed.as_ref().map(|(queue, properties)| Put {
+            queue,
+            flag: self.half.flag,
+            sys_flag: self.half.sys_flag.with_transaction(TransactionType::Commit),
+            born_timestamp: self.half.born_timestamp,
+            born_host: self.half.born_host,
+            store_host: self.half.store_host,
+            reconsume_times: self.half.reconsume_times,
+            prepared_transaction_offset: PhysicalOffset(self.physical),
+            body: self.half.body,
+            body_crc: self.half.body_crc,
+            properties,
+        });
+        let op = op_record(&self.half, &self.ops, self.op_body.as_bytes());
+        committed.into_iter().chain([op]).collect()
+    }
+}
+
+/// Builds the op record that marks a half message as resolved. `body` contains the half message's
+/// queue offset.
+pub(super) fn op_record<'a>(
+    half: &View<'a>,
+    queue: &'a store::QueueHandle,
+    body: &'a [u8],
+) -> Put<'a> {
+    Put {
+        queue,
+        flag: 0,
+        sys_flag: message::SysFlag(0),
+        born_timestamp: half.born_timestamp,
+        born_host: half.store_host,
+        store_host: half.store_host,
+        reconsume_times: 0,
+        prepared_transaction_offset: PhysicalOffset(0),
+        body,
+        body_crc: body_crc(body),
+        properties: b"TAGS\x01d",
+    }
+}
+
+/// The properties that only half messages carry.
+pub(super) const HALF_MESSAGE_PROPERTIES: [&str; 2] =
+    [property::TRAN_PREPARED_QUEUE_OFFSET, property::TRANSACTION_CHECK_TIMES];
+
+/// Reads the half message's record and verifies that it matches the request.
+async fn find(store: &Store, half: HalfMessageId<'_>) -> Result<Bytes, Refusal> {
+    let found = store.message_at(PhysicalOffset(half.physical)).await;
+    let found =
+        found.map_err(|error| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string()))?;
+    let record = found.ok_or_else(|| no_half(half))?;
+    let view = View::parse(&record).map_err(|_| no_half(half))?;
+    check(&view, half)?;
+    Ok(record)
+}
+
+/// Verifies that the record is the half message that the request identifies.
+fn check(view: &View<'_>, half: HalfMessageId<'_>) -> Result<(), Refusal> {
+    // After a power failure, a different half message may occupy the same offsets.
+    let is_there = view.topic == topic::TRANS_HALF && view.queue_offset.0 == half.queue_offset;
+    let is_it = is_there && view.is_called(half.unique_key);
+    if !is_it {
+        return Err(no_half(half));
+    }
+    if view.property(property::PGROUP) != Some(half.group.as_bytes()) {
+        let remark = format!(
+            "the half message at {} belongs to another producer group than {}",
+            half.physical, half.group
+        );
+        return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
+    }
+    Ok(())
+}
+
+fn no_half(half: HalfMessageId<'_>) -> Refusal {
+    let remark = format!(
+        "there is no half message {} at offset {} with the queue offset {}",
+        half.unique_key, half.physical, half.queue_offset
+    );
+    Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
+}
+
+/// Returns the destination topic and queue of a half message.
+pub(super) fn destination<'a>(view: &View<'a>) -> Option<(&'a str, u32)> {
+    let topic = std::str::from_utf8(view.property(property::REAL_TOPIC)?).ok()?;
+    let queue_id = std::str::from_utf8(view.property(property::REAL_QID)?).ok()?;
+    Some((topic, queue_id.parse().ok()?))
+}
