@@ -1,72 +1,44 @@
-//! A request, served: the broker, where store and remoting meet.
+//! The broker, which serves RocketMQ's remoting requests from the message store.
 //!
 //! ```text
-//! connection ── one read ──► fast_send ── appends, one lock ──► store ──► owed ──► replies
-//!      │                         (sends of known topics)
-//!      └── the other frames ──► processor/<verb> ──► put ──► completion ──► reply
+//! connection ── one read ──► send::fast_path ──► store ──► send::pending ──► responses
+//!      │                     (sends to known topics, appended under one lock)
+//!      └── other frames ──► requests ──► a feature's handler ──► response
 //! ```
 //!
-//! The tables (topics, groups, offsets, members, locks) are pure and take the time as an argument;
-//! `tables`, `offset_file`, `carried` and `jobs` are where they meet disk and clock.
+//! Each feature directory contains that feature's state and request handlers. `broker` manages the
+//! lifecycle, `requests` routes requests, and `state` holds the shared state and passes each
+//! handler the parts that it uses.
 //!
-//! *Invariant:* this package decodes no frame and lays out no byte on disk. A change that a client
-//! was told of (a topic, a group) is on disk before it is told; a send is answered SEND_OK only
-//! through `completion::is_kept`; nothing here queues without a bound.
+//! *Invariants:* this crate defines neither the wire format nor the log format. A metadata change,
+//! such as a new topic or group, is durable before it is acknowledged. A send returns SEND_OK only
+//! after `send::ack::is_reached` holds. Every queue is bounded.
 
-mod access;
-mod admission;
 mod broker;
-mod carried;
-mod commit;
-mod completion;
+mod clients;
+mod cluster;
 mod config;
-mod config_file;
-mod consumer_filters;
-mod consumers;
+mod consume;
 mod delay;
-mod duplicates;
-mod durable_table;
 mod error;
-mod fast_send;
-mod forward;
-mod gate;
-mod groups;
-mod halves;
-mod handed_back;
-mod http;
 mod jobs;
-mod leases;
-mod live;
-mod members;
+mod limiter;
+mod metadata;
 mod metrics;
-mod offset_file;
-mod offsets;
-mod owed;
-mod peer;
-mod pops;
-mod processor;
-mod producers;
+mod pop;
 mod properties;
-mod put;
-mod queue_locks;
-mod refusal;
-mod registration;
-mod replication;
-mod request_modes;
+mod query;
+mod requests;
+mod response;
 mod retry;
-mod send_times;
-mod serving;
-mod settings;
+mod security;
+mod send;
+mod service;
 mod state;
-mod statistics;
-mod subscription;
-mod tables;
-mod topic_attributes;
-mod topics;
+mod sync;
 mod transactions;
-mod undecided;
 
-pub use access::read as read_accounts;
 pub use broker::Broker;
 pub use config::{BrokerConfig, Peers, Role};
 pub use error::{ShutdownError, StartError};
+pub use security::access::read as read_accounts;

@@ -1,8 +1,8 @@
-//! The properties of a message on their way in: one pass over the bytes, nothing decoded.
+//! Reads and edits the encoded properties of a message without decoding them into a map.
 //!
-//! The received byte string is kept as it came, in its order, because a client's order is what
-//! RocketMQ stores. Two changes: `WAIT` is an instruction to the broker and is taken out of a
-//! single message, and `CLUSTER` is added.
+//! As in RocketMQ, properties are stored in the order in which the client sent them. The broker
+//! makes two changes to every single message: it removes `WAIT`, which is an instruction to the
+//! broker, and it adds `CLUSTER`.
 
 use memchr::memchr;
 
@@ -11,19 +11,19 @@ const NAME_END: u8 = 1;
 /// Separates a pair from the next.
 const PAIR_END: u8 = 2;
 
-/// What the properties ask of the broker.
+/// The send options that a message's properties specify.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Asked {
-    /// `WAIT=false`: answer without waiting for the flush.
+pub(crate) struct SendOptions {
+    /// `WAIT=false`: respond without waiting for the flush.
     pub(crate) no_wait: bool,
-    /// The message may be meant for later: [`crate::delay`] says when.
+    /// True if the message may be delayed. [`crate::delay`] computes the due time.
     pub(crate) delayed: bool,
-    /// `TRAN_MSG=true`: half of a transaction.
+    /// `TRAN_MSG=true`: the message is a half message.
     pub(crate) transactional: bool,
 }
 
-impl Asked {
-    /// Reads one pair.
+impl SendOptions {
+    /// Updates the options from one property.
     fn note(&mut self, name: &[u8], value: &[u8]) {
         match name {
             b"WAIT" => self.no_wait = value.eq_ignore_ascii_case(b"false"),
@@ -38,14 +38,15 @@ impl Asked {
     }
 }
 
-/// Appends to `to` what is stored of a single message's properties `raw`, and says what they ask.
-pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> Asked {
+/// Appends the stored form of a single message's properties `raw` to `to`, and returns their send
+/// options.
+pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> SendOptions {
     let start = to.len();
-    let mut asked = Asked::default();
+    let mut options = SendOptions::default();
     let mut clustered = false;
     for pair in pairs(raw) {
         let (name, value) = split(pair);
-        asked.note(name, value);
+        options.note(name, value);
         clustered |= name == b"CLUSTER" && value == cluster.as_bytes();
         if name != b"WAIT" && !pair.is_empty() {
             separate(start, to);
@@ -55,11 +56,11 @@ pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> Asked
     if !clustered {
         append_cluster(start, cluster, to);
     }
-    asked
+    options
 }
 
-/// Appends to `to` what is stored of one message of a batch: its own properties, `CLUSTER`, and
-/// those of the whole request, `WAIT` included.
+/// Appends the stored properties of one message of a batch to `to`: its own properties, `CLUSTER`,
+/// and the request's properties including `WAIT`.
 pub(crate) fn store_batched(own: &[u8], request: &[u8], cluster: &str, to: &mut Vec<u8>) {
     let start = to.len();
     to.extend_from_slice(own);
@@ -70,18 +71,18 @@ pub(crate) fn store_batched(own: &[u8], request: &[u8], cluster: &str, to: &mut 
     }
 }
 
-/// What the properties ask, without storing anything.
-pub(crate) fn asked(raw: &[u8]) -> Asked {
-    let mut asked = Asked::default();
+/// Returns the send options that the properties specify.
+pub(crate) fn options(raw: &[u8]) -> SendOptions {
+    let mut options = SendOptions::default();
     for pair in pairs(raw) {
         let (name, value) = split(pair);
-        asked.note(name, value);
+        options.note(name, value);
     }
-    asked
+    options
 }
 
-/// The pairs, with an empty one where a separator ends them.
-pub(crate) fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
+/// Iterates over the encoded name-value pairs. A trailing separator yields an empty pair.
+fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(raw);
     std::iter::from_fn(move || {
         let all = rest?;
@@ -102,7 +103,7 @@ fn append_cluster(start: usize, cluster: &str, to: &mut Vec<u8>) {
     append(start, "CLUSTER", cluster, to);
 }
 
-/// Appends one more property to those that were written to `to` since `start`.
+/// Appends a property to the properties that begin at `start` in `to`.
 pub(crate) fn append(start: usize, name: &str, value: &str, to: &mut Vec<u8>) {
     separate(start, to);
     to.extend_from_slice(name.as_bytes());
@@ -110,16 +111,16 @@ pub(crate) fn append(start: usize, name: &str, value: &str, to: &mut Vec<u8>) {
     to.extend_from_slice(value.as_bytes());
 }
 
-/// Puts the separator of pairs between what was written since `start` and what follows. 5.x
-/// clients end with one, 4.9 clients do not.
+/// Appends a pair separator unless the properties from `start` on are empty or already end with
+/// one. 5.x clients send a trailing separator, and 4.9 clients do not.
 fn separate(start: usize, to: &mut Vec<u8>) {
     if to.len() > start && to.last() != Some(&PAIR_END) {
         to.push(PAIR_END);
     }
 }
 
-/// Whether the value is a number above 0. What is no number counts as one: better refused than
-/// delivered at a time that nobody meant.
+/// Returns true if the value is a positive number. A malformed value also returns true, so that the
+/// message is later rejected instead of being delivered at the wrong time.
 fn is_positive(value: &[u8]) -> bool {
     match std::str::from_utf8(value).ok().and_then(|text| text.trim().parse::<i64>().ok()) {
         Some(number) => number > 0,
@@ -127,21 +128,45 @@ fn is_positive(value: &[u8]) -> bool {
     }
 }
 
+/// Sets a property, removing any previous values and appending the new value at the end.
+pub(crate) fn set(properties: &mut Vec<u8>, name: &str, value: &str) {
+    remove(properties, &[name]);
+    if properties.last().is_some_and(|last| *last != PAIR_END) {
+        properties.push(PAIR_END);
+    }
+    properties.extend_from_slice(name.as_bytes());
+    properties.push(NAME_END);
+    properties.extend_from_slice(value.as_bytes());
+}
+
+/// Removes every occurrence of these properties.
+pub(crate) fn remove(properties: &mut Vec<u8>, names: &[&str]) {
+    let is_named = |pair: &[u8]| {
+        let ends = |name: &str| pair.get(name.len()).is_none_or(|byte| *byte == NAME_END);
+        names.iter().any(|name| ends(name) && pair.starts_with(name.as_bytes()))
+    };
+    if !pairs(properties).any(is_named) {
+        return;
+    }
+    let kept: Vec<&[u8]> = pairs(properties).filter(|pair| !is_named(pair)).collect();
+    *properties = kept.join(&PAIR_END);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn single(raw: &str) -> (String, Asked) {
+    fn single(raw: &str) -> (String, SendOptions) {
         let mut to = b"before".to_vec();
-        let asked = store_single(raw.as_bytes(), "C", &mut to);
-        (String::from_utf8(to[6..].to_vec()).expect("text stays text"), asked)
+        let options = store_single(raw.as_bytes(), "C", &mut to);
+        (String::from_utf8(to[6..].to_vec()).expect("text stays text"), options)
     }
 
     #[test]
-    fn order_stays_wait_leaves_and_cluster_comes() {
-        let (stored, asked) = single("KEYS\x01k\x02WAIT\x01true\x02TAGS\x01TagA");
+    fn keeps_order_removes_wait_and_adds_cluster() {
+        let (stored, options) = single("KEYS\x01k\x02WAIT\x01true\x02TAGS\x01TagA");
         assert_eq!(stored, "KEYS\x01k\x02TAGS\x01TagA\x02CLUSTER\x01C");
-        assert_eq!(asked, Asked::default());
+        assert_eq!(options, SendOptions::default());
     }
 
     #[test]
@@ -158,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_of_the_broker_is_seen() {
+    fn parses_send_options() {
         assert!(single("WAIT\x01false").1.no_wait);
         assert!(!single("WAIT\x01true").1.no_wait);
         assert!(single("DELAY\x013").1.delayed);
@@ -167,8 +192,8 @@ mod tests {
         assert!(single("DELAY\x01soon").1.delayed);
         assert!(single("TRAN_MSG\x01true").1.transactional);
         assert!(!single("XTRAN_MSG\x01true").1.transactional);
-        assert_eq!(asked(b"DELAY\x013\x02TRAN_MSG\x01true"), {
-            Asked { no_wait: false, delayed: true, transactional: true }
+        assert_eq!(options(b"DELAY\x013\x02TRAN_MSG\x01true"), {
+            SendOptions { no_wait: false, delayed: true, transactional: true }
         });
     }
 

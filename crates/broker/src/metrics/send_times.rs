@@ -1,0 +1,88 @@
+//! Send latency histograms by stage. The fast path reads the clock per socket read rather than per
+//! message.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use runtime::Monotonic;
+use store::{Histogram, Store};
+
+/// The window that rocketmq-exporter's metrics cover.
+const RECENT: Duration = Duration::from_secs(60);
+
+/// The times at which a send completed each stage.
+#[derive(Clone, Copy)]
+pub(crate) struct Stages {
+    /// When the request was read from its connection. It is `None` on the ordinary path, which is
+    /// timed from `decoded`.
+    pub(crate) read: Option<Monotonic>,
+    /// When the signature, header and checksum had been processed.
+    pub(crate) decoded: Monotonic,
+    /// When the message had been appended to the log.
+    pub(crate) appended: Monotonic,
+}
+
+/// The latencies of all sends since startup that were stored and waited for acknowledgement.
+#[derive(Default)]
+pub(crate) struct SendTimes {
+    pub(crate) decode: Histogram,
+    /// The time spent waiting for the append lock and writing.
+    pub(crate) append: Histogram,
+    /// The time spent waiting for the flush and for replication.
+    pub(crate) wait: Histogram,
+    pub(crate) total: Histogram,
+    /// Snapshots of the counters, oldest first. The first snapshot is about [`RECENT`] old.
+    samples: Mutex<VecDeque<(Monotonic, Sample)>>,
+}
+
+/// The send counters at one point in time, or the difference between two points.
+#[derive(Clone, Default)]
+pub(crate) struct Sample {
+    /// The bucket counts of [`SendTimes::total`].
+    pub(crate) sends: [u64; Histogram::BUCKETS],
+    /// The appended bytes by topic.
+    pub(crate) bytes: BTreeMap<String, u64>,
+}
+
+impl SendTimes {
+    /// Records `count` sends whose responses are sent at `now`.
+    pub(crate) fn record(&self, stages: Stages, now: Monotonic, count: u64) {
+        let Stages { read, decoded, appended } = stages;
+        if let Some(read) = read {
+            self.decode.record(decoded.since(read), count);
+        }
+        self.append.record(appended.since(decoded), count);
+        self.wait.record(now.since(appended), count);
+        self.total.record(now.since(read.unwrap_or(decoded)), count);
+    }
+
+    /// Returns the counters since startup.
+    pub(crate) fn until_now(&self, store: &Store) -> Sample {
+        let mut bytes = BTreeMap::new();
+        for queue in store.queues().iter().filter(|queue| queue.appended_bytes() > 0) {
+            *bytes.entry(queue.topic().to_owned()).or_default() += queue.appended_bytes();
+        }
+        Sample { sends: self.total.counts(), bytes }
+    }
+
+    /// Saves a snapshot for [`SendTimes::recent`].
+    pub(crate) fn sample(&self, store: &Store, now: Monotonic) {
+        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        samples.push_back((now, self.until_now(store)));
+        while samples.get(1).is_some_and(|(at, _)| now.since(*at) >= RECENT) {
+            samples.pop_front();
+        }
+    }
+
+    /// Returns the start of a window of about one minute, and the counters within that window.
+    pub(crate) fn recent(&self, store: &Store) -> Option<(Monotonic, Sample)> {
+        let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let ((since, before), mut recent) = (samples.front()?, self.until_now(store));
+        recent.sends.iter_mut().zip(before.sends).for_each(|(sends, before)| *sends -= before);
+        for (topic, bytes) in &mut recent.bytes {
+            *bytes = bytes.saturating_sub(before.bytes.get(topic).copied().unwrap_or(0));
+        }
+        Some((*since, recent))
+    }
+}
