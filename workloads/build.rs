@@ -1,6 +1,6 @@
 //! Generates the list of scenario files, so that a new scenario does not need to be registered.
 
-#![expect(clippy::disallowed_methods, reason = "it runs when the package is built")]
+#![expect(clippy::disallowed_methods, reason = "a build script runs outside the simulator")]
 
 use std::path::Path;
 

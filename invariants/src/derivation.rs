@@ -36,11 +36,13 @@ pub fn derive(world: &World<'_>, sent: &Sent, epoch_ms: u64) -> Vec<String> {
         ));
     }
     lines.push(match world.owed(sent) {
-        Owed::Must => "so it is still owed".to_owned(),
-        Owed::MustNot => "so it must never be seen".to_owned(),
-        Owed::May(Excuse::Unknown) => "so nothing is owed: nobody knows what became of it".into(),
+        Owed::Must => "so the message is still guaranteed".to_owned(),
+        Owed::MustNot => "so the message must never be visible".to_owned(),
+        Owed::May(Excuse::Unknown) => {
+            "so nothing is guaranteed, because the outcome is unknown".into()
+        }
         Owed::May(Excuse::Fault(index)) => {
-            format!("so entry {index} of the ledger excuses its loss")
+            format!("so entry {index} of the fault log excuses its loss")
         }
     });
     lines
@@ -59,18 +61,18 @@ fn lasts_until(entry: &Entry) -> u64 {
 pub fn told(entry: &Entry, epoch_ms: u64) -> String {
     let seconds = entry.at_ms.saturating_sub(epoch_ms) as f64 / 1_000.0;
     let Entry { index, node, fault, .. } = entry;
-    format!("ledger {index} at {seconds:.3} s on {node}, {} {fault:?}", fault.code())
+    format!("fault {index} at {seconds:.3} s on {node}, {} {fault:?}", fault.code())
 }
 
 fn describe_replica(copy: &Replica) -> String {
     let Replica { node, flush, horizon_ms, commit_ms } = copy;
     let answers = match flush {
-        Flush::Sync => "SYNC_FLUSH: it answers when the log is synced".to_owned(),
+        Flush::Sync => "SYNC_FLUSH: it acknowledges after the log is fsynced".to_owned(),
         Flush::Async => {
-            format!("ASYNC_FLUSH: it answers at once and syncs within {horizon_ms} ms")
+            format!("ASYNC_FLUSH: it acknowledges immediately and fsyncs within {horizon_ms} ms")
         }
     };
-    let pool = commit_ms.map(|ms| format!(", through a pool that is written within {ms} ms"));
+    let pool = commit_ms.map(|ms| format!(", with a buffer pool that is written within {ms} ms"));
     format!("{node} runs {answers}{}", pool.unwrap_or_default())
 }
 
@@ -78,39 +80,45 @@ fn describe_replica(copy: &Replica) -> String {
 fn describe_replication(replication: Replication) -> Option<String> {
     match replication {
         Replication::Alone => None,
-        Replication::AsyncMaster => Some("ASYNC_MASTER: other copies follow".to_owned()),
-        Replication::SyncMaster { in_sync } => {
-            Some(format!("SYNC_MASTER: it answers when {in_sync} copies have the message"))
+        Replication::AsyncMaster => {
+            Some("ASYNC_MASTER: slaves replicate asynchronously".to_owned())
         }
-        Replication::Raft => Some("raft: it answers when a majority has the message".to_owned()),
+        Replication::SyncMaster { in_sync } => {
+            Some(format!("SYNC_MASTER: it acknowledges when {in_sync} replicas have the message"))
+        }
+        Replication::Raft => {
+            Some("raft: it acknowledges when a majority has the message".to_owned())
+        }
     }
 }
 
 fn describe_guarantee(sent: &Sent, flush: Flush) -> String {
     let id = sent.id;
     match (sent.class(), flush) {
-        (Class::Unknown, _) => format!("{id} was not answered, which promises nothing"),
-        (Class::Rejected, _) => format!("{id} was refused: nothing of it may be stored"),
-        (Class::Weak, _) => format!("{id} was stored, not flushed: it survives the process only"),
+        (Class::Unknown, _) => format!("{id} got no response, so it has no guarantee"),
+        (Class::Rejected, _) => format!("{id} was rejected: no part of it may be stored"),
+        (Class::Weak, _) => {
+            format!("{id} was stored but not flushed: it survives only a process kill")
+        }
         (Class::Ok, Flush::Sync) if sent.waits => {
-            format!("{id} was OK: it survives the end of the process and the loss of power")
+            format!("{id} was OK: it survives a process kill and a power loss")
         }
         (Class::Ok, _) => {
-            format!("{id} was OK: it survives the process, and the loss of power once synced")
+            format!("{id} was OK: it survives a process kill, and a power loss once it is fsynced")
         }
     }
 }
 
 fn describe_effect(entry: &Entry, taken: Option<Fate>) -> &'static str {
     match (&entry.fault, taken) {
-        (_, Some(Fate::Gone(_))) => "took it",
-        (_, Some(_)) => "may have taken it",
-        (Fault::ProcessKill, _) => "takes nothing that was written into a file",
-        (Fault::PowerLoss, _) => "takes nothing that was synced, and this was due before",
-        (Fault::Deleted(_), _) => "took what stood lower in the log",
-        (Fault::SyncError { .. }, _) => "takes nothing by itself",
-        (Fault::Stall { .. }, _) => "takes nothing, and makes its flush later",
-        _ => "takes nothing that is stored",
+        (_, Some(Fate::Gone(_))) => "removed the message",
+        (_, Some(_)) => "may have lost the message",
+        (Fault::ProcessKill, _) => "loses nothing that was written to a file",
+        (Fault::PowerLoss, _) => "loses nothing that was fsynced, and the fsync was due earlier",
+        (Fault::Deleted(_), _) => "removed only lower log offsets",
+        (Fault::SyncError { .. }, _) => "loses nothing by itself",
+        (Fault::Stall { .. }, _) => "loses nothing, but delays the flush",
+        _ => "loses no stored data",
     }
 }
 
@@ -137,13 +145,13 @@ mod tests {
         let copy = Replica { node: "n".into(), flush, horizon_ms: 2_000, commit_ms: None };
         let cluster = [("b".to_owned(), Broker::alone(copy))].into();
         let world = World { history: &history, ledger: &ledger, cluster: &cluster };
-        derive(&world, history.sent(id).expect("it was sent"), 0).join("\n")
+        derive(&world, history.sent(id).expect("the message was sent"), 0).join("\n")
     }
 
     #[test]
     fn derivation_lists_configuration_faults_and_conclusion() {
         let owed = derived(Flush::Sync, Fault::PowerLoss);
-        for step in ["SYNC_FLUSH", "was OK", "PL PowerLoss: takes nothing", "still owed"] {
+        for step in ["SYNC_FLUSH", "was OK", "PL PowerLoss: loses nothing", "still guaranteed"] {
             assert!(owed.contains(step), "{owed}");
         }
     }
@@ -156,13 +164,13 @@ mod tests {
         assert!(told.contains("BR BitRot") && told.contains("so entry 1"), "{told}");
         assert!(!told.contains("ProcessKill"), "{told}");
         let stall = |for_ms| [(900, Fault::Stall { for_ms }), (2_500, Fault::PowerLoss)];
-        assert!(derived_of(Flush::Async, stall(200)).contains("makes its flush later"));
+        assert!(derived_of(Flush::Async, stall(200)).contains("delays the flush"));
         assert!(!derived_of(Flush::Async, stall(50)).contains("Stall"));
     }
 
     #[test]
     fn derivation_names_the_fault_that_excuses_a_loss() {
         let excused = derived(Flush::Async, Fault::PowerLoss);
-        assert!(excused.contains("may have taken it\nso entry 0"), "{excused}");
+        assert!(excused.contains("may have lost the message\nso entry 0"), "{excused}");
     }
 }

@@ -76,7 +76,7 @@ pub fn commit_horizon_ms(commit_delay_ms: u64) -> u64 {
     commit_delay_ms + COMMIT_SLACK_MS
 }
 
-/// What a broker's response revealed about a message, and when.
+/// The outcome, timing and log offset that a broker's response reported for a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Said {
     /// The outcome class of the response.

@@ -526,7 +526,7 @@ impl What {
     /// Panics if the message carries no identity; see [`Identity::stamp`].
     pub fn send_started(message: &Message, kind: Kind) -> Self {
         What::SendStarted {
-            id: Identity::of(message).expect("workloads stamp what they send"),
+            id: Identity::of(message).expect("workloads stamp every message with an identity"),
             topic: message.topic.clone(),
             tag: message.tags().map(str::to_owned),
             digest: Digest::of(message),
@@ -659,7 +659,7 @@ impl History {
     pub fn record(&mut self, at_ms: u64, what: What) -> usize {
         let index = self.events.len();
         let last = self.events.last();
-        assert!(last.is_none_or(|last| last.at_ms <= at_ms), "true time does not run back");
+        assert!(last.is_none_or(|last| last.at_ms <= at_ms), "true time must not run backwards");
         match &what {
             What::SendStarted { id, topic, tag, digest, kind, waits, keys } => {
                 let sent = Sent {
@@ -677,7 +677,7 @@ impl History {
                 assert!(self.sent.insert(*id, sent).is_none(), "attempt {id} began twice");
             }
             What::SendEnded { id, outcome } => {
-                let sent = self.sent.get_mut(id).expect("an attempt that ends began");
+                let sent = self.sent.get_mut(id).expect("an attempt must start before it ends");
                 assert!(sent.ended.is_none(), "attempt {id} ended twice");
                 sent.ended = Some(Ended { index, at_ms, outcome: outcome.clone() });
             }

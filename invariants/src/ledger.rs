@@ -271,7 +271,7 @@ impl Ledger {
         let index = self.0.len();
         assert!(
             self.0.last().is_none_or(|last| last.at_ms <= at_ms),
-            "true time does not run back"
+            "true time must not run backwards"
         );
         self.0.push(Entry { index, at_ms, node: node.into(), fault });
         index

@@ -101,7 +101,7 @@ mod tests {
     fn every_invariant_has_a_unique_id_and_documents_its_limits() {
         let claims: Vec<_> = super::all().iter().map(|invariant| invariant.claim()).collect();
         let ids: BTreeSet<&str> = claims.iter().map(|claim| claim.id).collect();
-        assert_eq!(ids.len(), claims.len(), "two properties have one name");
+        assert_eq!(ids.len(), claims.len(), "two invariants have the same id");
         for claim in claims {
             assert!(claim.sentence.ends_with('.') && !claim.source.is_empty(), "{}", claim.id);
             assert!(!claim.limits.is_empty(), "{}", claim.id);

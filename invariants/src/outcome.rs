@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 
-/// What the result of a request proves about its effect.
+/// The effect of a request, as far as its result proves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Class {
     /// The request succeeded with the configured durability guarantee.

@@ -113,7 +113,7 @@ impl Broker {
 /// The brokers of a run, by broker name.
 pub type Cluster = BTreeMap<String, Broker>;
 
-/// What the durability guarantee requires for a message.
+/// The requirement that the durability guarantee places on a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owed {
     /// The message must exist.
@@ -437,7 +437,7 @@ mod tests {
         for (class, cut_late) in [(Class::Ok, MUST), (Class::Weak, MAY)] {
             let row = |fault: Fault, at_ms: u64| after_pool(class, &[(at_ms, fault)]);
             assert_eq!(row(Fault::ProcessKill, 999), MUST, "before it was sent");
-            assert_eq!(row(Fault::ProcessKill, 1_005), MAY, "before it was answered");
+            assert_eq!(row(Fault::ProcessKill, 1_005), MAY, "before it was acknowledged");
             assert_eq!(row(Fault::ProcessKill, 1_010 + C), MAY);
             assert_eq!(row(Fault::ProcessKill, 1_010 + C + 1), MUST);
             assert_eq!(row(Fault::PowerLoss, 1_010 + H + C), MAY);
@@ -537,14 +537,34 @@ mod tests {
         let after = |faults: &[(u64, Fault)]| after(Class::Ok, Flush::Sync, faults);
         let (killed, started) = ((600, Fault::ProcessKill), (700, Fault::Started));
         let later = (90_000, Fault::ProcessKill);
-        assert_eq!(after(&[rot(7), later.clone()]), MAY, "a kill cuts it with the rot before it");
-        assert_eq!(after(&[rot(100_000 + RECORD_LEN_BOUND), later.clone()]), MUST, "before it");
-        assert_eq!(after(&[rot(7), started.clone()]), MAY, "that start began before");
-        assert_eq!(after(&[rot(7), killed.clone(), started.clone(), later]), MUST, "walked");
+        assert_eq!(
+            after(&[rot(7), later.clone()]),
+            MAY,
+            "recovery truncates it with the earlier corruption"
+        );
+        assert_eq!(
+            after(&[rot(100_000 + RECORD_LEN_BOUND), later.clone()]),
+            MUST,
+            "the corruption is after it"
+        );
+        assert_eq!(
+            after(&[rot(7), started.clone()]),
+            MAY,
+            "that startup began before the corruption"
+        );
+        assert_eq!(
+            after(&[rot(7), killed.clone(), started.clone(), later]),
+            MUST,
+            "a recovery scanned the corruption"
+        );
         assert_eq!(after(&[rot(7), killed.clone(), (1_500, Fault::Started)]), MAY, "sent before");
         let cut = (600, Fault::PowerLoss);
         assert_eq!(after(&[misdirected(4_096), killed, started.clone()]), MAY, "the cache hid it");
-        assert_eq!(after(&[misdirected(4_096), cut, started]), MUST, "the start saw the device");
+        assert_eq!(
+            after(&[misdirected(4_096), cut, started]),
+            MUST,
+            "the recovery read the device"
+        );
     }
 
     fn deletion(end: u64) -> Deletion {
@@ -585,7 +605,7 @@ mod tests {
         assert!(taken(std::slice::from_ref(&killed), 80_000), "dead when it was due");
         assert!(!taken(&[late], 80_000), "it was due before");
         assert!(taken(&[killed.clone(), started.clone()], 90_000 + H));
-        assert!(!taken(&[killed, started], 90_001 + H), "the next start had time for it");
+        assert!(!taken(&[killed, started], 90_001 + H), "the next process had time to flush it");
     }
 
     #[test]
@@ -650,7 +670,7 @@ mod tests {
         // without a loss.
         assert_eq!(after(sync, &[lost.clone(), leads(OLD, "a", true)]), MUST);
         assert_eq!(after(sync, &[lost, leads(OLD, "a", false)]), may(0));
-        assert_eq!(after(sync, &[leads(OLD, "a", false)]), MUST, "no fault took it");
+        assert_eq!(after(sync, &[leads(OLD, "a", false)]), MUST, "no fault lost it");
     }
 
     #[test]
@@ -800,7 +820,11 @@ mod tests {
             assert_eq!(after(Class::Rejected, &[]), Owed::MustNot);
             let deleted = [(OLD, "b", Fault::Deleted(deletion(100_001)))];
             let owed = if mode == Replication::AsyncMaster { MUST } else { may(0) };
-            assert_eq!(after(Class::Ok, &deleted), owed, "no copy keeps what is too old");
+            assert_eq!(
+                after(Class::Ok, &deleted),
+                owed,
+                "no replica has to keep an expired message"
+            );
         }
     }
 }

@@ -19,7 +19,7 @@ pub struct Violation {
 
 impl std::fmt::Display for Violation {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(to, "{}: {} But {}", self.id, self.sentence, self.details)?;
+        write!(to, "{}: {} Violation: {}", self.id, self.sentence, self.details)?;
         if let Some(node) = &self.node {
             write!(to, " (on node {node})")?;
         }

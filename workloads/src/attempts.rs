@@ -27,7 +27,7 @@ impl AttemptHook for Attempts {
     fn starting(&self, number: u32, _: &MessageQueue, messages: &mut [Message]) {
         sometimes!("a send was tried again", number > 0);
         for message in messages {
-            let id = Identity::of(message).expect("workloads stamp what they send");
+            let id = Identity::of(message).expect("workloads stamp every message with an identity");
             let id = Identity { attempt: number, ..id };
             message.properties.set(PROPERTY, id.to_string());
             self.recorder.record(What::send_started(message, Kind::of(message)));
@@ -51,7 +51,7 @@ impl AttemptHook for Attempts {
         sometimes!("a send ended unknown", class == Class::Unknown);
         sometimes!("a send was stored with less than the promise", class == Class::Weak);
         for (at, message) in messages.iter().enumerate() {
-            let id = Identity::of(message).expect("workloads stamp what they send");
+            let id = Identity::of(message).expect("workloads stamp every message with an identity");
             let outcome = match (class, stored) {
                 (Class::Ok, Some(stored)) => Outcome::Ok(placed(message, stored, at)),
                 (Class::Weak, Some(stored)) => Outcome::Weak(placed(message, stored, at)),
@@ -71,7 +71,7 @@ fn refusal(attempt: &Attempt) -> String {
             format!("{queue}: {code} {}", remark.as_deref().unwrap_or_default())
         }
         AttemptOutcome::NotSent { reason } => format!("{queue}: not sent: {reason}"),
-        AttemptOutcome::Unknown { reason } => format!("{queue}: no answer: {reason}"),
+        AttemptOutcome::Unknown { reason } => format!("{queue}: no response: {reason}"),
     }
 }
 

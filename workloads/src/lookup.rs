@@ -126,7 +126,7 @@ fn word(prefix: &str, hash: i32, nth: u64) -> String {
         rest /= 31;
     }
     digits.reverse();
-    String::from_utf8(digits).expect("they are letters and signs")
+    String::from_utf8(digits).expect("the digits are ASCII characters")
 }
 
 /// The keys that a user can query: topic index, key, and whether it is a unique key.
@@ -350,6 +350,6 @@ mod tests {
         assert_eq!(drawn, plan(&Rng::from_seed([1; 32]), &knobs));
         assert_ne!(drawn, plan(&Rng::from_seed([2; 32]), &knobs));
         let text = toml::to_string(&drawn).expect("a plan is plain data");
-        assert_eq!(toml::from_str::<Plan>(&text).expect("its own text"), drawn);
+        assert_eq!(toml::from_str::<Plan>(&text).expect("a serialized plan parses"), drawn);
     }
 }

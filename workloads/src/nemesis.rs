@@ -138,7 +138,7 @@ pub enum NemesisKind {
 impl NemesisKind {
     /// Returns the name of this fault kind in scenario files.
     pub fn name(self) -> String {
-        let text = toml::Value::try_from(self).expect("a kind is a word");
+        let text = toml::Value::try_from(self).expect("a fault kind serializes as a string");
         text.as_str().unwrap_or_default().to_owned()
     }
 }

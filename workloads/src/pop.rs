@@ -178,7 +178,7 @@ impl Workload for Pop {
     }
 
     fn drive(&self, client: usize, stage: Stage) -> Boxed<'static, ()> {
-        let (at, of) = self.members().nth(client).expect("it is one of the clients");
+        let (at, of) = self.members().nth(client).expect("the client index is valid");
         let (plan, subscribed) = (self.plan.clone(), self.subscribed.clone());
         Box::pin(async move {
             let group = &plan.groups[at];
@@ -345,6 +345,6 @@ mod tests {
         assert_eq!(drawn, plan(&Rng::from_seed([1; 32]), &knobs));
         assert_ne!(drawn, plan(&Rng::from_seed([2; 32]), &knobs));
         let text = toml::to_string(&drawn).expect("a plan is plain data");
-        assert_eq!(toml::from_str::<Plan>(&text).expect("its own text"), drawn);
+        assert_eq!(toml::from_str::<Plan>(&text).expect("a serialized plan parses"), drawn);
     }
 }

@@ -324,13 +324,16 @@ const TEXTS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"
 
 /// Returns all built-in scenarios, sorted by name.
 pub fn all() -> Vec<Scenario> {
-    TEXTS.iter().map(|(name, text)| parse(name, text).expect("a test parses each")).collect()
+    TEXTS
+        .iter()
+        .map(|(name, text)| parse(name, text).expect("a test parses every built-in scenario"))
+        .collect()
 }
 
 /// Returns the built-in scenario `name` without parsing the others.
 pub fn named(name: &str) -> Option<Scenario> {
     let (name, text) = TEXTS.iter().find(|(known, _)| *known == name)?;
-    Some(parse(name, text).expect("a test parses each"))
+    Some(parse(name, text).expect("a test parses every built-in scenario"))
 }
 
 /// Parses the contents of a scenario file.
@@ -369,7 +372,8 @@ mod tests {
 
     #[test]
     fn unknown_fault_is_rejected() {
-        let (_, text) = TEXTS.iter().find(|(name, _)| *name == "kill").expect("it is there");
+        let (_, text) =
+            TEXTS.iter().find(|(name, _)| *name == "kill").expect("the scenario exists");
         let text = text.replace("\"kill\"", "\"kil\"");
         assert!(parse("kill", &text).is_err_and(|error| error.to_string().contains("kil")));
     }

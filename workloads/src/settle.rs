@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stuck {
     /// A consumer group has not committed the end offset of a queue.
-    #[error("group {group} stands at {committed:?} of {max} in {queue}")]
+    #[error("group {group} has committed only {committed:?} of {max} in {queue}")]
     Group {
         /// The consumer group.
         group: String,
@@ -70,7 +70,8 @@ pub async fn drain(
 async fn find_undrained(client: &Client, groups: &[(String, Vec<String>)]) -> Vec<Stuck> {
     let mut stuck = Vec::new();
     for (group, topics) in groups {
-        let puller = PullConsumer::new(client, group).expect("it consumed under that name");
+        let puller = PullConsumer::new(client, group)
+            .expect("the group name is valid because its consumers used it");
         for topic in topics {
             let queues = match queues(&puller, topic).await {
                 Ok(queues) => queues,
@@ -164,7 +165,10 @@ async fn read_queue(
         let pull = recorded_pull(&stage.recorder, puller, (queue, at), &options).await?;
         let moves = matches!(pull.status, PullStatus::Found | PullStatus::NoMatch);
         if !moves || pull.next <= at {
-            let reason = format!("a pull at {at} of {max} says {:?}", pull.status);
+            let reason = format!(
+                "a pull from offset {at} of {max} made no progress and returned {:?}",
+                pull.status
+            );
             let address = queue.broker_name.clone();
             return Err(ClientError::Answer { address, reason });
         }

@@ -102,6 +102,6 @@ mod tests {
         let drawn = plan(&Rng::from_seed([1; 32]), 7, Span { low: 1, high: 3 });
         assert_eq!(drawn, plan(&Rng::from_seed([1; 32]), 7, Span { low: 1, high: 3 }));
         let text = toml::to_string(&drawn).expect("a plan is plain data");
-        assert_eq!(toml::from_str::<Plan>(&text).expect("its own text"), drawn);
+        assert_eq!(toml::from_str::<Plan>(&text).expect("a serialized plan parses"), drawn);
     }
 }

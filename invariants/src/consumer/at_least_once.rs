@@ -11,7 +11,7 @@ use crate::world::{Recovery, World};
 
 use crate::reused_offset::{ObservedQueues, Truncations};
 
-/// The checker for invariant C3, which [`CLAIM`] states.
+/// Checks invariant C3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AtLeastOnce {
     processed: BTreeSet<(String, Identity)>,
@@ -20,14 +20,14 @@ pub(crate) struct AtLeastOnce {
 
 const CLAIM: Claim = Claim {
     id: "C3",
-    sentence: "When all is quiet, every group has processed every OK message that is owed and that \
+    sentence: "At the end of the run, every group has processed every guaranteed OK message that \
                was sent after it subscribed.",
     source: "at-least-once delivery; Jepsen's unseen",
-    limits: "Plain messages. Not what lies below a reset, not what a node holds that is down at \
-             the end (its last fault is the excuse), not after the group left, not in a place \
-             that a power failure took from another message, the kernel behind a failed sync, \
-             a start that cut a damaged log, or damage of both its entry and its record (the \
-             failure is the excuse). What a broker took back from a group is R7's.",
+    limits: "Covers plain messages. Skips messages below an offset reset, on a node that is down \
+             at the end, or for a group that unsubscribed. Also skips a message whose offset was \
+             reused after a power failure, page eviction after a failed fsync, truncation of a \
+             corrupt log, or corruption of both a queue entry and its record. R7 checks messages \
+             that were sent back for retry.",
 };
 
 impl Invariant for AtLeastOnce {

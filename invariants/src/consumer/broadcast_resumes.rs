@@ -9,7 +9,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The checker for invariant C5, which [`CLAIM`] states.
+/// Checks invariant C5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct BroadcastResumes {
     /// The last persisted offset and its event index, by consumer and queue.
@@ -18,11 +18,12 @@ pub(crate) struct BroadcastResumes {
 
 const CLAIM: Claim = Claim {
     id: "C5",
-    sentence: "A member of a broadcast begins a queue again where it had written down that it was, \
-               whatever ended it.",
-    source: "RocketMQ's clients: a member keeps its offsets in offsets.json",
-    limits: "Not where the queue's log may have lost its end: power, disk, damage, another master. That \
-             each member gets every message is C3's, for which it is a group of its own.",
+    sentence: "A restarted broadcast consumer resumes each queue at or after its locally persisted \
+               offset, regardless of how it exited.",
+    source: "RocketMQ's clients: a broadcast consumer stores its offsets in offsets.json",
+    limits: "Skipped if the log tail may have been lost through a power loss, a lost disk, \
+             corruption or a new master. C3 checks that each consumer receives every message, by \
+             treating it as its own group.",
 };
 
 impl Invariant for BroadcastResumes {
@@ -42,7 +43,9 @@ impl Invariant for BroadcastResumes {
                 };
                 if !world.has_struck(queue, may_lose_tail) {
                     found.check(to >= offset, [*written, event.index], || {
-                        format!("{group} was at {offset} of {queue}, begins at {to}")
+                        format!(
+                            "{group} had persisted offset {offset} of {queue}, but resumed at {to}"
+                        )
                     });
                 }
             }

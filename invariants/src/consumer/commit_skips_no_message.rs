@@ -10,7 +10,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::reused_offset::{ObservedQueues, Truncations};
 use crate::world::{Recovery, SETTLE_MS, World};
 
-/// The checker for invariant C2, which [`CLAIM`] states.
+/// Checks invariant C2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CommitSkipsNoMessage {
     /// The messages that were delivered but not yet processed, by group and queue.
@@ -40,12 +40,12 @@ struct Unprocessed {
 
 const CLAIM: Claim = Claim {
     id: "C2",
-    sentence: "A group's commit never passes a message that reached one of its members and that \
-               none of them has finished, nor its broker taken back.",
-    source: "the lowest offset in flight is the ceiling",
-    limits: "Messages that are owed, of one place. What became of one that was taken back is R7's. Not \
-             what comes while members hear that an operator moves them, nor of groups whose members want \
-             different things.",
+    sentence: "A group never commits past a delivered message that has been neither processed nor \
+               sent back for retry.",
+    source: "the lowest in-flight offset is the upper bound for a commit",
+    limits: "Covers guaranteed messages whose offset was not reused. R7 checks messages that were \
+             sent back. Skips deliveries while an offset reset propagates, and groups with mixed \
+             subscriptions.",
 };
 
 impl Invariant for CommitSkipsNoMessage {
@@ -104,7 +104,10 @@ impl Invariant for CommitSkipsNoMessage {
                 let events = passed.map(|(_, open)| open.event).into_iter().chain([event.index]);
                 found.check(passed.is_none(), events, || {
                     let what = passed.map(|(at, open)| (open.id, *at));
-                    format!("{group} committed {offset} of {queue} past {what:?}")
+                    format!(
+                        "{group} committed offset {offset} of {queue} past the unprocessed message \
+                         {what:?}"
+                    )
                 });
             }
             _ => {}

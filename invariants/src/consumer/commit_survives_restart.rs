@@ -24,7 +24,7 @@ struct Commit {
     event: usize,
 }
 
-/// The checker for invariant C11, which [`CLAIM`] states.
+/// Checks invariant C11; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CommitSurvivesRestart {
     /// The acknowledged commits by group and queue, oldest first.
@@ -36,11 +36,11 @@ pub(crate) struct CommitSurvivesRestart {
 
 const CLAIM: Claim = Claim {
     id: "C11",
-    sentence: "The first member that begins a queue after its broker was killed or stopped begins at \
-               the offset that was committed 10 s before that, or later.",
-    source: "RocketMQ #5905, #2708: what was written is not what is answered",
-    limits: "Brokers with one copy and without a pool, in a world where only processes end and start: \
-             the last two minutes before the answer must have seen nothing else.",
+    sentence: "After a broker is killed or shut down, the first consumer of each queue starts at \
+               or after the offset that was committed 10 s before the exit.",
+    source: "RocketMQ #5905, #2708: the returned offset differs from the persisted offset",
+    limits: "Covers standalone brokers without a buffer pool. The only faults since one minute \
+             before the commit must be process exits and startups.",
 };
 
 impl Invariant for CommitSurvivesRestart {
@@ -79,7 +79,7 @@ impl Invariant for CommitSurvivesRestart {
                 let Some(least) = least else { return };
                 found.check(*to >= least.offset, [least.event, event.index], || {
                     let offset = least.offset;
-                    format!("{group} had committed {offset} of {queue}, and begins at {to}")
+                    format!("{group} had committed offset {offset} of {queue}, but resumed at {to}")
                 });
             }
             _ => {}

@@ -6,17 +6,19 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant C9, which [`CLAIM`] states.
+/// Checks invariant C9; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DeletedGroupHasNoOffsets;
 
 const CLAIM: Claim = Claim {
     id: "C9",
-    sentence: "A group that was deleted with its offsets has committed nothing, whatever crashes follow.",
+    sentence: "A group that was deleted with its offsets has no committed offsets, even after \
+               crashes.",
     source: "RocketMQ's deleteSubGroup with removeOffset",
-    limits: "Of commits and deletions that were answered. An offset of 0 is none: a broker may say it of a \
-             queue that is there from its first message on. Of brokers with slaves only while all are \
-             together: a slave hears of a deletion a moment later.",
+    limits: "Covers acknowledged commits and deletions. Offset 0 counts as no offset, because a \
+             broker may return it for a queue that still has its first message. Replicated brokers \
+             are checked only while the cluster is stable, because a deletion reaches a slave \
+             slightly later.",
 };
 
 impl Invariant for DeletedGroupHasNoOffsets {
@@ -31,7 +33,10 @@ impl Invariant for DeletedGroupHasNoOffsets {
         }
         let left = committed.filter(|offset| *offset > QueueOffset(0));
         found.check(left.is_none(), [event.index], || {
-            format!("{group} was deleted, and is at {} of {queue}", left.unwrap_or_default())
+            format!(
+                "{group} was deleted, but still has offset {} in {queue}",
+                left.unwrap_or_default()
+            )
         });
     }
 }

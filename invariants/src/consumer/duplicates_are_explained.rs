@@ -22,7 +22,7 @@ struct ConsumerState {
 
 type Position = (MessageQueue, QueueOffset);
 
-/// The checker for invariant C4, which [`CLAIM`] states.
+/// Checks invariant C4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DuplicatesAreExplained {
     members: BTreeMap<(String, String), ConsumerState>,
@@ -32,11 +32,12 @@ pub(crate) struct DuplicatesAreExplained {
 
 const CLAIM: Claim = Claim {
     id: "C4",
-    sentence: "A member is not handed a message again that it has finished, unless it was told to \
-               begin its queue anew in between.",
-    source: "Jepsen's duplicate: each must have a reason that can be named",
-    limits: "By place: an attempt that is stored twice is Q5's. That a new beginning is no step \
-             back is C1's, so that together no duplicate is without a cause. What is popped is R9's.",
+    sentence: "A consumer does not receive a message that it has already processed, unless its \
+               position in the queue was rewound in between.",
+    source: "Jepsen's duplicate: each duplicate must have an identifiable cause",
+    limits: "Compares queue offsets; Q5 detects an attempt that is stored twice. C1 checks that a \
+             rewind does not go back too far, so together they explain every duplicate. R9 checks \
+             popped messages.",
 };
 
 impl Invariant for DuplicatesAreExplained {
@@ -56,7 +57,10 @@ impl Invariant for DuplicatesAreExplained {
                 let done = member.done.get(&place).filter(|(done, _)| *done == id);
                 let events = done.map(|(_, finished)| *finished).into_iter().chain([event.index]);
                 found.check(done.is_none(), events, || {
-                    format!("{consumer} finished {id} before and gets it from {} again", place.0)
+                    format!(
+                        "{consumer} already processed {id}, but received it again from {}",
+                        place.0
+                    )
                 });
                 member.at.entry(id).or_default().insert(place);
             }

@@ -6,7 +6,7 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant C10, which [`CLAIM`] states.
+/// Checks invariant C10; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct MixedSubscriptions {
     /// The subscribed tags and the index of the join event, by consumer.
@@ -15,11 +15,12 @@ pub(crate) struct MixedSubscriptions {
 
 const CLAIM: Claim = Claim {
     id: "C10",
-    sentence: "When the members of a group want different tags, none of them gets a message with a tag that \
-               it does not want itself.",
-    source: "RocketMQ: the newest heartbeat says what a broker sends to the whole group",
-    limits: "What passes such a group by is nobody's: its messages go to whoever owns the queue, or are \
-             passed over. That the group comes to the end of its queues is LIVE.",
+    sentence: "If the consumers of a group subscribe to different tags, each consumer receives \
+               only messages with its own tags.",
+    source: "RocketMQ: the newest heartbeat sets the filter for the whole group",
+    limits: "Such a group is not guaranteed any message, because the owner of a queue either \
+             receives or skips each message. LIVE checks that the group reaches the end of its \
+             queues.",
 };
 
 impl Invariant for MixedSubscriptions {
@@ -41,7 +42,10 @@ impl Invariant for MixedSubscriptions {
                     (Some(_), None) => false,
                 };
                 found.check(is_wanted, [*joined, event.index], || {
-                    format!("{consumer} wants {wanted:?} and got {}, {:?}", sent.id, sent.tag)
+                    format!(
+                        "{consumer} subscribes to {wanted:?}, but received {} with tag {:?}",
+                        sent.id, sent.tag
+                    )
                 });
             }
             _ => {}

@@ -8,7 +8,7 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant C6, which [`CLAIM`] states.
+/// Checks invariant C6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct NewGroupStartsAtEnd {
     /// The time and event index at which the first consumer joined, by group.
@@ -19,10 +19,11 @@ pub(crate) struct NewGroupStartsAtEnd {
 
 const CLAIM: Claim = Claim {
     id: "C6",
-    sentence: "A new group that wants what comes from now on begins no queue at or before a message that \
-               was answered before its first member joined.",
+    sentence: "A new group that consumes from the last offset starts each queue after all messages \
+               that were acknowledged before its first consumer joined.",
     source: "RocketMQ #4909: ConsumeFromWhere and its exception",
-    limits: "Where it first begins. Groups that begin at the first message are owed all: C3.",
+    limits: "Checks only the group's first start in each queue. C3 covers groups that start at the \
+             first message.",
 };
 
 impl Invariant for NewGroupStartsAtEnd {
@@ -47,7 +48,10 @@ impl Invariant for NewGroupStartsAtEnd {
                 let last = before.map(|placed| placed.offset).max();
                 found.check(last.is_none_or(|last| *to > last), [*joined, event.index], || {
                     let last = last.unwrap_or(QueueOffset(0));
-                    format!("{group} begins {queue} at {to}; {last} was there before it")
+                    format!(
+                        "{group} started {queue} at offset {to}, but offset {last} predates the \
+                         group"
+                    )
                 });
             }
             _ => {}

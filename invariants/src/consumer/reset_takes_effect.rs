@@ -7,17 +7,17 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{SETTLE_MS, World};
 
-/// The checker for invariant C7, which [`CLAIM`] states.
+/// Checks invariant C7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ResetTakesEffect;
 
 const CLAIM: Claim = Claim {
     id: "C7",
-    sentence: "Once brokers have told the members of a group that an operator moves it, whoever has \
-               the queue begins it there within 10 s.",
-    source: "RocketMQ #9369: a commit that was under way undoes the reset",
-    limits: "Moves to the first message, in a world that was calm for 10 s before and after, of queues \
-             that did not change hands then.",
+    sentence: "After brokers notify a group's consumers of an offset reset, the owner of each \
+               queue restarts at the new offset within 10 s.",
+    source: "RocketMQ #9369: an in-flight commit undoes the reset",
+    limits: "Covers resets to the first message, with no fault or rebalance for 10 s before and \
+             after.",
 };
 
 impl Invariant for ResetTakesEffect {
@@ -44,7 +44,9 @@ impl Invariant for ResetTakesEffect {
             }
             let begins = around.iter().any(|it| begins_at(it, (group, queue), *to));
             found.check(begins, [event.index], || {
-                format!("{group} was moved to {to} of {queue}, and nobody begins there")
+                format!(
+                    "{group} was reset to offset {to} of {queue}, but no consumer resumed there"
+                )
             });
         }
     }

@@ -17,7 +17,7 @@ const OFFSET_QUERY_MS_MAX: u64 = 10_000;
 /// that it owns a queue, and its commits can be applied without a response.
 const OWNERSHIP_SETTLE_MS: u64 = 60_000;
 
-/// The checker for invariant C1, which [`CLAIM`] states.
+/// Checks invariant C1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ResumeAtCommit {
     /// The acknowledged commits by group and queue, oldest first.
@@ -33,14 +33,14 @@ struct Commit {
 
 const CLAIM: Claim = Claim {
     id: "C1",
-    sentence: "While its broker lives, no member of a group begins a queue before the offset that \
-               the group had committed 10 s ago.",
+    sentence: "While a broker keeps running, no consumer starts a queue below the offset that its \
+               group committed 10 s earlier.",
     source: "RocketMQ #10176, #3503, #2708",
-    limits: "Within one life of a broker's process: what outlives a crash is D11's. Not where the \
-             log itself may have lost its end: power, disk, damage. A reset begins anew. Only in a \
-             world that was calm from a minute before the commit on. The last \
-             commit counts: a member that does not know yet that it lost a queue may commit less \
-             than the next one did, and no broker that speaks RocketMQ's protocol can tell that \
+    limits: "Applies within one broker process; D11 covers crashes. Skipped if a power loss, lost \
+             disk or corruption may have removed the log tail. An offset reset clears the \
+             expectation. Requires no faults from one minute before the commit onward. A later \
+             commit may lower the offset: a consumer that does not yet know that it lost a queue \
+             may commit less than the new owner, and RocketMQ's protocol cannot distinguish that \
              from a reset.",
 };
 
@@ -74,7 +74,10 @@ impl Invariant for ResumeAtCommit {
                 let least = commits[due..].iter().min_by_key(|commit| commit.offset);
                 let Some(least) = least else { return };
                 found.check(*to >= least.offset, [least.event, event.index], || {
-                    format!("{group} had committed {} of {queue}, begins at {to}", least.offset)
+                    format!(
+                        "{group} had committed offset {} of {queue}, but resumed at {to}",
+                        least.offset
+                    )
                 });
             }
             _ => {}

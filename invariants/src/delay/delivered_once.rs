@@ -6,17 +6,18 @@ use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant Y5, which [`CLAIM`] states.
+/// Checks invariant Y5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DeliveredOnce;
 
 const CLAIM: Claim = Claim {
     id: "Y5",
-    sentence: "Of a delayed message at most one record is made, behind the one that it was made of, \
-               and none of one that was taken back.",
-    source: "RocketMQ #3473, #1869, #6881, #7077: progress that is lost delivers again; #6984: one \
+    sentence: "A delayed message produces at most one delivery record, which follows it in the \
+               log, and a recalled message produces none.",
+    source: "RocketMQ #3473, #1869, #6881, #7077: lost progress causes redelivery; #6984: one \
              failed put repeats a batch",
-    limits: "Within one log. What lies below the log's start was deleted.",
+    limits: "Checks each log separately. A source record below the start of the log is assumed to \
+             be deleted.",
 };
 
 impl Invariant for DeliveredOnce {
@@ -51,7 +52,10 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
             [],
             || {
                 let id = disk.log.at(of).map(|record| record.id);
-                format!("{}: of {id:?} at {of} was made what stands at {copies:?}", disk.node)
+                format!(
+                    "{}: {id:?} at log offset {of} has invalid delivery records at {copies:?}",
+                    disk.node
+                )
             },
         );
     }

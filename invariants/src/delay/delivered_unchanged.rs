@@ -4,16 +4,16 @@ use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant Y3, which [`CLAIM`] states.
+/// Checks invariant Y3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DeliveredUnchanged;
 
 const CLAIM: Claim = Claim {
     id: "Y3",
-    sentence: "What is made of a delayed message has its body, its flag, its properties and its \
-               count of failures, and stands in the topic and queue that it was meant for.",
+    sentence: "A delayed message is delivered to its destination topic and queue with its original \
+               body, flag, properties and retry count.",
     source: "internals.md §10.1: REAL_TOPIC and REAL_QID",
-    limits: "Properties of the system do not count. That a client sees what was sent is I1's.",
+    limits: "Ignores system properties. I1 checks that a client receives what was sent.",
 };
 
 impl Invariant for DeliveredUnchanged {
@@ -43,7 +43,10 @@ fn check(disk: &NodeDisk, found: &mut Found) {
         let held = |record: &crate::disk::Record| (record.id, record.digest, record.failures);
         found.check(is_there && held(record) == held(meant.record), [], || {
             let (node, id, meant) = (&disk.node, meant.record.id, (meant.topic, meant.queue_id));
-            format!("{node}: {id:?} for {meant:?} became {:?} in {topic}/{queue_id}", record.id)
+            format!(
+                "{node}: {id:?} for {meant:?} was changed or misrouted: {:?} in {topic}/{queue_id}",
+                record.id
+            )
         });
     }
 }

@@ -6,18 +6,18 @@ use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant Y6, which [`CLAIM`] states.
+/// Checks invariant Y6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DueOrder;
 
 const CLAIM: Claim = Claim {
     id: "Y6",
-    sentence: "When a delayed message is delivered, nothing still waits that was stored before it \
-               and is due earlier.",
-    source: "RocketMQ #9654: one message that cannot be read blocks all; #1869: a level that is \
-             stuck for ever",
-    limits: "By the places in the log, so that no clock counts. Not on nodes whose disk failed or \
-             was damaged: one message that cannot be read is tried again later.",
+    sentence: "When a delayed message is delivered, no message that was stored before it and is \
+               due earlier is still pending.",
+    source: "RocketMQ #9654: one unreadable message blocks all others; #1869: a delay level is \
+             stuck forever",
+    limits: "Uses log offsets, so clocks do not matter. Skips nodes with a disk error or \
+             corruption, because an unreadable message is retried later.",
 };
 
 impl Invariant for DueOrder {
@@ -54,7 +54,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         let passed = earlier.find(|((_, address), _)| address < of);
         found.check(passed.is_none(), [], || {
             let (id, passed) = (waiting.record.id, passed.map(|(_, id)| id));
-            format!("{}: {id:?} was delivered and {passed:?}, due earlier, was not", disk.node)
+            format!("{}: {id:?} was delivered before {passed:?}, which was due earlier", disk.node)
         });
     }
 }

@@ -9,18 +9,17 @@ use crate::world::World;
 /// forward clock jump within a minute.
 const LATE_MS_MAX: u64 = 65_000;
 
-/// The checker for invariant Y8, which [`CLAIM`] states.
+/// Checks invariant Y8; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct EventualDelivery;
 
 const CLAIM: Claim = Claim {
     id: "Y8",
-    sentence: "When all is quiet, every delayed message in the log is delivered that was due a \
-               minute ago by the clock of its broker, whatever crashes and jumps of clocks there \
-               were.",
-    source: "RocketMQ #9654, #7927, #7480: messages that wait for ever, or are given up",
-    limits: "On a node that runs. Each damaged bit of its log excuses one message, and a page that \
-             was written elsewhere all of them.",
+    sentence: "At the end of the run, every delayed message in the log that was due a minute ago \
+               by its broker's clock has been delivered, even after crashes and clock jumps.",
+    source: "RocketMQ #9654, #7927, #7480: messages that stay pending forever or are dropped",
+    limits: "Covers running nodes. Each flipped bit in the log excuses one message, and a \
+             misdirected write excuses all messages.",
 };
 
 impl Invariant for EventualDelivery {
@@ -42,7 +41,10 @@ impl Invariant for EventualDelivery {
                     let first = forgotten[0];
                     let (id, late_ms) = (first.record.id, clock_ms - first.due_ms);
                     let (node, left) = (&disk.node, forgotten.len());
-                    format!("{node}: {left} of {due}, first {id:?} since {late_ms} ms")
+                    format!(
+                        "{node}: {left} of {due} due messages are undelivered; the first, {id:?}, \
+                         is {late_ms} ms overdue"
+                    )
                 });
             }
         }

@@ -15,18 +15,18 @@ const CLOCK_SKEW_MS_MAX: i64 = 366 * 24 * 3_600_000;
 /// The maximum time from the start of a request until its message is stored, in ms.
 const IN_FLIGHT_MS_MAX: u64 = 120_000;
 
-/// The checker for invariant Y4, which [`CLAIM`] states.
+/// Checks invariant Y4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct LevelsAndLimits;
 
 const CLAIM: Claim = Claim {
     id: "Y4",
-    sentence: "A message waits as long as it was told to: a level above 18 counts as 18 and has its \
-               queue, a time is kept to the millisecond, and more than ten years are refused, never \
-               wrapped around.",
-    source: "internals.md §10; RocketMQ #10872: a huge delay wraps around into the past",
-    limits: "The limit within a year, because clocks may be apart. First deliveries; those of \
-             retries are R1's.",
+    sentence: "A message is delayed as requested: a level above 18 is treated and queued as level \
+               18, a delivery time is exact to the millisecond, and a delay above ten years is \
+               rejected instead of overflowing.",
+    source: "internals.md §10; RocketMQ #10872: a huge delay overflows into the past",
+    limits: "Checks the ten-year limit with a tolerance of one year, because clocks may differ. \
+             Covers first deliveries; R1 checks retries.",
 };
 
 impl Invariant for LevelsAndLimits {
@@ -50,7 +50,9 @@ impl Invariant for LevelsAndLimits {
             _ if wait_ms < WAIT_MS_MAX - CLOCK_SKEW_MS_MAX => !is_illegal,
             _ => true,
         };
-        found.check(holds, sent.indices(), || format!("{id} with {delay:?} ended {outcome:?}"));
+        found.check(holds, sent.indices(), || {
+            format!("the send of {id} with {delay:?} had the wrong outcome {outcome:?}")
+        });
     }
 
     fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
@@ -88,7 +90,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         };
         found.check(holds, sent.indices(), || {
             let (id, due_ms) = (sent.id, waiting.due_ms);
-            format!("{id} with {delay:?}, stored at {stored_ms}, waits until {due_ms}")
+            format!("{id} with {delay:?} was stored at {stored_ms} ms, but is due at {due_ms} ms")
         });
     }
 }

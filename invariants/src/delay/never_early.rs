@@ -6,18 +6,18 @@ use crate::history::{Event, Kind};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant Y1, which [`CLAIM`] states.
+/// Checks invariant Y1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct NeverEarly;
 
 const CLAIM: Claim = Claim {
     id: "Y1",
-    sentence: "A delayed message is not delivered before it is due by the clock of its broker, and \
-               no client sees it before its delay has passed.",
-    source: "internals.md §10; RocketMQ #10872: a delay that wraps around is over at once",
-    limits: "In the log by store times. What clients see is held against true time until any clock \
-             is wrong, and a time of the wall clock against the time at which the message was \
-             stored.",
+    sentence: "A delayed message is not delivered before it is due by its broker's clock, and no \
+               client reads it before its delay has passed.",
+    source: "internals.md §10; RocketMQ #10872: a delay that overflows expires immediately",
+    limits: "Checks the log by store timestamps. Client reads are compared with true time until \
+             the first clock fault. An absolute delivery time is compared with the store timestamp \
+             of the delivered message.",
 };
 
 impl Invariant for NeverEarly {
@@ -35,7 +35,10 @@ impl Invariant for NeverEarly {
                 _ => (event.at_ms - sent.started_ms, delay.wait_ms().unwrap_or(0)),
             };
             found.check(passed_ms >= least_ms, [sent.started, event.index], || {
-                format!("{} with {delay:?} was seen at {passed_ms} ms of {least_ms}", sent.id)
+                format!(
+                    "{} with {delay:?} was read at {passed_ms} ms, before {least_ms} ms",
+                    sent.id
+                )
             });
         }
     }

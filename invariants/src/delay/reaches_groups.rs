@@ -13,7 +13,7 @@ use crate::world::World;
 /// queries the queues one at a time, so it can miss a newer message.
 const BEFORE_MS: u64 = 60_000;
 
-/// The checker for invariant Y10, which [`CLAIM`] states.
+/// Checks invariant Y10; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ReachesGroups {
     /// The messages that each group processed or failed on. R7 checks the retries of failed
@@ -24,11 +24,12 @@ pub(crate) struct ReachesGroups {
 
 const CLAIM: Claim = Claim {
     id: "Y10",
-    sentence: "When all is quiet, every group that was there when a delayed message was sent had it, \
-               if it stands delivered in its topic.",
-    source: "at-least-once delivery; RocketMQ #7927: delivery is given up after four tries",
-    limits: "On brokers whose replicas lost nothing: a place that a loss frees is taken by another message \
-             then, and the group is past it. That it is delivered at all is Y8's.",
+    sentence: "At the end of the run, a delayed message that was delivered to its topic has \
+               reached every group that was subscribed when it was sent.",
+    source: "at-least-once delivery; RocketMQ #7927: delivery is abandoned after four attempts",
+    limits: "Covers brokers whose replicas lost nothing, because a group may already be past an \
+             offset that is reused after a loss. Y8 checks that the message is delivered to its \
+             topic.",
 };
 
 impl Invariant for ReachesGroups {
@@ -73,7 +74,7 @@ impl Invariant for ReachesGroups {
                     }
                     let had = self.had.contains(&(group.clone(), sent.id));
                     let events = sent.indices().into_iter().chain([event.index]);
-                    found.check(had, events, || format!("{group} never had {}", sent.id));
+                    found.check(had, events, || format!("{group} never received {}", sent.id));
                 }
             }
         }

@@ -9,7 +9,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant P9, which [`CLAIM`] states.
+/// Checks invariant P9; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RecalledIsNotDelivered {
     /// For each successful recall: its event index, its time in ms, and the first later event that
@@ -19,9 +19,10 @@ pub(crate) struct RecalledIsNotDelivered {
 
 const CLAIM: Claim = Claim {
     id: "P9",
-    sentence: "A delayed message that its broker has taken back is seen by nobody afterwards.",
+    sentence: "A delayed message is never delivered after its broker has confirmed its recall.",
     source: "RocketMQ #7991: a recall fails when its message was rolled an odd number of times",
-    limits: "Where nothing has taken a part of any log since: the record of the recall may be gone.",
+    limits: "Skipped if any log may have lost data since the recall, because the recall record may \
+             be gone.",
 };
 
 impl Invariant for RecalledIsNotDelivered {
@@ -49,7 +50,7 @@ impl Invariant for RecalledIsNotDelivered {
         for (id, (recalled, at_ms, seen)) in &self.recalled {
             if *at_ms > lost_ms {
                 found.check(seen.is_none(), [*recalled].into_iter().chain(*seen), || {
-                    format!("{id} was taken back and seen")
+                    format!("{id} was read after it was recalled")
                 });
             }
         }

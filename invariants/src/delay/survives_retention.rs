@@ -11,7 +11,7 @@ use crate::ledger::{Entry, Fault};
 use crate::outcome::Class;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant Y7, which [`CLAIM`] states.
+/// Checks invariant Y7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct SurvivesRetention {
     /// The messages whose recall was requested. These may be missing.
@@ -22,11 +22,12 @@ pub(crate) struct SurvivesRetention {
 
 const CLAIM: Claim = Claim {
     id: "Y7",
-    sentence: "A delayed message that was OK is in the log, waiting or delivered, as long as nothing \
-               is deleted that was stored after it was due.",
-    source: "messages wait for years in a log that is kept for 72 h",
-    limits: "On nodes that no fault took anything from; by its clock, which must have held when the \
-             message was sent. After a loss of power, of what an earlier start had found.",
+    sentence: "An OK delayed message stays in the log, pending or delivered, until retention \
+               deletes data that was stored after its due time.",
+    source: "messages can be delayed for years, but the log is retained for 72 h",
+    limits: "Covers nodes that lost no data to a fault, and whose clock was correct when the \
+             message was sent. After a power loss, covers the messages that an earlier recovery \
+             found.",
 };
 
 /// Returns the earliest time at which the message is due, assuming correct clocks.
@@ -65,7 +66,7 @@ impl Invariant for SurvivesRetention {
         let wanted = before.difference(&self.recalled).filter_map(|id| world.history.sent(*id));
         for sent in wanted.filter(|sent| due_ms(sent) > Some(now_ms)) {
             found.check(self.found[node].contains(&sent.id), sent.indices(), || {
-                format!("{} was durable, is not due, and is gone", sent.id)
+                format!("{} was durable and is not due yet, but is missing after recovery", sent.id)
             });
         }
     }
@@ -95,7 +96,10 @@ impl Invariant for SurvivesRetention {
             for sent in world.history.all_sent().filter(delayed).filter(here) {
                 found.check(there.contains(&sent.id), sent.indices(), || {
                     let (id, due_ms) = (sent.id, due_ms(sent).unwrap_or(0));
-                    format!("{id} is due at {due_ms} ms and gone; {deleted_ms} ms were deleted")
+                    format!(
+                        "{id} is due at {due_ms} ms and is missing, but retention deleted only up \
+                         to {deleted_ms} ms"
+                    )
                 });
             }
         }

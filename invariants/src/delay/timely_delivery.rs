@@ -10,7 +10,7 @@ use crate::world::{SETTLE_MS, World};
 /// The maximum delivery lateness in the absence of faults, in ms.
 const LATE_MS_MAX: u64 = 1_000;
 
-/// The checker for invariant Y2, which [`CLAIM`] states.
+/// Checks invariant Y2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct TimelyDelivery;
 
@@ -19,7 +19,7 @@ const CLAIM: Claim = Claim {
     sentence: "A delayed message is delivered within a second of being due, or of the end of the \
                outage of its broker that delayed it; a replicated broker has 10 s more after an \
                outage.",
-    source: "internals.md §10: RocketMQ looks every 100 ms, or at slots of 1 s",
+    source: "internals.md §10: RocketMQ polls every 100 ms, or uses timer slots of 1 s",
     limits: "Checks a log only up to the first clock fault or disk error on any replica, because an \
              error can delay a message by 5 minutes. Skips brokers with a buffer pool, which may be \
              full. A fault on any replica counts as an outage.",

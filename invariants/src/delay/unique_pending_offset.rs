@@ -6,16 +6,17 @@ use crate::disk::{Delayed, NodeDisk, Waiting};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant Y11, which [`CLAIM`] states.
+/// Checks invariant Y11; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct UniquePendingOffset;
 
 const CLAIM: Claim = Claim {
     id: "Y11",
-    sentence: "Whatever waits, a retry or a delayed message, stands in the queue of its level, or in \
-               that of the timer, and shares its place there with no other.",
-    source: "internals.md §10: RocketMQ finds a waiting message by its level and its place",
-    limits: "Within one log that has not rotted. Levels above 18 count as 18.",
+    sentence: "Every pending retry or delayed message is in the queue of its delay level or in the \
+               timer queue, at an offset that no other message has.",
+    source: "internals.md §10: RocketMQ locates a pending message by its level and queue offset",
+    limits: "Checks each log separately, and skips corrupt logs. Levels above 18 are treated as \
+             18.",
 };
 
 impl Invariant for UniquePendingOffset {
@@ -47,7 +48,10 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
             let (node, id, place) = (&disk.node, record.id, record.queue_offset);
             let (queue_id, other) = (record.queue_id, other.map(|other| other.record.id));
             let level = waiting.level;
-            format!("{node}: {id:?} of level {level:?} waits in queue {queue_id} at {place} with {other:?}")
+            format!(
+                "{node}: {id:?} with level {level:?} is pending in queue {queue_id} at offset \
+                 {place}; other message at that offset: {other:?}"
+            )
         });
     }
 }

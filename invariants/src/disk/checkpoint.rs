@@ -44,7 +44,7 @@ pub(super) fn read(image: &DiskImage) -> Option<Checkpoint> {
         if sum.is_some() && sum == number::<4>(page, crc_at) {
             checkpoint.durable_to = number::<8>(page, MARK_AT + 8);
         } else {
-            checkpoint.damage = Some("the mark's checksum does not hold".to_owned());
+            checkpoint.damage = Some("the durability mark has a checksum mismatch".to_owned());
         }
     }
     Some(checkpoint)

@@ -237,14 +237,15 @@ fn read_record(rest: &Bytes, size: u64, magic: u64, address: u64) -> Result<Reco
     let topic_len_len = match magic {
         MAGIC_V1 => 1,
         MAGIC_V2 => 2,
-        other => return Err(format!("0x{other:08x} is no magic")),
+        other => return Err(format!("0x{other:08x} is not a valid record magic")),
     };
     let size = usize::try_from(size).unwrap_or(usize::MAX);
     if size > rest.len() {
-        return Err(format!("a record of {size} bytes passes the file's end"));
+        return Err(format!("a record of {size} bytes extends past the end of the file"));
     }
     let bytes = rest.slice(..size);
-    fields(bytes, topic_len_len, address).ok_or_else(|| format!("lengths within {size} disagree"))
+    fields(bytes, topic_len_len, address)
+        .ok_or_else(|| format!("the length fields of a record of {size} bytes are inconsistent"))
 }
 
 /// Decodes a record that occupies exactly `bytes`. Returns `None` if its length fields are

@@ -10,7 +10,7 @@ pub type GroupOffsets = BTreeMap<(String, String), BTreeMap<u32, u64>>;
 
 /// A parse error in `consumerOffset.json`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("consumerOffset.json is not what it should be at byte {at}: {why}")]
+#[error("failed to parse consumerOffset.json at byte {at}: expected {why}")]
 pub struct OffsetsError {
     /// The byte offset of the error.
     pub at: usize,
@@ -33,7 +33,7 @@ pub fn consumer_offsets(image: &DiskImage) -> Result<Option<GroupOffsets>, Offse
             let (topic, group) = key.split_once('@').ok_or(json.wrong("topic@group"))?;
             let queues = offsets.entry((topic.to_owned(), group.to_owned())).or_default();
             json.object(|json, key| {
-                let queue = key.parse().map_err(|_| json.wrong("a queue's number"))?;
+                let queue = key.parse().map_err(|_| json.wrong("a queue id"))?;
                 queues.insert(queue, json.number()?);
                 Ok(())
             })
@@ -90,7 +90,7 @@ impl Json<'_> {
             self.take(b':', "a colon")?;
             member(self, &key)?;
             if self.peek() != Some(b'}') {
-                self.take(b',', "a comma or the object's end")?;
+                self.take(b',', "a comma or the end of the object")?;
             }
         }
         self.at += 1;
@@ -104,10 +104,10 @@ impl Json<'_> {
         }
         let from = self.at + 1;
         let quote = self.text[from..].iter().position(|byte| *byte == b'"');
-        let end = from + quote.ok_or(self.wrong("the end of a text"))?;
+        let end = from + quote.ok_or(self.wrong("the end of a string"))?;
         let text = std::str::from_utf8(&self.text[from..end]).ok().filter(|t| !t.contains('\\'));
         self.at = end + 1;
-        text.map(str::to_owned).ok_or(self.wrong("a text without escapes"))
+        text.map(str::to_owned).ok_or(self.wrong("a string without escapes"))
     }
 
     fn number(&mut self) -> Result<u64, OffsetsError> {

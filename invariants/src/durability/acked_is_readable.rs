@@ -11,17 +11,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::World;
 
-/// The checker for invariant D1, which [`CLAIM`] states.
+/// Checks invariant D1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AckedIsReadable;
 
 const CLAIM: Claim = Claim {
     id: "D1",
-    sentence: "Every OK message that is owed is readable at its queue offset, with equal payload.",
-    source: "the promise of SEND_MESSAGE; Jepsen's lost write",
-    limits: "Plain messages. On the raw disk of the queue's node, and by the final read of the \
-             queue where there is one. A compressed body is compared only when it was read. \
-             Nothing below the end of a file that retention deleted is owed.",
+    sentence: "Every guaranteed OK message is readable at its queue offset with the content that \
+               was sent.",
+    source: "the durability guarantee of SEND_MESSAGE; Jepsen's lost write",
+    limits: "Covers plain messages. Checks the raw disk of the queue's node, and the final read of \
+             the queue if there is one. A compressed body is compared only if it was read. \
+             Messages below the end of a segment that retention deleted are not guaranteed.",
 };
 
 impl Invariant for AckedIsReadable {
@@ -42,7 +43,7 @@ impl Invariant for AckedIsReadable {
                 let missing = on_disk(world, disk, sent, placed).err();
                 let holds = missing.is_none();
                 found.check(holds, sent.indices(), || {
-                    format!("{} was OK at {} and {}", sent.id, at(placed), missing.unwrap_or(""))
+                    format!("{} was OK at {}, but {}", sent.id, at(placed), missing.unwrap_or(""))
                 });
                 found.about(None);
                 let Some((event, seen)) = read.get(&placed.queue).filter(|_| holds) else {
@@ -52,7 +53,11 @@ impl Invariant for AckedIsReadable {
                 let met = seen.iter().find(is_it).map(|seen| (seen.id, seen.digest));
                 let events = sent.indices().into_iter().chain([*event]);
                 found.check(met == Some((Some(sent.id), sent.digest)), events, || {
-                    format!("{} was OK at {} and a reader met {met:?}", sent.id, at(placed))
+                    format!(
+                        "{} was OK at {}, but the final read returned {met:?}",
+                        sent.id,
+                        at(placed)
+                    )
                 });
             }
         }

@@ -6,7 +6,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{Recovery, World};
 
-/// The checker for invariant D12, which [`CLAIM`] states.
+/// Checks invariant D12; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CreationIsDurable {
     created: Vec<Created>,
@@ -22,12 +22,12 @@ struct Created {
 
 const CLAIM: Claim = Claim {
     id: "D12",
-    sentence: "A topic or group whose creation was answered with success stands in its broker's \
-               table after any crash.",
-    source: "RocketMQ #5905 (tables truncated by a crash); here a table is written before a change \
-             is answered",
-    limits: "The files as a start finds them, or the version before where one is missing. Not where \
-             a disk was lost or rots.",
+    sentence: "A topic or group whose creation was acknowledged is in its broker's table after any \
+               crash.",
+    source: "RocketMQ #5905 (tables truncated by a crash); hotfire persists a table before it \
+             acknowledges a change",
+    limits: "Checks the files as a startup finds them, using the .bak file if a table is missing. \
+             Skips nodes with a lost or corrupt disk.",
 };
 
 impl Invariant for CreationIsDurable {
@@ -61,7 +61,7 @@ impl Invariant for CreationIsDurable {
             };
             let holds = text.contains(&format!("\"{}\"", created.name));
             found.check(holds, [created.event], || {
-                format!("{file} does not know {}, whose creation was answered", created.name)
+                format!("{file} does not contain {}, whose creation was acknowledged", created.name)
             });
         }
     }

@@ -10,7 +10,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant D5, which [`CLAIM`] states.
+/// Checks invariant D5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct LossIsASuffix {
     /// The messages that earlier recoveries lost. Their log offsets may have been reused.
@@ -21,11 +21,12 @@ pub(crate) struct LossIsASuffix {
 
 const CLAIM: Claim = Claim {
     id: "D5",
-    sentence: "If a message is lost on a log, everything physically behind it is lost, too.",
-    source: "the CommitLog is one sequence; a hole would be a lost page taken for nothing",
-    limits: "Plain messages whose answer said where they stand, of the disk at hand; not one that \
-             was on its way during an earlier start, because its answer may be older than that, \
-             nor one whose record is damaged where it stands, as the ledger says.",
+    sentence: "If a log loses a message, it also loses all messages at higher log offsets.",
+    source: "the CommitLog is a single sequence; a hole means that a lost page went unnoticed",
+    limits: "Covers plain messages on the current disk whose response contained a log offset. \
+             Skips a message that was in flight during an earlier startup, because its response \
+             may predate that startup, and a message whose record was corrupted by an injected \
+             fault.",
 };
 
 impl Invariant for LossIsASuffix {
@@ -94,7 +95,11 @@ impl Invariant for LossIsASuffix {
                 let events = first_lost.map(Sent::indices).unwrap_or_default();
                 let events = events.into_iter().chain(sent.indices());
                 found.check(lost.is_none(), events, || {
-                    format!("{lost:?} is lost and {} at {address}, behind it, is not", sent.id)
+                    format!(
+                        "{lost:?} is lost, but the later message {} at log offset {address} \
+                         survived",
+                        sent.id
+                    )
                 });
             }
         }

@@ -6,19 +6,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant D4, which [`CLAIM`] states.
+/// Checks invariant D4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct LossIsBounded;
 
 const CLAIM: Claim = Claim {
     id: "D4",
-    sentence: "A restart loses no byte below the last durable point, and no OK message older than \
-               the horizon.",
-    source: "recovery of the CommitLog; RocketMQ's W1 (one bad record takes all later ones)",
-    limits: "Of what is durable, only messages that are whole, by comparison with what was sent, \
-             and that the device did not strike since, are claimed; compressed ones are not \
-             compared; nor what retention deleted meanwhile, by the ledger. Of the node's own disk: \
-             other copies neither excuse nor accuse it.",
+    sentence: "A restart loses no durable data, and no OK message that is older than the flush \
+               horizon.",
+    source: "CommitLog recovery; RocketMQ's W1 (one corrupt record loses all later records)",
+    limits: "Of the durable data, covers only messages that match what was sent and that the \
+             device has not corrupted since. Skips compressed messages and segments that retention \
+             deleted during the startup. Considers only the node's own disk, not other replicas.",
 };
 
 impl Invariant for LossIsBounded {
@@ -43,7 +42,7 @@ impl Invariant for LossIsBounded {
                 || world.ledger.is_struck_since_end(recovery.node(), &record.span());
             found.check(is_kept, sent.indices(), || {
                 format!(
-                    "{} stood whole at {} when the node started, and its recovery removed it",
+                    "{} was intact at log offset {} before startup, but recovery removed it",
                     sent.id, record.address
                 )
             });
@@ -56,7 +55,7 @@ impl Invariant for LossIsBounded {
             let stood = holds(world, &recovery.before, sent, placed);
             // The loop above already reports records that the recovery removed.
             found.check(is_there || stood, sent.indices(), || {
-                format!("{} was OK, no fault excuses its loss, and it is not there", sent.id)
+                format!("{} was OK and is missing, but no fault excuses its loss", sent.id)
             });
         }
     }

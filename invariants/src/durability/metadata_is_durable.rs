@@ -25,7 +25,7 @@ struct Commit {
     is_reset: bool,
 }
 
-/// The checker for invariant D11, which [`CLAIM`] states.
+/// Checks invariant D11; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct MetadataIsDurable {
     /// The commits of each group and queue since the node last started, oldest first.
@@ -34,14 +34,14 @@ pub(crate) struct MetadataIsDurable {
 
 const CLAIM: Claim = Claim {
     id: "D11",
-    sentence: "After any crash a group's offset is not behind what it was 10 s before, and every \
-               topic is known that holds a message that is owed.",
-    source: "RocketMQ #5905, #2708; flushConsumerOffsetInterval; a topic is \
-             written before it is in force",
-    limits: "The files as the start finds them, each or the version before where it is missing. \
-             Offsets not where a stall, an error or a lack of space may have kept the file from \
-             being written, nor when a disk was lost or rots. Of a broker with several copies: those \
-             of commits around which nothing was struck for 10 s.",
+    sentence: "After any crash, a group's offset is at least what it was 10 s earlier, and every \
+               topic with a guaranteed message still exists.",
+    source: "RocketMQ #5905, #2708; flushConsumerOffsetInterval; a topic is persisted before it \
+             takes effect",
+    limits: "Checks the files as a startup finds them, using the .bak file if a table is missing. \
+             Skips offsets if a stall, disk error or full disk may have prevented the write. Skips \
+             nodes with a lost or corrupt disk. On replicated brokers, covers only commits with no \
+             fault for 10 s before and after.",
 };
 
 impl Invariant for MetadataIsDurable {
@@ -93,7 +93,9 @@ impl MetadataIsDurable {
             let least = commits[due..].iter().map(|commit| commit.offset).min().unwrap_or(0);
             let holds = stored.is_some_and(|stored| *stored >= least);
             found.check(holds, [commits[due].event], || {
-                format!("{group} had committed {least} of {queue}, and {stored:?} is stored")
+                format!(
+                    "{group} had committed offset {least} of {queue}, but the disk has {stored:?}"
+                )
             });
         }
     }
@@ -140,7 +142,7 @@ fn check_topics(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         }
         known.insert(topic.clone());
         let holds = text.as_ref().is_some_and(|text| text.contains(&format!("\"{topic}\"")));
-        found.check(holds, sent.indices(), || format!("topics.json does not know {topic}"));
+        found.check(holds, sent.indices(), || format!("topics.json does not contain {topic}"));
     }
 }
 

@@ -9,20 +9,20 @@ use crate::outcome::Class;
 use crate::promise::{Broker, Flush, Replica};
 use crate::world::World;
 
-/// The checker for invariant D7, which [`CLAIM`] states.
+/// Checks invariant D7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct NoAckAfterFailedSync;
 
 const CLAIM: Claim = Claim {
     id: "D7",
-    sentence: "After a failed sync of its log a node acknowledges nothing that began later, until \
-               it was restarted.",
-    source: "the kernel drops the pages and calls them clean; a retried sync proves nothing \
+    sentence: "After an fsync of its log fails, a node acknowledges no send that started later, \
+               until it restarts.",
+    source: "the kernel marks the unwritten pages as clean, so a retried fsync proves nothing \
              (PostgreSQL's fsync-gate)",
-    limits: "Only syncs of CommitLog files, and only messages at or behind the file. A send that \
-             began before the failure is not judged: its answer may have been on its way. An \
-             answer that does not wait for the flush may also be given until the program has \
-             heard of the failure, at most a horizon and all stalls later.",
+    limits: "Covers only fsyncs of CommitLog segments, and messages in that segment or later. \
+             Skips sends that started before the failure, because their response may have been in \
+             flight. A response that does not wait for the flush is allowed until the broker must \
+             have noticed the failure, at most one flush horizon plus all stalls later.",
 };
 
 impl Invariant for NoAckAfterFailedSync {
@@ -59,7 +59,7 @@ impl Invariant for NoAckAfterFailedSync {
         let holds = address.is_none() || sent.started_ms <= heard_ms;
         found.check(holds, sent.indices(), || {
             format!(
-                "{id} began at {} ms and was OK, after a sync failed at {} ms (ledger {})",
+                "{id} started at {} ms and was OK, after an fsync failed at {} ms (fault {})",
                 sent.started_ms, failed.at_ms, failed.index
             )
         });

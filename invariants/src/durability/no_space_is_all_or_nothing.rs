@@ -9,7 +9,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::World;
 
-/// The checker for invariant D8, which [`CLAIM`] states.
+/// Checks invariant D8; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct NoSpaceIsAllOrNothing {
     /// The send requests in start order.
@@ -27,12 +27,12 @@ struct Batch {
 
 const CLAIM: Claim = Claim {
     id: "D8",
-    sentence: "On a node whose disk was full every batch stands in the log whole or not at all, \
-               and the lack of space alone makes no node give up.",
-    source: "ENOSPC leaves half an append; diskSpaceWarningLevelRatio",
-    limits: "What one request carries is told by its attempts' beginning in one moment. A batch \
-             is not judged where power, an error of the disk, rot or a deletion may have taken \
-             part of it. That a node serves when space returns is LV1's.",
+    sentence: "On a node whose disk was full, every batch is stored completely or not at all, and \
+               a full disk alone never causes a fatal error.",
+    source: "ENOSPC leaves a partial append; diskSpaceWarningLevelRatio",
+    limits: "Consecutive attempts that start at the same time are treated as one batch. Skips a \
+             batch if a power loss, disk error, corruption or deletion may have removed part of \
+             it. LV1 checks that the node serves again when space is freed.",
 };
 
 impl Invariant for NoSpaceIsAllOrNothing {
@@ -86,7 +86,7 @@ impl NoSpaceIsAllOrNothing {
         for batch in several.filter(|batch| taken.iter().all(|at_ms| *at_ms < batch.began_ms)) {
             let there = batch.ids.iter().filter(|id| stored.contains(*id)).count();
             found.check(there == 0 || there == batch.ids.len(), [batch.began], || {
-                format!("{there} of {:?} are stored", batch.ids)
+                format!("only {there} messages of the batch {:?} are stored", batch.ids)
             });
         }
     }
@@ -100,7 +100,10 @@ fn check_fatal_exits(world: &World<'_>, node: &str, found: &mut Found) {
         let was_full = since.iter().any(|entry| entry.fault == Fault::NoSpace);
         let had_cause = since.iter().any(|entry| entry.fault.is_disk_error());
         found.check(had_cause || !was_full, [], || {
-            format!("at {} ms it gave up, and only space was lacking", entry.at_ms)
+            format!(
+                "the node had a fatal error at {} ms, although its only fault was a full disk",
+                entry.at_ms
+            )
         });
     }
 }

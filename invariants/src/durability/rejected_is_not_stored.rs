@@ -5,16 +5,17 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::{Recovery, World};
 
-/// The checker for invariant D3, which [`CLAIM`] states.
+/// Checks invariant D3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RejectedIsNotStored;
 
 const CLAIM: Claim = Claim {
     id: "D3",
-    sentence: "A REJECTED message has no byte in any log, ever.",
-    source: "the meaning of a refusal; Jepsen's aborted read, one step earlier",
-    limits: "Looks for the message's identity in all bytes of CommitLog files, also behind the \
-             log's end; other bytes of a message could hide, and so could a compressed property.",
+    sentence: "No byte of a REJECTED message is ever written to any log.",
+    source: "the definition of a rejection; Jepsen's aborted read, detected before delivery",
+    limits: "Searches all bytes of the CommitLog segments for the message's identity, including \
+             after the end of the log. Does not detect other fragments of a message, or a \
+             compressed property.",
 };
 
 impl RejectedIsNotStored {
@@ -22,7 +23,7 @@ impl RejectedIsNotStored {
         found.about(Some(&disk.node));
         for sent in world.history.all_sent().filter(|sent| sent.class() == Class::Rejected) {
             found.check(!disk.marks.contains(&sent.id), sent.indices(), || {
-                format!("{} was refused and stands in a CommitLog file", sent.id)
+                format!("{} was rejected, but appears in a CommitLog segment", sent.id)
             });
         }
     }

@@ -35,15 +35,15 @@ pub(super) fn on_disk(
         return Ok(());
     }
     let record = disk.log.record_of(sent.id, placed.address());
-    let record = record.ok_or("the log does not hold it there")?;
+    let record = record.ok_or("the log does not contain it at that offset")?;
     if !record.is_sound() {
-        return Err("its record is damaged");
+        return Err("its record is corrupt");
     }
     if (record.queue_id, record.queue_offset) != (placed.queue.queue_id, placed.offset.0) {
-        return Err("its record names another place in a queue");
+        return Err("its record has a different queue id or queue offset");
     }
     match record.digest {
-        Some(digest) if digest != sent.digest => Err("its record holds something else"),
+        Some(digest) if digest != sent.digest => Err("its record has different content"),
         _ => Ok(()),
     }
 }

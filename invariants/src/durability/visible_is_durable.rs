@@ -7,7 +7,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant D6, which [`CLAIM`] states.
+/// Checks invariant D6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct VisibleIsDurable {
     /// The first observation of each message, by node and log offset. An entry is removed when a
@@ -24,10 +24,11 @@ struct Exposed {
 
 const CLAIM: Claim = Claim {
     id: "D6",
-    sentence: "No consumer sees a message before the promise for it holds: once seen, it is owed.",
-    source: "RocketMQ #8239, #2830, #6609: readers are shown bytes that are not flushed",
-    limits: "Shown by the loss of what was seen: an early sight that no power failure follows goes \
-             unnoticed. Under async flush the promise holds at once, but only within the horizon.",
+    sentence: "A message that a consumer has read is as durable as an acknowledged message.",
+    source: "RocketMQ #8239, #2830, #6609: readers receive unflushed data",
+    limits: "Detects a premature read only if the message is later lost, for example in a power \
+             failure. Under async flush a message is visible immediately, and may be lost within \
+             the flush horizon.",
 };
 
 impl Invariant for VisibleIsDurable {
@@ -70,7 +71,7 @@ impl Invariant for VisibleIsDurable {
             let is_owed = world.owed_to_reader(&exposed.seen, exposed.at_ms).is_must()
                 && world.must_hold_shown(node, &exposed.seen, exposed.at_ms);
             found.check(is_there || is_slaves || !is_owed, [exposed.event], || {
-                format!("{id} was seen at {address} of the log and a restart lost it")
+                format!("{id} was read at log offset {address}, but a restart lost it")
             });
             is_there
         });

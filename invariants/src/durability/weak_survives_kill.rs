@@ -6,16 +6,17 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant D2, which [`CLAIM`] states.
+/// Checks invariant D2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct WeakSurvivesKill;
 
 const CLAIM: Claim = Claim {
     id: "D2",
-    sentence: "Every WEAK message survives what its local append owes: anything but a power loss.",
+    sentence: "Every WEAK message is as durable as an unflushed local append: it survives a \
+               process kill, but may not survive a power loss.",
     source: "codes 10, 11 and 12 mean stored but not confirmed",
-    limits: "Plain messages, on the raw disk, after each start and at the end. Whether it is \
-             visible is not judged here.",
+    limits: "Checks plain messages on the raw disk, after each startup and at the end of the run. \
+             Does not check that they are visible.",
 };
 
 impl WeakSurvivesKill {
@@ -23,7 +24,7 @@ impl WeakSurvivesKill {
         for (sent, placed) in required_on(world, &disk.node, Class::Weak) {
             let missing = on_disk(world, disk, sent, placed).err();
             found.check(missing.is_none(), sent.indices(), || {
-                format!("{} was WEAK at {} and {}", sent.id, at(placed), missing.unwrap_or(""))
+                format!("{} was WEAK at {}, but {}", sent.id, at(placed), missing.unwrap_or(""))
             });
         }
     }

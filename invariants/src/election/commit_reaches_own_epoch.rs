@@ -6,7 +6,7 @@ use crate::history::{Event, Standing, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant L6, which [`CLAIM`] states.
+/// Checks invariant L6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CommitReachesOwnEpoch {
     /// The last observed state and its event index, by node.
@@ -15,11 +15,11 @@ pub(crate) struct CommitReachesOwnEpoch {
 
 const CLAIM: Claim = Claim {
     id: "L6",
-    sentence: "When an elected leader first shows more than it began with, it shows all that was \
-               written before its epoch.",
-    source: "Raft's figure 8; dledger #4: a member with a newer epoch can win without a part that a \
-             majority holds",
-    limits: "Of leaders that held all of it when they began.",
+    sentence: "When an elected leader first advances its commit point, the commit point covers all \
+               data from before its epoch.",
+    source: "Raft's figure 8; dledger #4: a replica with a newer epoch can win without data that a \
+             majority has",
+    limits: "Covers leaders that had all of that data when their term began.",
 };
 
 impl Invariant for CommitReachesOwnEpoch {
@@ -35,7 +35,7 @@ impl Invariant for CommitReachesOwnEpoch {
         let Standing { round, start, leads, shown, .. } = *standing;
         if leads && last.round == round && last.held >= start && last.shown < shown {
             found.check(shown >= start, [index, event.index], || {
-                format!("{node} agreed on {shown}, before the start of its epoch at {start}")
+                format!("{node} committed up to {shown}, before the start of its epoch at {start}")
             });
         }
     }

@@ -4,15 +4,15 @@ use crate::history::{Event, Standing, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant L8, which [`CLAIM`] states.
+/// Checks invariant L8; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CommitWithinLog;
 
 const CLAIM: Claim = Claim {
     id: "L8",
-    sentence: "No broker that elects shows more of the log than it holds.",
-    source: "dledger #316: a committed index beyond the end of a log that was cut",
-    limits: "At the start of a member and early in each round.",
+    sentence: "No member of a replica group has a commit point beyond the end of its own log.",
+    source: "dledger #316: a committed index beyond the end of a truncated log",
+    limits: "Sampled at each replica's startup and early in each term.",
 };
 
 impl Invariant for CommitWithinLog {
@@ -25,7 +25,7 @@ impl Invariant for CommitWithinLog {
             return;
         };
         found.check(shown <= held, [event.index], || {
-            format!("{node} shows {shown} and holds {held}")
+            format!("{node} has commit point {shown}, but its log ends at {held}")
         });
     }
 }

@@ -8,7 +8,7 @@ use crate::ledger::Fault;
 use crate::promise::{Flush, Replica};
 use crate::world::World;
 
-/// The checker for invariant L4, which [`CLAIM`] states.
+/// Checks invariant L4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCompleteness {
     /// The observed replica states with their event indexes, by broker name.
@@ -17,11 +17,12 @@ pub(crate) struct LeaderCompleteness {
 
 const CLAIM: Claim = Claim {
     id: "L4",
-    sentence: "The epoch of an elected leader begins behind all that any member has shown in an \
-               earlier round.",
-    source: "Raft's leader completeness; RocketMQ #6609: an unconfirmed tail is shown after a start",
-    limits: "By offsets, at the start of a member and early in each round. Not once two members may \
-             have lost what they had confirmed.",
+    sentence: "The epoch of an elected leader starts at or after all data that any replica made \
+               visible in an earlier term.",
+    source: "Raft's leader completeness; RocketMQ #6609: an unconfirmed tail is visible after a \
+             restart",
+    limits: "Compares offsets that are sampled at each replica's startup and early in each term. \
+             Skipped once two replicas may have lost data that they had acknowledged.",
 };
 
 impl Invariant for LeaderCompleteness {
@@ -47,7 +48,8 @@ impl Invariant for LeaderCompleteness {
             found.check(earlier.shown <= later.start, [*index, event.index], || {
                 let (shown, start) = (earlier.shown, later.start);
                 format!(
-                    "{broker} showed its log up to {shown}, and a later leader began at {start}"
+                    "{broker} made its log visible up to {shown}, but a later epoch starts at \
+                     {start}"
                 )
             });
         }

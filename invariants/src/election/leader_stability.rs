@@ -14,7 +14,7 @@ const CALM_MS: u64 = 60_000;
 /// The maximum age of the fault log entries that a leader change itself produces, in ms.
 const CHANGE_MS_MAX: u64 = 10_000;
 
-/// The checker for invariant L10, which [`CLAIM`] states.
+/// Checks invariant L10; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct LeaderStability {
     /// The index of the last event in which a replica became leader, by broker name.
@@ -25,12 +25,11 @@ pub(crate) struct LeaderStability {
 
 const CLAIM: Claim = Claim {
     id: "L10",
-    sentence: "Brokers that elect their leader keep it as long as nothing strikes: a minute after the last \
-               fault no other one begins to lead.",
-    source: "dledger #37: needless elections after a partition has healed; dledger #85: a preferred leader \
-             that is behind",
-    limits: "As each says it when it has begun; the first leader of a run needs no cause, nor does a \
-             preferred one that takes the lead back.",
+    sentence: "A replica group does not change its leader more than a minute after the last fault.",
+    source: "dledger #37: needless elections after a partition has healed; dledger #85: a lagging \
+             preferred leader",
+    limits: "Relies on each replica's own report that it has become leader. Exempts the first \
+             leader of a run, and a preferred leader that regains leadership.",
 };
 
 impl Invariant for LeaderStability {
@@ -59,7 +58,7 @@ impl Invariant for LeaderStability {
         found.check(
             before.is_none() || takes_back || !was_calm,
             before.into_iter().chain([event.index]),
-            || format!("{node} began to lead {broker} although nothing had struck for a minute"),
+            || format!("{node} became leader of {broker} after a minute without faults"),
         );
     }
 }

@@ -7,7 +7,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::promise::Replication;
 use crate::world::World;
 
-/// The checker for invariant L1, which [`CLAIM`] states.
+/// Checks invariant L1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct OneLeaderPerTerm {
     /// The leader's node and event index, by broker name and term.
@@ -16,10 +16,10 @@ pub(crate) struct OneLeaderPerTerm {
 
 const CLAIM: Claim = Claim {
     id: "L1",
-    sentence: "Of the brokers that elect their leader no two lead in one round, nor one of them twice after \
-               it ended.",
+    sentence: "A replica group has at most one leader per term, and a restarted leader never \
+               resumes the same term.",
     source: "Raft's election safety; Camunda's two leaders in one term",
-    limits: "As each says it of itself when it has begun.",
+    limits: "Relies on each replica's own report that it has become leader.",
 };
 
 impl Invariant for OneLeaderPerTerm {
@@ -37,7 +37,7 @@ impl Invariant for OneLeaderPerTerm {
         let events = before.iter().map(|(_, index)| *index).chain([event.index]);
         found.check(before.is_none(), events, || {
             let other = before.as_ref().map_or("", |(node, _)| node);
-            format!("{node} leads {broker} in round {round}, and {other} did")
+            format!("{node} became leader of {broker} in term {round}, which {other} already led")
         });
     }
 }

@@ -11,17 +11,17 @@ use crate::world::World;
 /// The maximum time from the start of a failed send until another replica leads, in ms.
 const REPLACED_MS_MAX: u64 = 25_000;
 
-/// The checker for invariant L13, which [`CLAIM`] states.
+/// Checks invariant L13; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct StalledLeaderIsReplaced;
 
 const CLAIM: Claim = Claim {
     id: "L13",
-    sentence: "When an elected leader or its disk stands still and no send is OK any more, another \
-               member leads within 25 s.",
-    source: "dledger #287: a bad disk is not in the heartbeat",
-    limits: "Where that is the first fault of a run with one broker name, and nothing else strikes \
-             meanwhile.",
+    sentence: "If an elected leader or its disk stalls and sends stop succeeding, another replica \
+               becomes leader within 25 s.",
+    source: "dledger #287: heartbeats do not reflect a faulty disk",
+    limits: "Applies only if the stall is the first fault of a run with a single broker name, and \
+             no other fault occurs during it.",
 };
 
 impl Invariant for StalledLeaderIsReplaced {
@@ -60,7 +60,7 @@ impl Invariant for StalledLeaderIsReplaced {
             || leaders.any(|node| *node != stall.node)
             || meanwhile().any(is_served);
         found.check(goes_on, failed.indices(), || {
-            format!("{} stands still and keeps the lead", stall.node)
+            format!("{} is stalled but remains the leader", stall.node)
         });
     }
 }

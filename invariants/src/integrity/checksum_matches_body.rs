@@ -4,18 +4,18 @@ use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant I6, which [`CLAIM`] states.
+/// Checks invariant I6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ChecksumMatchesBody;
 
 const CLAIM: Claim = Claim {
     id: "I6",
-    sentence: "Each record's stored CRC equals the CRC of its body, 0 included, and body, flag and \
-               properties are those that were sent.",
-    source: "RocketMQ #9121: a checksum that is 0 by right was read as none",
-    limits: "Records of a log that serves, after each start and at the end. A compressed body is \
-             not compared with what was sent. A node whose log the ledger says has rotted, or, at \
-             the end, met an error since its start, is not judged.",
+    sentence: "Each record's stored CRC matches its body, even if the CRC is 0, and its body, flag \
+               and properties match what was sent.",
+    source: "RocketMQ #9121: a legitimate checksum of 0 was treated as absent",
+    limits: "Checks serving nodes after each startup and at the end of the run. A compressed body \
+             is not compared with what was sent. Skips logs with injected corruption and, at the \
+             end, logs with an I/O error since startup.",
 };
 
 impl ChecksumMatchesBody {
@@ -25,12 +25,15 @@ impl ChecksumMatchesBody {
         }
         for record in &disk.log.records {
             found.check(record.crc_is_exact, [], || {
-                format!("the record at {} holds another checksum than its body's", record.address)
+                format!("the checksum of the record at {} does not match its body", record.address)
             });
             let sent = record.id.and_then(|id| world.history.sent(id));
             let (Some(sent), Some(digest)) = (sent, record.digest) else { continue };
             found.check(digest == sent.digest, sent.indices(), || {
-                format!("the record at {} is not {} as it was sent", record.address, sent.id)
+                format!(
+                    "the record at {} differs from what was sent as {}",
+                    record.address, sent.id
+                )
             });
         }
     }

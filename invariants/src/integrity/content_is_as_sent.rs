@@ -6,18 +6,18 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant I1, which [`CLAIM`] states.
+/// Checks invariant I1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ContentIsAsSent;
 
 const CLAIM: Claim = Claim {
     id: "I1",
-    sentence: "Body, flag, tag, keys, the user's properties and the topic are equal to what was \
-               sent.",
-    source: "a broker carries, it does not write",
-    limits: "Born host and time are not compared: the producer's client sets them. The topic of a \
-             retried message or a dead letter is another by design. A page that the ledger says \
-             was misdirected behind the message's start may have met what no checksum covers.",
+    sentence: "A received message has the body, flag, tag, keys, user properties and topic that \
+               were sent.",
+    source: "a broker must not modify messages",
+    limits: "Does not compare the born host and time, which the producer's client sets. Retries \
+             and dead letters have a different topic by design. A misdirected write after the \
+             start of the record excuses changes that no checksum covers.",
 };
 
 impl Invariant for ContentIsAsSent {
@@ -31,12 +31,12 @@ impl Invariant for ContentIsAsSent {
             let events = || [sent.started, event.index];
             let is_equal = seen.digest == sent.digest;
             found.check(is_equal || world.is_beyond_checksums(seen), events(), || {
-                format!("{} does not hold what was sent", sent.id)
+                format!("the content of {} differs from what was sent", sent.id)
             });
             let topic = &seen.queue.topic;
             let is_moved = topic::is_retry(topic) || topic::is_dead_letter(topic);
             found.check(is_moved || *topic == sent.topic, events(), || {
-                format!("{} was sent to {} and came from {topic}", sent.id, sent.topic)
+                format!("{} was sent to {}, but was read from {topic}", sent.id, sent.topic)
             });
         }
     }

@@ -10,7 +10,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{World, key_of};
 
-/// The checker for invariant D9, which [`CLAIM`] states.
+/// Checks invariant D9; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CorruptionIsReported {
     /// The queues that the final read covered completely, each with the node that served it.
@@ -19,12 +19,12 @@ pub(crate) struct CorruptionIsReported {
 
 const CLAIM: Claim = Claim {
     id: "D9",
-    sentence: "A record whose body rotted is never delivered; once a reader has come to it, the \
-               node's quarantine.json names its place.",
-    source: "RocketMQ checks no CRC when it reads; a deviation of the store",
-    limits: "Logs of which the ledger says that they rotted. What no checksum of the format covers \
-             (flag, times, hosts, properties) is not struck, and misdirected pages excuse it. One \
-             copy: nothing is repaired.",
+    sentence: "A record with a corrupt body is never delivered, and once a reader has reached it, \
+               the node's quarantine.json lists its offset.",
+    source: "the store deviates from RocketMQ, which does not verify the CRC on reads",
+    limits: "Covers logs with injected corruption. Bit flips avoid the fields that no checksum \
+             covers (flag, timestamps, hosts, properties), and a misdirected write excuses changes \
+             to them. Considers a single replica, without repair.",
 };
 
 impl Invariant for CorruptionIsReported {
@@ -44,7 +44,7 @@ impl Invariant for CorruptionIsReported {
                 continue;
             }
             found.check(seen.digest == sent.digest, [sent.started, event.index], || {
-                format!("{} was handed out from a log that rotted, and is not whole", sent.id)
+                format!("{} was delivered from a corrupt log with different content", sent.id)
             });
         }
     }
@@ -67,7 +67,7 @@ impl Invariant for CorruptionIsReported {
                 let is_named =
                     reported.iter().any(|(from, to)| (*from..*to).contains(&record.address));
                 found.check(is_named, [], || {
-                    format!("the record at {} is damaged and not on record", record.address)
+                    format!("the record at {} is corrupt, but is not quarantined", record.address)
                 });
             }
             found.about(None);

@@ -10,19 +10,19 @@ use crate::outcome::Class;
 use crate::queue_log::VISIBLE_MS_MAX;
 use crate::world::World;
 
-/// The checker for invariant I19, which [`CLAIM`] states.
+/// Checks invariant I19; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct KeyQueryIsExact;
 
 const CLAIM: Claim = Claim {
     id: "I19",
-    sentence: "A query by key that begins long enough after a message with that key was OK finds \
-               it, as does one whose answer says that the index has reached the message; and no answer holds a message that has not the key.",
-    source: "RocketMQ #3613: messages of other keys with the same hash \
-             (15.1 #24); S3 from the client's view",
-    limits: "Where an answer holds as many messages as were asked for, only those newer than its \
-             oldest are owed. Not on nodes whose disk rots, nor after an error of the disk until \
-             a restart. A message whose loss the ledger excuses may be missing for ever.",
+    sentence: "A query by key returns only messages with that key, and includes every OK message \
+               with that key that is old enough or that the response reports as indexed.",
+    source: "RocketMQ #3613: a query returns messages whose keys have the same hash (15.1 #24); S3 \
+             as a client observes it",
+    limits: "If a response reaches its size limit, only messages newer than its oldest message are \
+             required. Skips nodes with bit rot, and nodes with a disk error until they restart. A \
+             message whose loss is excused may stay missing.",
 };
 
 impl Invariant for KeyQueryIsExact {
@@ -34,7 +34,7 @@ impl Invariant for KeyQueryIsExact {
         let What::Queried(queried) = &event.what else { return };
         found.check(queried.strangers == 0, [event.index], || {
             let Queried { strangers, key, topic, .. } = queried;
-            format!("{strangers} messages for {key} of {topic} have another key")
+            format!("the query for {key} in {topic} returned {strangers} messages without that key")
         });
         for id in queried.seen.iter().filter_map(|seen| seen.id) {
             let has_key = world.history.sent(id).is_none_or(|sent| has_key(sent, queried));
@@ -47,7 +47,7 @@ impl Invariant for KeyQueryIsExact {
         found.check(missing.is_none(), events.into_iter().chain([event.index]), || {
             let Queried { key, topic, broker_name, .. } = queried;
             let id = missing.map(|sent| sent.id);
-            format!("{id:?} was OK and {broker_name} does not find it by {key} of {topic}")
+            format!("{id:?} was OK, but {broker_name} does not return it for key {key} in {topic}")
         });
     }
 }

@@ -5,17 +5,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant I3, which [`CLAIM`] states.
+/// Checks invariant I3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct MonotonicStoreTime;
 
 const CLAIM: Claim = Claim {
     id: "I3",
-    sentence: "Store times in one log do not fall from record to record, also across restarts, \
-               unless the node's clock was wrong.",
-    source: "lookup by time is a binary search over them",
-    limits: "On the raw disk, after each start and at the end. A node whose clock ever jumped or \
-             drifted is not judged: the ledger does not say which way each record saw it.",
+    sentence: "Store timestamps never decrease within a log, even across restarts, unless a \
+               replica had a clock fault.",
+    source: "a search by timestamp is a binary search over the store timestamps",
+    limits: "Checks the raw disk after each startup and at the end of the run. Skips a broker \
+             whose clock ever jumped or drifted, because the fault log does not show how each \
+             record was affected.",
 };
 
 impl MonotonicStoreTime {

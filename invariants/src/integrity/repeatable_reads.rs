@@ -8,7 +8,7 @@ use crate::history::{Event, Seen};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant I2, which [`CLAIM`] states.
+/// Checks invariant I2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RepeatableReads {
     /// The first observation at each offset of each queue, with its event index and time.
@@ -17,11 +17,11 @@ pub(crate) struct RepeatableReads {
 
 const CLAIM: Claim = Claim {
     id: "I2",
-    sentence: "Every read of a queue's offset gives the same message, stored at the same place and \
-               time.",
+    sentence: "Every read of a queue offset returns the same message, with the same log offset and \
+               store timestamp.",
     source: "Jepsen's inconsistent offsets; RocketMQ #7689",
-    limits: "Compares identity, content, store time and address, not each byte of the record. A \
-             place may be used again only after a loss that the ledger excuses.",
+    limits: "Compares the identity, content, store timestamp and log offset, not every byte of the \
+             record. An offset may be reused only after an excused loss.",
 };
 
 impl Invariant for RepeatableReads {
@@ -49,7 +49,10 @@ impl Invariant for RepeatableReads {
             let is_excused = first_is_lost || this_is_lost;
             found.check(is_same || is_excused, [*index, event.index], || {
                 let at = format!("{} offset {}", seen.queue, seen.offset);
-                format!("{at} was {:?} and is {:?}", first.id, seen.id)
+                format!(
+                    "{at} first returned {:?} and later a different record, {:?}",
+                    first.id, seen.id
+                )
             });
             if first_is_lost && !this_is_lost {
                 places.insert(seen.offset, now());

@@ -7,19 +7,19 @@ use crate::world::World;
 /// The maximum time until a send returns `OK`, in ms of true time.
 const SERVED_MS_MAX: u64 = 60_000;
 
-/// The checker for invariant LV1, which [`CLAIM`] states.
+/// Checks invariant LV1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AvailableAfterFaults;
 
 const CLAIM: Claim = Claim {
     id: "LV1",
-    sentence: "After the heal a send to each topic, and later to each queue of each, is OK within \
-               60 s.",
-    source: "RocketMQ #3459: page-cache busy for ever; #9654 and others: a node that never serves \
-             again without a restart",
-    limits: "Counted from when all servers that live have started and producers have ended: what \
-             a start itself takes is not judged here. Queues are tried when routes have had time \
-             to be known.",
+    sentence: "After all faults are healed, a send to each topic, and later to each queue, returns \
+               OK within 60 s.",
+    source: "RocketMQ #3459: the page cache is reported as busy forever; #9654 and others: a node \
+             never serves again without a restart",
+    limits: "Measured from when all surviving servers have started and the producers have \
+             finished, so startup time is excluded. Individual queues are tested after routes have \
+             had time to propagate.",
 };
 
 impl Invariant for AvailableAfterFaults {
@@ -31,7 +31,7 @@ impl Invariant for AvailableAfterFaults {
         let What::Probed { about, started_ms, served } = &event.what else { return };
         let took_ms = event.at_ms - started_ms;
         found.check(*served && took_ms <= SERVED_MS_MAX, [event.index], || {
-            let end = if *served { "was OK only" } else { "was given up" };
+            let end = if *served { "succeeded only" } else { "was abandoned" };
             format!("a send to {about} {end} after {took_ms} ms")
         });
     }

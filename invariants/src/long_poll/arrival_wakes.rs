@@ -14,7 +14,7 @@ use crate::world::World;
 /// RocketMQ rechecks at least every 5 s, and the rest allows for both responses on slow links.
 pub(crate) const WAKE_MS_MAX: u64 = 6_000;
 
-/// The checker for invariant LP1, which [`CLAIM`] states.
+/// Checks invariant LP1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ArrivalWakes {
     /// The acknowledged messages of each queue, in acknowledgement order.
@@ -23,11 +23,11 @@ pub(crate) struct ArrivalWakes {
 
 const CLAIM: Claim = Claim {
     id: "LP1",
-    sentence: "A pull that waits at or before the offset of a message is answered within 6 s of \
-               that message being OK.",
-    source: "notifyMessageArriving (and a look every 5 s)",
-    limits: "Readers without a group, in a calm world with sound clocks from 6 s before the pull \
-             on. Pulls that were never answered are LIVE's.",
+    sentence: "A suspended pull at or before a message's offset completes within 6 s of that \
+               message's acknowledgement.",
+    source: "notifyMessageArriving (and a recheck every 5 s)",
+    limits: "Covers readers outside consumer groups, with correct clocks and no fault from 6 s \
+             before the pull onward. LIVE detects pulls that never complete.",
 };
 
 impl Invariant for ArrivalWakes {
@@ -62,7 +62,10 @@ impl ArrivalWakes {
         let sent = world.history.sent(*id).map(|sent| sent.indices()).unwrap_or_default();
         found.check(holds, sent.into_iter().chain([event.index]), || {
             let late = event.at_ms - at_ms;
-            format!("{id} was OK {late} ms before a pull of {} that waited ended", pull.queue)
+            format!(
+                "a suspended pull of {} completed {late} ms after {id} was acknowledged",
+                pull.queue
+            )
         });
     }
 }

@@ -13,7 +13,7 @@ const EARLY_MS_MAX: u64 = 100;
 /// The maximum duration of a graceful shutdown, which completes suspended pulls early, in ms.
 const STOP_MS_MAX: u64 = 10_000;
 
-/// The checker for invariant LP2, which [`CLAIM`] states.
+/// Checks invariant LP2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct SuspendTimeIsHonored {
     /// The early responses that are not checked yet: event index, time and violation message. A
@@ -24,11 +24,11 @@ pub(crate) struct SuspendTimeIsHonored {
 
 const CLAIM: Claim = Claim {
     id: "LP2",
-    sentence: "A pull that finds nothing is answered when the time is over for which it may be \
-               held: not before, and at most 6 s later.",
-    source: "suspendPullRequest; RocketMQ #8592: empty answers without a pause",
-    limits: "Readers without a group, in a calm world with sound clocks. Only NotFound waits. \
-             What a broker answers because it stops may come early.",
+    sentence: "A pull that finds no messages completes no earlier than its suspend timeout, and at \
+               most 6 s later.",
+    source: "suspendPullRequest; RocketMQ #8592: empty responses without any wait",
+    limits: "Covers readers outside consumer groups, with correct clocks and no faults. Only \
+             NotFound responses wait. A broker that is shutting down may respond early.",
 };
 
 impl Invariant for SuspendTimeIsHonored {
@@ -45,7 +45,12 @@ impl Invariant for SuspendTimeIsHonored {
             return;
         }
         let (held_ms, hold_ms) = (event.at_ms - pull.started_ms, pull.hold_ms);
-        let text = || format!("an empty pull of {} took {held_ms} of {hold_ms} ms", pull.queue);
+        let text = || {
+            format!(
+                "an empty pull of {} took {held_ms} ms, with a suspend timeout of {hold_ms} ms",
+                pull.queue
+            )
+        };
         if held_ms + EARLY_MS_MAX < hold_ms {
             self.early.push((event.index, event.at_ms, text()));
         } else {

@@ -11,16 +11,16 @@ use crate::world::World;
 /// scan interval, and 10 s for a registration that was still in flight.
 const SILENCE_MS_MAX: u64 = 120_000 + 10_000 + 10_000;
 
-/// The checker for invariant N3, which [`CLAIM`] states.
+/// Checks invariant N3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ExpiresDeadBrokers;
 
 const CLAIM: Claim = Claim {
     id: "N3",
-    sentence: "A name server lists no copy of a broker that has been down for 140 s.",
+    sentence: "A name server does not list a replica that has been down for 140 s.",
     source: "RocketMQ's brokerChannelExpiredTime",
-    limits: "While nothing else has struck for so long: a clock that jumps or a name server that stands \
-             still counts other seconds.",
+    limits: "Requires 140 s without other faults, because a clock jump or a stalled name server \
+             changes the measured time.",
 };
 
 impl Invariant for ExpiresDeadBrokers {
@@ -42,7 +42,7 @@ impl Invariant for ExpiresDeadBrokers {
             let (running, listed) =
                 (broker.copies.len() - gone, brokers.get(name).map_or(0, BTreeMap::len));
             found.check(listed <= running, [event.index], || {
-                format!("{namesrv} lists {listed} addresses of {name}, of which {running} run")
+                format!("{namesrv} lists {listed} replicas of {name}, but {running} are running")
             });
         }
     }

@@ -10,16 +10,16 @@ use crate::world::World;
 /// 30 s.
 const REGISTER_MS_MAX: u64 = 30_000 + 30_000;
 
-/// The checker for invariant N2, which [`CLAIM`] states.
+/// Checks invariant N2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ListsRunningBrokers;
 
 const CLAIM: Claim = Claim {
     id: "N2",
-    sentence: "A name server that has run beside a broker for a minute lists it, with each of its copies \
-               that run.",
+    sentence: "A name server lists every running replica of a broker after both have run for a \
+               minute.",
     source: "internals.md §12: registration every 30 s",
-    limits: "Name servers that answer, once nothing has struck any node for a minute.",
+    limits: "Covers name servers that respond, after a minute without a fault on any node.",
 };
 
 impl Invariant for ListsRunningBrokers {
@@ -36,7 +36,7 @@ impl Invariant for ListsRunningBrokers {
             let running = broker.copies.iter().filter(|it| world.ledger.down(&it.node).is_none());
             let (running, listed) = (running.count(), brokers.get(name).map_or(0, BTreeMap::len));
             found.check(listed >= running, [event.index], || {
-                format!("{namesrv} lists {listed} addresses of {name}, of which {running} run")
+                format!("{namesrv} lists {listed} replicas of {name}, but {running} are running")
             });
         }
     }

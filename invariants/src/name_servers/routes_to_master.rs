@@ -12,7 +12,7 @@ use crate::world::{SETTLE_MS, World};
 /// brokers register every 30 s and immediately when they become leader.
 const REGISTER_MS_MAX: u64 = 30_000 + 30_000;
 
-/// The checker for invariant N4, which [`CLAIM`] states.
+/// Checks invariant N4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RoutesToMaster {
     /// For each broker name, the address in the id of its last acknowledged message, with the
@@ -22,10 +22,11 @@ pub(crate) struct RoutesToMaster {
 
 const CLAIM: Claim = Claim {
     id: "N4",
-    sentence: "A minute after anything has struck, every name server names as the master of a broker the \
-               copy that takes its messages.",
-    source: "internals.md §12: two brokers of one name and id, of which the newer has the older one's place",
-    limits: "As the ids of messages name their broker, of those that were sent since.",
+    sentence: "A minute after the last fault, every name server lists the replica that accepts a \
+               broker's messages as its master.",
+    source: "internals.md §12: of two brokers with the same name and id, the newer replaces the \
+             older",
+    limits: "Identifies that replica from the ids of messages that were sent after the fault.",
 };
 
 impl Invariant for RoutesToMaster {
@@ -54,7 +55,8 @@ impl Invariant for RoutesToMaster {
                     }
                     found.check(master == address, [*sent, event.index], || {
                         format!(
-                            "{namesrv} names {master} for {name}, which takes messages at {address}"
+                            "{namesrv} lists {master} as the master of {name}, but {address} \
+                             accepts its messages"
                         )
                     });
                 }

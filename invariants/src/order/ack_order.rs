@@ -63,7 +63,10 @@ impl<K: Ord> AckOrder<K> {
             found.check(wrong.is_none(), events.into_iter().chain(sent.indices()), || {
                 let (offset, queue) = (placed.offset, &placed.queue);
                 let first = wrong.map(|sent| sent.id);
-                format!("{id} got offset {offset} of {queue}, not behind {first:?}")
+                format!(
+                    "{id} got offset {offset} of {queue}, which is not after the earlier message \
+                     {first:?}"
+                )
             });
         }
         let highest = answers.last().map_or(placed.offset, |last| last.highest.max(placed.offset));

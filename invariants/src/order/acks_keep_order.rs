@@ -7,17 +7,17 @@ use crate::history::{Event, Sent};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant O2, which [`CLAIM`] states.
+/// Checks invariant O2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AcksKeepOrder(AckOrder<(u32, MessageQueue)>);
 
 const CLAIM: Claim = Claim {
     id: "O2",
-    sentence: "If a producer was answered for a before it began to send b to the same queue, a \
-               stands before b.",
-    source: "Jepsen's non-monotonic send; RocketMQ's promise of local order",
-    limits: "Plain messages with an offset in their answer. An a whose loss the ledger excuses may \
-             stand anywhere: its place was given away.",
+    sentence: "If message A was acknowledged before the same producer started to send message B to \
+               the same queue, A has a lower offset than B.",
+    source: "Jepsen's non-monotonic send; RocketMQ's per-queue ordering guarantee",
+    limits: "Covers plain messages whose response contained an offset. If the loss of A is \
+             excused, its offset may be reused.",
 };
 
 impl Invariant for AcksKeepOrder {

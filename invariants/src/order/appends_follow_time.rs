@@ -7,17 +7,17 @@ use crate::history::{Event, Sent};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant O3, which [`CLAIM`] states.
+/// Checks invariant O3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AppendsFollowTime(AckOrder<MessageQueue>);
 
 const CLAIM: Claim = Claim {
     id: "O3",
-    sentence: "If any producer was answered for a before another began to send b to the same \
-               queue, a stands before b.",
-    source: "linearizability of an append-only queue: one sweep over starts and ends decides it",
-    limits: "Plain messages with an offset in their answer. An a whose loss the ledger excuses \
-             may stand anywhere: its place was given away. One producer's own order is O2's.",
+    sentence: "If message A was acknowledged before another producer started to send message B to \
+               the same queue, A has a lower offset than B.",
+    source: "linearizability of an append-only queue, which one pass over the sends can check",
+    limits: "Covers plain messages whose response contained an offset. If the loss of A is \
+             excused, its offset may be reused. O2 checks the order within one producer.",
 };
 
 impl Invariant for AppendsFollowTime {

@@ -11,7 +11,7 @@ use crate::world::World;
 /// The group, consumer and queue that identify an ordered stream of deliveries.
 type Reader = (String, String, MessageQueue);
 
-/// The checker for invariant O1, which [`CLAIM`] states.
+/// Checks invariant O1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct OffsetsIncrease {
     /// The last delivery of each stream, with its event index and time.
@@ -20,12 +20,12 @@ pub(crate) struct OffsetsIncrease {
 
 const CLAIM: Claim = Claim {
     id: "O1",
-    sentence: "Within one queue a consumer sees strictly rising offsets, between rewinds that it \
-               was told of, but for a message that it failed on.",
+    sentence: "A consumer receives strictly increasing offsets from each queue, except after a \
+               recorded rewind or for a message that it failed on.",
     source: "Jepsen's non-monotonic poll",
-    limits: "Only deliveries that are recorded as in order, and the messages within one pull. A \
-             step back behind a loss that the ledger excuses is none: the offsets are other \
-             messages' by then.",
+    limits: "Covers deliveries that are recorded as ordered, and the messages within one pull. A \
+             lower offset is allowed after an excused loss, because the offsets then belong to \
+             other messages.",
 };
 
 impl Invariant for OffsetsIncrease {
@@ -59,7 +59,10 @@ impl Invariant for OffsetsIncrease {
                 let is_excused = !rises && (is_lost(&last, at_ms) || is_lost(seen, event.at_ms));
                 found.check(rises || is_excused, [index, event.index], || {
                     let (from, to) = (last.offset, seen.offset);
-                    format!("{consumer} of {group} went from {from} to {to} of {}", seen.queue)
+                    format!(
+                        "{consumer} of {group} received offset {to} after offset {from} of {}",
+                        seen.queue
+                    )
                 });
             }
             What::Pulled(pull) => {
@@ -68,7 +71,10 @@ impl Invariant for OffsetsIncrease {
                 let rises = pull.seen.is_empty() || starts.zip(ends).all(|(low, at)| low <= at);
                 found.check(rises, [event.index], || {
                     let at: Vec<u64> = pull.seen.iter().map(|seen| seen.offset.0).collect();
-                    format!("a pull from {} gave {at:?} and goes on at {}", pull.from, pull.next)
+                    format!(
+                        "a pull from offset {} returned offsets {at:?} and next offset {}",
+                        pull.from, pull.next
+                    )
                 });
             }
             _ => {}

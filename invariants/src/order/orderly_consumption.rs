@@ -25,7 +25,7 @@ struct Unprocessed {
     is_running: bool,
 }
 
-/// The checker for invariant O5, which [`CLAIM`] states.
+/// Checks invariant O5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct OrderlyConsumption {
     open: BTreeMap<(String, MessageQueue), Unprocessed>,
@@ -35,11 +35,11 @@ pub(crate) struct OrderlyConsumption {
 
 const CLAIM: Claim = Claim {
     id: "O5",
-    sentence: "Of a queue that a group consumes in order, no member has a message while another one \
-               is at work on one, and none comes before the one before it is finished.",
+    sentence: "An orderly group processes at most one message of a queue at a time, and receives \
+               the next message only after the previous message has been processed.",
     source: "RocketMQ's queue locks; #1825",
-    limits: "Not where something struck the member or the queue's broker within the minute that a \
-             lock lasts, or an operator moved the group.",
+    limits: "Skipped after an offset reset, or if the consumer or the queue's broker had a fault \
+             within the one-minute lifetime of a lock.",
 };
 
 impl Invariant for OrderlyConsumption {
@@ -75,7 +75,11 @@ impl Invariant for OrderlyConsumption {
                 let is_fine = !before.is_running && offset <= before.offset;
                 found.check(is_fine, [before.event, event.index], || {
                     let (first, at) = (&before.consumer, before.offset);
-                    format!("{consumer} got {offset} of {} while {first} had {at}", seen.queue)
+                    format!(
+                        "{consumer} received offset {offset} of {} before {first} had processed \
+                         offset {at}",
+                        seen.queue
+                    )
                 });
             }
             What::Processed { group, consumer, id } => {

@@ -4,18 +4,18 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant P7, which [`CLAIM`] states.
+/// Checks invariant P7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DeletedStaysGone;
 
 const CLAIM: Claim = Claim {
     id: "P7",
-    sentence: "Messages of a deleted topic never appear in a topic of the same name that is made \
-               again.",
+    sentence: "The messages of a deleted topic never appear in a recreated topic with the same \
+               name.",
     source: "RocketMQ #8479",
-    limits: "Of messages whose sends were answered before the deletion began, and deletions that \
-             every broker answered. Of brokers with slaves only while all are together: a slave hears \
-             of a deletion a moment later.",
+    limits: "Covers messages that were acknowledged before the deletion started, and deletions \
+             that every broker acknowledged. Replicated brokers are checked only while the cluster \
+             is stable, because a deletion reaches a slave slightly later.",
 };
 
 impl Invariant for DeletedStaysGone {
@@ -30,7 +30,7 @@ impl Invariant for DeletedStaysGone {
         }
         let back: Vec<&u32> = seen.iter().filter(|number| gone.contains(number)).collect();
         found.check(back.is_empty(), [event.index], || {
-            format!("{topic} was deleted with the messages {back:?}, and shows them again")
+            format!("the messages {back:?} reappeared after {topic} was deleted")
         });
     }
 }

@@ -4,17 +4,17 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant P1, which [`CLAIM`] states.
+/// Checks invariant P1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DeliveredWasSent;
 
 const CLAIM: Claim = Claim {
     id: "P1",
-    sentence: "Every message that a client sees is one that a producer began to send before.",
-    source: "the identity is an opaque property that the broker cannot invent",
-    limits: "How often it is seen is not judged here (C4, Q5). Who it is stands in the properties, \
-             which no checksum covers: a page that the ledger says was misdirected behind the \
-             message's start may have met it.",
+    sentence: "Every message that a client reads was previously sent by a producer.",
+    source: "the identity is an opaque property that the broker cannot forge",
+    limits: "Does not check for duplicates (C4, Q5). The identity is in the properties, which no \
+             checksum covers, so a misdirected write after the start of the record may have \
+             corrupted it.",
 };
 
 impl Invariant for DeliveredWasSent {
@@ -32,7 +32,10 @@ impl Invariant for DeliveredWasSent {
                     Some(id) => {
                         format!("{id} at {} offset {} was never sent", seen.queue, seen.offset)
                     }
-                    None => format!("{} offset {} holds a stranger", seen.queue, seen.offset),
+                    None => format!(
+                        "{} offset {} contains a message without an identity",
+                        seen.queue, seen.offset
+                    ),
                 },
             );
         }

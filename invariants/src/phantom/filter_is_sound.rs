@@ -11,7 +11,7 @@ use crate::world::World;
 /// The tags that a group subscribes to in a topic, or `None` for all tags.
 type Wanted = Option<Vec<String>>;
 
-/// The checker for invariant P5, which [`CLAIM`] states.
+/// Checks invariant P5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct FilterIsSound {
     /// The subscriptions, by group and topic.
@@ -22,10 +22,9 @@ pub(crate) struct FilterIsSound {
 
 const CLAIM: Claim = Claim {
     id: "P5",
-    sentence: "A group gets messages of the topics that it subscribed to, with the tags that it \
-               wants, and of no others.",
-    source: "the broker compares codes of tags, which collide",
-    limits: "That everything it wants comes is C3's.",
+    sentence: "A group receives only messages from its subscribed topics with its subscribed tags.",
+    source: "the broker filters by tag hash, and hashes can collide",
+    limits: "C3 checks that the group receives all matching messages.",
 };
 
 impl Invariant for FilterIsSound {
@@ -54,7 +53,10 @@ impl Invariant for FilterIsSound {
                 let is_there = *topic == sent.topic || topic::is_retry(topic);
                 found.check(is_wanted && is_there, [sent.started, event.index], || {
                     let (id, topic, queue) = (sent.id, &sent.topic, &seen.queue);
-                    format!("{group} wants {wanted:?} and got {id} of {topic}, {tag:?}, by {queue}")
+                    format!(
+                        "{group} subscribes to {wanted:?}, but received {id} (topic {topic}, tag \
+                         {tag:?}) from {queue}"
+                    )
                 });
             }
             _ => {}

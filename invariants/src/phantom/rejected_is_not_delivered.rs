@@ -8,7 +8,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::outcome::Class;
 use crate::world::World;
 
-/// The checker for invariant P2, which [`CLAIM`] states.
+/// Checks invariant P2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RejectedIsNotDelivered {
     /// The index of the event in which each message was first read.
@@ -17,9 +17,9 @@ pub(crate) struct RejectedIsNotDelivered {
 
 const CLAIM: Claim = Claim {
     id: "P2",
-    sentence: "A REJECTED message is never delivered, neither after nor before the refusal.",
+    sentence: "A REJECTED message is never delivered, either before or after the rejection.",
     source: "Jepsen's aborted read",
-    limits: "Rolled-back messages of transactions come with the T family.",
+    limits: "The T family checks rolled-back transactional messages.",
 };
 
 impl Invariant for RejectedIsNotDelivered {
@@ -33,14 +33,14 @@ impl Invariant for RejectedIsNotDelivered {
             let Some(sent) = world.history.sent(id) else { continue };
             let events = sent.indices().into_iter().chain([event.index]);
             found.check(sent.class() != Class::Rejected, events, || {
-                format!("{id} was refused and then seen")
+                format!("{id} was rejected and later read")
             });
         }
         let What::SendEnded { id, outcome } = &event.what else { return };
         if outcome.class() == Class::Rejected {
             let seen = self.first_seen.get(id).copied();
             found.check(seen.is_none(), seen.into_iter().chain([event.index]), || {
-                format!("{id} was seen and then refused")
+                format!("{id} was read and later rejected")
             });
         }
     }

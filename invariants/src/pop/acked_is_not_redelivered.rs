@@ -12,7 +12,7 @@ use crate::world::World;
 /// The group, queue and offset that identify a popped message.
 type Position = (String, MessageQueue, QueueOffset);
 
-/// The checker for invariant R9, which [`CLAIM`] states.
+/// Checks invariant R9; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AckedIsNotRedelivered {
     /// The current lease on each message: the consumer, the request time, and the earliest expiry,
@@ -25,10 +25,11 @@ pub(crate) struct AckedIsNotRedelivered {
 
 const CLAIM: Claim = Claim {
     id: "R9",
-    sentence: "A popped message that was acknowledged in its time is given to nobody of the group any \
-               more.",
+    sentence: "A popped message that was acknowledged within its invisible time is never \
+               redelivered to its group.",
     source: "RocketMQ 5's ACK_MESSAGE; #3787",
-    limits: "While the broker lives: how far a group is, it writes down every 5 s. Not after a reset.",
+    limits: "Applies while the broker keeps running, because it persists a group's progress only \
+             every 5 s. Skipped after an offset reset.",
 };
 
 impl Invariant for AckedIsNotRedelivered {
@@ -48,7 +49,9 @@ impl Invariant for AckedIsNotRedelivered {
                     .filter(|(_, at_ms)| at_ms < asked_ms && has_pop_state(world, queue, *at_ms));
                 let events = done.map(|(acknowledged, _)| *acknowledged);
                 found.check(done.is_none(), events.into_iter().chain([event.index]), || {
-                    format!("{group} was done with {offset} of {queue}, and got it again")
+                    format!(
+                        "{group} acknowledged offset {offset} of {queue}, but received it again"
+                    )
                 });
             }
             What::Acknowledged { group, consumer, queue, offset } => {

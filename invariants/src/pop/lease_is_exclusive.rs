@@ -12,7 +12,7 @@ use crate::world::World;
 /// The group, queue and offset that identify a popped message.
 type Position = (String, MessageQueue, QueueOffset);
 
-/// The checker for invariant R8, which [`CLAIM`] states.
+/// Checks invariant R8; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct LeaseIsExclusive {
     /// The current lease on each message: the consumer, the event index, and the request time and
@@ -22,11 +22,11 @@ pub(crate) struct LeaseIsExclusive {
 
 const CLAIM: Claim = Claim {
     id: "R8",
-    sentence: "While a member has a message that it popped, nobody of its group gets it, unless it gave \
-               it back.",
+    sentence: "A popped message is not delivered to its group again during its invisible time, \
+               unless its consumer releases it.",
     source: "RocketMQ 5's invisible time",
-    limits: "While the broker lives, which keeps in memory who has what, and no operator moves the group. \
-             Not where a clock ran wrong.",
+    limits: "Applies while the broker keeps running, because leases are kept in memory. Skipped \
+             after an offset reset or a clock fault.",
 };
 
 impl Invariant for LeaseIsExclusive {
@@ -46,7 +46,8 @@ impl Invariant for LeaseIsExclusive {
                 }
                 found.check(event.at_ms >= until_ms, [began, event.index], || {
                     format!(
-                        "{consumer} got {offset} of {queue}, which {first} has until {until_ms} ms"
+                        "{consumer} received offset {offset} of {queue}, which is leased to \
+                         {first} until {until_ms} ms"
                     )
                 });
             }

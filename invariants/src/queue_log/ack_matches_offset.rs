@@ -13,7 +13,7 @@ use crate::world::World;
 /// The event index, queue and offset of an observation of a message.
 type Sighting = (usize, MessageQueue, QueueOffset);
 
-/// The checker for invariant Q5, which [`CLAIM`] states.
+/// Checks invariant Q5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AckMatchesOffset {
     /// The first observation of each message in its original topic.
@@ -22,11 +22,11 @@ pub(crate) struct AckMatchesOffset {
 
 const CLAIM: Claim = Claim {
     id: "Q5",
-    sentence: "An attempt is stored at one place of its topic, and that is the place its answer \
-               names.",
-    source: "SendResult.queueOffset; an attempt that is stored twice is the broker's doing",
-    limits: "Plain messages, in the topic they were sent to: retried copies have places of their \
-             own. Needs the client's own retries switched off.",
+    sentence: "Each send attempt is stored at only one offset of its topic, which is the offset in \
+               its response.",
+    source: "SendResult.queueOffset; only the broker can store one attempt twice",
+    limits: "Covers plain messages in their original topic, because retries have their own \
+             offsets. The client must not retry a send under the same identity.",
 };
 
 impl Invariant for AckMatchesOffset {
@@ -53,7 +53,10 @@ impl Invariant for AckMatchesOffset {
             [*index, event.index],
             || {
                 let named = (&placed.queue, placed.offset);
-                format!("{id} was seen at {queue} offset {offset} and its answer names {named:?}")
+                format!(
+                    "{id} was read at {queue} offset {offset}, but its send response reports \
+                     {named:?}"
+                )
             },
         );
     }
@@ -73,7 +76,7 @@ impl Invariant for AckMatchesOffset {
                 let events = world.history.sent(id).map(Sent::indices).unwrap_or_default();
                 found.check(records.len() == 1, events, || {
                     let at: Vec<u64> = records.iter().map(|record| record.address).collect();
-                    format!("{id} stands at {at:?} of the log")
+                    format!("{id} is stored more than once, at log offsets {at:?}")
                 });
             }
             found.about(None);
@@ -87,14 +90,17 @@ impl AckMatchesOffset {
         let (first, queue, offset) = self.first_seen.entry(sent.id).or_insert_with(now);
         found.check((&*queue, *offset) == (&seen.queue, seen.offset), [*first, event], || {
             let (id, there, at) = (sent.id, &seen.queue, seen.offset);
-            format!("{id} was seen at {queue} offset {offset} and at {there} offset {at}")
+            format!("{id} was read at {queue} offset {offset} and at {there} offset {at}")
         });
         let Some(placed) = sent.placed() else { return };
         let events = sent.indices().into_iter().chain([event]);
         let named = (&placed.queue, placed.offset);
         found.check(named == (&seen.queue, seen.offset), events, || {
             let (there, at) = (&seen.queue, seen.offset);
-            format!("{}'s answer names {named:?} and it was seen at {there} offset {at}", sent.id)
+            format!(
+                "the send response of {} reports {named:?}, but it was read at {there} offset {at}",
+                sent.id
+            )
         });
     }
 }

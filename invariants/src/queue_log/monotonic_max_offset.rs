@@ -8,7 +8,7 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant Q3, which [`CLAIM`] states.
+/// Checks invariant Q3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct MonotonicMaxOffset {
     /// The responses that raised the maximum offset, by queue.
@@ -25,12 +25,12 @@ struct Raised {
 
 const CLAIM: Claim = Claim {
     id: "Q3",
-    sentence: "The highest offset of a queue never falls, except by a loss that the ledger \
-               excuses.",
-    source: "what is visible is owed; RocketMQ #3503 (not ready, answered as an empty queue)",
-    limits: "As pulls and questions without a group are answered; one after the other, \
-             not two at a time. Of a broker with several copies only what is answered while they \
-             are together: a slave without its master may know less.",
+    sentence: "A queue's maximum offset never decreases, except after an excused loss.",
+    source: "visible data must be durable; RocketMQ #3503 (a broker that is not ready reports an \
+             empty queue)",
+    limits: "Compares the responses to non-overlapping pulls and offset queries outside consumer \
+             groups. Replicated brokers are checked only while the cluster is stable, because a \
+             slave without its master may lag.",
 };
 
 impl Invariant for MonotonicMaxOffset {
@@ -53,7 +53,11 @@ impl Invariant for MonotonicMaxOffset {
         let first = raised.iter().find(is_higher);
         let events = first.map(|before| before.event).into_iter().chain([event.index]);
         found.check(first.is_none(), events, || {
-            format!("{} fell from {:?} to {max}", told.queue, first.map(|before| before.max))
+            format!(
+                "the maximum offset of {} decreased from {:?} to {max}",
+                told.queue,
+                first.map(|before| before.max)
+            )
         });
         // This response supersedes earlier responses that reported a higher offset.
         raised.retain(|before| before.max <= max || before.at_ms >= told.started_ms);

@@ -8,7 +8,7 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant Q4, which [`CLAIM`] states.
+/// Checks invariant Q4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct MonotonicMinOffset {
     /// The responses that raised the minimum offset, by queue.
@@ -25,10 +25,10 @@ struct Raised {
 
 const CLAIM: Claim = Claim {
     id: "Q4",
-    sentence: "The lowest offset of a queue never falls, and is never above the highest.",
-    source: "RocketMQ #10417: a truncation to nothing leaves the lowest above the highest",
-    limits: "As pulls and questions without a group are answered; one after the other, not two at \
-             a time. It may fall with a loss that the ledger excuses.",
+    sentence: "A queue's minimum offset never decreases and never exceeds its maximum offset.",
+    source: "RocketMQ #10417: truncating a whole queue leaves the minimum offset above the maximum",
+    limits: "Compares the responses to non-overlapping pulls and offset queries outside consumer \
+             groups. The offset may decrease after an excused loss.",
 };
 
 impl Invariant for MonotonicMinOffset {
@@ -40,7 +40,10 @@ impl Invariant for MonotonicMinOffset {
         let Some(told) = event.what.bounds() else { return };
         let Some(min) = told.min else { return };
         found.check(told.max.is_none_or(|max| min <= max), [event.index], || {
-            format!("{} begins at {min} and ends at {:?}", told.queue, told.max)
+            format!(
+                "{} has minimum offset {min}, above its maximum offset {:?}",
+                told.queue, told.max
+            )
         });
         let raised = self.raised.entry(told.queue.clone()).or_default();
         let is_higher = |before: &&Raised| {
@@ -51,7 +54,11 @@ impl Invariant for MonotonicMinOffset {
         let first = raised.iter().find(is_higher);
         let events = first.map(|before| before.event).into_iter().chain([event.index]);
         found.check(first.is_none(), events, || {
-            format!("{} began at {:?}, now at {min}", told.queue, first.map(|before| before.min))
+            format!(
+                "the minimum offset of {} decreased from {:?} to {min}",
+                told.queue,
+                first.map(|before| before.min)
+            )
         });
         // This response supersedes earlier responses that reported a higher offset.
         raised.retain(|before| before.min <= min || before.at_ms >= told.started_ms);

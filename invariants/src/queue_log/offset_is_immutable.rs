@@ -14,7 +14,7 @@ use crate::world::{Recovery, RecoveryEnd, World};
 /// The observed messages, by topic and queue id and then by offset.
 type Observations = BTreeMap<(String, u32), BTreeMap<QueueOffset, Exposed>>;
 
-/// The checker for invariant Q2, which [`CLAIM`] states.
+/// Checks invariant Q2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct OffsetIsImmutable {
     /// The first observation at each queue offset, by broker name. An entry is removed when a
@@ -31,12 +31,12 @@ struct Exposed {
 
 const CLAIM: Claim = Claim {
     id: "Q2",
-    sentence: "Once a message was seen at an offset of a queue, no other message stands there, \
-               after no restart.",
+    sentence: "Once a client has read a message at a queue offset, that offset never contains a \
+               different message, even after a restart.",
     source: "RocketMQ #7689: a restart gives the offsets of an unconfirmed tail to new messages",
-    limits: "On the raw log of the queue's node, after each start and at the end. Whether it is \
-             still there at all is D6's. Another may stand there after a loss that the ledger \
-             excuses. Not what was nobody's when it was seen, where damage struck it.",
+    limits: "Checks the raw log of the queue's node after each startup and at the end of the run. \
+             D6 checks that the message still exists. An offset may be reused after an excused \
+             loss. Skips a corrupted message that had no identity when it was read.",
 };
 
 impl OffsetIsImmutable {
@@ -57,7 +57,10 @@ impl OffsetIsImmutable {
                     && world.owed_to_reader(&exposed.seen, exposed.at_ms).is_must();
                 found.check(is_same || !is_owed, [exposed.event], || {
                     let (was, at) = (exposed.seen.id, &exposed.seen.queue);
-                    format!("{at} offset {offset} was {was:?} and holds {:?}", record.id)
+                    format!(
+                        "{at} offset {offset} was read as {was:?}, but the log now has {:?}",
+                        record.id
+                    )
                 });
                 if !is_same {
                     queue.remove(&offset);
@@ -91,7 +94,7 @@ impl Invariant for OffsetIsImmutable {
             if !self.exposed.contains_key(name) {
                 self.exposed.insert(name.clone(), Observations::new());
             }
-            let places = self.exposed.get_mut(name).expect("it was made");
+            let places = self.exposed.get_mut(name).expect("the entry was just inserted");
             let queue = places.entry((topic.clone(), seen.queue.queue_id)).or_default();
             let (event, at_ms) = (event.index, event.at_ms);
             let exposed = || Exposed { event, at_ms, seen: seen.clone() };

@@ -11,7 +11,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant Q1, which [`CLAIM`] states.
+/// Checks invariant Q1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct OffsetsAreDense {
     /// The message that was acknowledged with each queue offset.
@@ -20,13 +20,12 @@ pub(crate) struct OffsetsAreDense {
 
 const CLAIM: Claim = Claim {
     id: "Q1",
-    sentence: "The n-th message of a queue has offset n: no gap, no repeat.",
+    sentence: "The n-th message of a queue has offset n, with no gaps or duplicates.",
     source: "the ConsumeQueue is an array; RocketMQ #7689",
-    limits: "Answers for plain messages; on disk all records that belong into a queue, from the \
-             log's first on. An offset may be given again when the ledger excuses the loss of the \
-             message that had it. In a log that the ledger says rotted, places that the queue \
-             fills are given up, and nothing is judged behind bytes that are no record. Where the \
-             entry rotted, too, nothing knows that its place was taken.",
+    limits: "Checks the responses to plain messages, and all queued records on disk. An offset may \
+             be reused after an excused loss of its message. In a log with injected corruption, \
+             filler entries mark lost offsets, and nothing after undecodable bytes is checked. If \
+             the queue entry is also corrupt, no trace remains that its offset was used.",
 };
 
 impl OffsetsAreDense {
@@ -98,7 +97,10 @@ impl Invariant for OffsetsAreDense {
         let events = events.into_iter().chain(sent.indices());
         found.check(wrong.is_none(), events, || {
             let other = wrong.map(|wrong| wrong.id);
-            format!("{} offset {} is {other:?}'s and {id}'s", placed.queue, placed.offset)
+            format!(
+                "{} offset {} was assigned to both {other:?} and {id}",
+                placed.queue, placed.offset
+            )
         });
     }
 

@@ -4,18 +4,19 @@ use crate::history::{Event, Pull, PullStatus, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant Q7, which [`CLAIM`] states.
+/// Checks invariant Q7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct PullStatusIsConsistent;
 
 const CLAIM: Claim = Claim {
     id: "Q7",
-    sentence: "A pull's code fits the bounds in the same answer: illegal only outside of them, and \
-               then the suggested offset lies in them; found and unmatched only within, and on.",
+    sentence: "A pull's status matches the queue bounds in the same response: an illegal offset is \
+               outside them and is redirected into them, and a found or unmatched pull is inside \
+               them and advances.",
     source: "RocketMQ #1825, #2181, #3503",
-    limits: "Pulls of readers without a group. Right after a start a broker may not know its \
-             queues' ends yet: then it tells none, and refuses. A slave may lack what its master has \
-             shown: behind its end it has nothing yet.",
+    limits: "Covers pulls outside consumer groups. Just after startup, a broker may not know its \
+             queue bounds, and then rejects pulls without reporting any. A slave may lag its \
+             master, so it may report no new messages for an offset beyond its end.",
 };
 
 /// Returns the inconsistency in a pull response, if any. `may_lack` is true if a slave may have
@@ -24,23 +25,31 @@ fn wrong(pull: &Pull, may_lack: bool) -> Option<&'static str> {
     let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
     let is_within = min <= from && from < max;
     match pull.status {
-        PullStatus::Found if pull.seen.is_empty() => Some("found, and no message"),
+        PullStatus::Found if pull.seen.is_empty() => {
+            Some("the status is Found, but there are no messages")
+        }
         PullStatus::Found | PullStatus::NoMatch if !is_within => {
-            Some("messages where the queue has none")
+            Some("the offset is outside the queue, but the status reports messages")
         }
         PullStatus::Found | PullStatus::NoMatch if next <= from || next > max => {
-            Some("the next offset is not behind this one or not in the queue")
+            Some("the next offset does not advance or is outside the queue")
         }
-        PullStatus::NotFound if next != from => Some("nothing there, and the offset moved"),
+        PullStatus::NotFound if next != from => {
+            Some("no message was found, but the next offset changed")
+        }
         PullStatus::NotFound if may_lack && from > max => None,
-        PullStatus::NotFound if from != max => Some("nothing there, and it is not the end"),
+        PullStatus::NotFound if from != max => {
+            Some("no message was found, but the offset is not the end of the queue")
+        }
         PullStatus::Illegal if min <= from && from <= max => {
-            Some("illegal, and it is in the queue")
+            Some("the offset is reported as illegal, but is inside the queue")
         }
         PullStatus::Illegal if next < min || next > max => {
             Some("the suggested offset is not in the queue")
         }
-        PullStatus::Illegal if from < min && next != min => Some("too small, and not sent to min"),
+        PullStatus::Illegal if from < min && next != min => {
+            Some("the offset is too small, but was not redirected to the minimum")
+        }
         _ => None,
     }
 }
@@ -56,7 +65,11 @@ impl Invariant for PullStatusIsConsistent {
         found.check(wrong.is_none(), [event.index], || {
             let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
             let said = format!("{:?}, next {next}, min {min}, max {max}", pull.status);
-            format!("a pull of {} from {from} says {said}: {}", pull.queue, wrong.unwrap_or(""))
+            format!(
+                "a pull of {} from offset {from} returned {said}: {}",
+                pull.queue,
+                wrong.unwrap_or("")
+            )
         });
     }
 }

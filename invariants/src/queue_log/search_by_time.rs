@@ -10,7 +10,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The checker for invariant Q6, which [`CLAIM`] states.
+/// Checks invariant Q6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct SearchByTime {
     /// The observed messages of each queue, with their first and last observation times in ms of
@@ -24,13 +24,14 @@ pub(crate) struct SearchByTime {
 
 const CLAIM: Claim = Claim {
     id: "Q6",
-    sentence: "The offset of a time brackets it: everything before is older, everything from there \
-               on is not, LOWER and UPPER, also before the first and past the last; and a later \
-               time never gives a lower offset.",
-    source: "RocketMQ #8736, #4890, #5752, #2661: past the end, and off by one at the bounds",
-    limits: "Judged at the end, by what was seen of the queue. Not where the node's clock was ever \
-             wrong, nor an answer from before a loss that the ledger excuses. Of a broker with several \
-             copies only what is answered while they are together.",
+    sentence: "A search by timestamp returns the LOWER or UPPER boundary between older and newer \
+               messages, even outside the queue's time range, and a later timestamp never returns \
+               a lower offset.",
+    source: "RocketMQ #8736, #4890, #5752, #2661: results past the end, and off-by-one errors at \
+             the bounds",
+    limits: "Checked at the end of the run against the messages that clients read. Skips brokers \
+             with a clock fault, and responses from before an excused loss. Replicated brokers are \
+             checked only while the cluster is stable.",
 };
 
 /// For each offset of a queue, the store timestamp by the broker's clock and the true time of the
@@ -65,7 +66,7 @@ impl Invariant for SearchByTime {
             if !self.seen.contains_key(&seen.queue) {
                 self.seen.insert(seen.queue.clone(), BTreeMap::new());
             }
-            let queue = self.seen.get_mut(&seen.queue).expect("it was made");
+            let queue = self.seen.get_mut(&seen.queue).expect("the entry was just inserted");
             // A newer observation replaces a different earlier message at this offset, which was
             // lost.
             match queue.get_mut(&seen.offset) {
@@ -106,13 +107,19 @@ impl Invariant for SearchByTime {
             let min = stored.first_key_value().map_or(asked.answer, |(min, _)| *min);
             let wrong = wrong(asked, stored, min);
             found.check(wrong.is_none(), [*event], || {
-                let told = format!("{:?} of {} is {}", asked.question, asked.queue, asked.answer);
-                format!("{told} and {}", wrong.unwrap_or_default())
+                let told = format!(
+                    "the search {:?} in {} returned offset {}",
+                    asked.question, asked.queue, asked.answer
+                );
+                format!("{told}, but {}", wrong.unwrap_or_default())
             });
             let falls = before.iter().find(|earlier| falls(earlier, asked));
             let events = falls.map(|earlier| earlier.0).into_iter().chain([*event]);
             found.check(falls.is_none(), events, || {
-                format!("{:?} of {} gives less than an earlier time", asked.question, asked.queue)
+                format!(
+                    "the search {:?} in {} returned a lower offset than an earlier timestamp",
+                    asked.question, asked.queue
+                )
             });
             before.push(this);
         }

@@ -14,7 +14,7 @@ use crate::world::World;
 /// Creating the queue's next file can take this long.
 pub(crate) const VISIBLE_MS_MAX: u64 = 10_000;
 
-/// The checker for invariant Q8, which [`CLAIM`] states.
+/// Checks invariant Q8; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct VisibleInTime {
     /// The acknowledged messages of each queue, in acknowledgement order.
@@ -32,12 +32,12 @@ struct Acked {
 
 const CLAIM: Claim = Claim {
     id: "Q8",
-    sentence: "A pull that begins long enough after a message was OK, at its offset or below, is \
-               not told that nothing is there.",
-    source: "dispatch runs behind; Jepsen's real-time lag",
-    limits: "Readers without a group. The bound runs anew after a start or a stall, and a full \
-             disk gets a minute; after an error of the disk nothing is judged until a restart. A \
-             message whose loss the ledger excuses may be missing for ever.",
+    sentence: "A pull at or below the offset of a message that was acknowledged more than 10 s \
+               earlier never reports that there are no messages.",
+    source: "dispatch lags the log; Jepsen's real-time lag",
+    limits: "Covers readers outside consumer groups. The time limit restarts after a startup or \
+             stall, and a full disk adds a minute. After a disk error, nothing is checked until a \
+             restart. A message whose loss is excused may stay missing.",
 };
 
 impl Invariant for VisibleInTime {
@@ -90,7 +90,10 @@ impl VisibleInTime {
         let events = first.map(Sent::indices).unwrap_or_default();
         found.check(first.is_none(), events.into_iter().chain([event.index]), || {
             let id = first.map(|sent| sent.id);
-            format!("{id:?} was OK and a pull of {} from {} found nothing", pull.queue, pull.from)
+            format!(
+                "{id:?} was OK, but a pull of {} from offset {} found no messages",
+                pull.queue, pull.from
+            )
         });
     }
 }

@@ -26,7 +26,7 @@ struct Assignment {
     queues: Vec<MessageQueue>,
 }
 
-/// The checker for invariant B1, which [`CLAIM`] states.
+/// Checks invariant B1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct OneOwner {
     /// The latest assignments, by group and then by the consumer's node.
@@ -37,13 +37,14 @@ pub(crate) struct OneOwner {
 
 const CLAIM: Claim = Claim {
     id: "B1",
-    sentence: "When everything is consumed and all was calm for a minute, each queue in which a \
-               message is owed has exactly one owner in each group.",
+    sentence: "After all groups have drained and a minute has passed without faults, each queue \
+               with a guaranteed message has exactly one owner in each group.",
     source: "RocketMQ #1547, #9830",
-    limits: "One look in a run, before members leave; none where in the last three minutes a \
-             member lost its power or the network was cut, for its broker cannot know. Other \
-             queues may be without an owner here; nobody may own them twice, but where a broker \
-             lost its disk: members may know different brokers of a topic that is forgotten.",
+    limits: "Checked once per run, before consumers shut down. Skipped if a consumer lost power or \
+             the network had a fault in the last three minutes, because the broker cannot know \
+             that yet. Other queues may have no owner. No queue may have two owners unless its \
+             broker lost its disk, because consumers may then have different routes for the lost \
+             topic.",
 };
 
 impl Invariant for OneOwner {

@@ -8,7 +8,7 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant S7, which [`CLAIM`] states.
+/// Checks invariant S7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AbortFileTracksState {
     /// The last time at which each node was known to be serving, in ms of true time.
@@ -17,13 +17,13 @@ pub(crate) struct AbortFileTracksState {
 
 const CLAIM: Claim = Claim {
     id: "S7",
-    sentence: "The abort file stands, durably, exactly while the store runs; and what a clean stop \
-               leaves, a start takes over as it is.",
-    source: "ROCKETMQ-320: removed although dispatch lags",
-    limits: "A node is known to serve by a recovery that ended well or by an acknowledged send, \
-             and not when its start refused in the end: that ends a store in order. A node whose \
-             disk was lost or met an error is judged again from its next start on that ends well, \
-             unless it served and gave up: who fails never takes the abort file away.",
+    sentence: "The abort file exists durably from startup until a graceful shutdown, and a startup \
+               after a graceful shutdown does not modify the log or the queues.",
+    source: "ROCKETMQ-320: the file is removed although dispatch lags",
+    limits: "A node is known to serve after a successful recovery or an acknowledged send. A \
+             failed startup does not count, because it closes the store gracefully. After a lost \
+             disk or a disk error, checks resume at the next successful startup, unless the node \
+             served and then had a fatal error, which must leave the abort file in place.",
 };
 
 /// Returns the fault log entry that terminated the node's last process.
@@ -80,13 +80,16 @@ impl Invariant for AbortFileTracksState {
                 if had_disk_fault(world, node, end, served_ms) && !gave_up(world, node, end) => {}
             Some(end) if end.fault == Fault::Stopped => {
                 found.check(!before.abort && !before.abort_is_durable(), [], || {
-                    "the node was stopped cleanly and the abort file stands".to_owned()
+                    "the abort file exists after a graceful shutdown".to_owned()
                 });
                 let after = &recovery.after;
                 let is_same = recovery.end == RecoveryEnd::Started
                     && before.log.records == after.log.records
                     && before.queues == after.queues;
-                found.check(is_same, [], || "a start changed what a clean stop left".to_owned());
+                found.check(is_same, [], || {
+                    "the startup after a graceful shutdown failed or changed the log or queues"
+                        .to_owned()
+                });
             }
             Some(end) if end.fault != Fault::DiskLost => {
                 // A process that was killed before it served may not have created the file yet,
@@ -97,7 +100,7 @@ impl Invariant for AbortFileTracksState {
                 let served = served_ms > Some(begun_ms.unwrap_or(0));
                 if served {
                     found.check(before.abort && before.abort_is_durable(), [], || {
-                        "the node died while it served and there is no abort file".to_owned()
+                        "the node crashed while serving, but has no durable abort file".to_owned()
                     });
                 }
             }
@@ -105,7 +108,9 @@ impl Invariant for AbortFileTracksState {
         }
         let now_ms = world.ledger.of(node).next_back().map_or(0, |entry| entry.at_ms);
         if recovery.end == RecoveryEnd::Started {
-            found.check(recovery.after.abort, [], || "it serves without abort file".to_owned());
+            found.check(recovery.after.abort, [], || {
+                "the node started without an abort file".to_owned()
+            });
             self.served_ms.insert(node.to_owned(), now_ms);
         } else {
             // A failed startup may have opened the store and then closed it gracefully.
@@ -117,7 +122,7 @@ impl Invariant for AbortFileTracksState {
         for disk in disks.iter().filter(|disk| world.ledger.down(&disk.node).is_none()) {
             found.about(Some(&disk.node));
             found.check(disk.abort && disk.abort_is_durable(), [], || {
-                "the node runs and there is no abort file".to_owned()
+                "the node is running without a durable abort file".to_owned()
             });
             found.about(None);
         }

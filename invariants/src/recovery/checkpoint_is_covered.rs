@@ -6,27 +6,30 @@ use crate::disk::{Checkpoint, NodeDisk, Record, missing};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant S6, which [`CLAIM`] states.
+/// Checks invariant S6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointIsCovered;
 
 const CLAIM: Claim = Claim {
     id: "S6",
-    sentence: "What the checkpoint vouches for, log and queues, is durable and whole; its times \
-               are of records below its mark; and it does not stand still.",
+    sentence: "All log and queue data that the checkpoint covers is durable and valid, its \
+               timestamps belong to covered records, and it keeps advancing.",
     source: "RocketMQ #678, #10073, #7233",
-    limits: "The disk as a start finds it: after a power loss that is what was durable; after a \
-             kill it is compared with the device. The index is S3's. At the end the last record \
-             of a sound log must be vouched for. Not judged where the ledger says that the log \
-             has rotted, nor entries of a queue from one on of which it says so: a start makes \
-             them anew, and the sum of all entries tells the next one if they are lost.",
+    limits: "Checks the disk as a startup finds it: the durable data after a power loss, or a \
+             comparison with the device after a kill. S3 checks the index. At the end, the \
+             checkpoint must cover the last record of a healthy log. Skips logs with injected \
+             corruption. Also skips queue entries from a corrupted entry onward, because recovery \
+             rebuilds them and the sum of all entries tells the next recovery if they were lost.",
 };
 
 impl CheckpointIsCovered {
     fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         let Some(checkpoint) = &disk.checkpoint else { return };
         found.check(checkpoint.damage.is_none(), [], || {
-            format!("the checkpoint: {}", checkpoint.damage.as_deref().unwrap_or_default())
+            format!(
+                "the checkpoint is corrupt: {}",
+                checkpoint.damage.as_deref().unwrap_or_default()
+            )
         });
         let Some(durable_to) = checkpoint.durable_to else { return };
         if world.ledger.log_rot(&disk.node).is_some() {
@@ -35,7 +38,10 @@ impl CheckpointIsCovered {
         let is_struck = |queue: (&str, u32), at| world.ledger.is_made_anew(&disk.node, queue, at);
         let wrong = wrong(disk, checkpoint, durable_to, is_struck);
         found.check(wrong.is_none(), [], || {
-            format!("the checkpoint vouches up to {durable_to}: {}", wrong.unwrap_or_default())
+            format!(
+                "the checkpoint covers the log up to {durable_to}, but {}",
+                wrong.unwrap_or_default()
+            )
         });
     }
 }
@@ -53,13 +59,15 @@ fn wrong(
         false => disk.log.records[sound.len()].address,
     };
     if durable_to > end {
-        return Some(format!("the log is whole up to {end} only"));
+        return Some(format!("the log is valid only up to {end}"));
     }
     let below: Vec<_> = sound.iter().filter(|record| record.address < durable_to).collect();
     let newest_ms = below.iter().map(|record| record.store_timestamp).max();
     let told_ms = checkpoint.physic_ms.max(checkpoint.logics_ms);
     if newest_ms.is_some_and(|newest_ms| told_ms > newest_ms) {
-        return Some(format!("it tells {told_ms} ms, the newest record is of {newest_ms:?}"));
+        return Some(format!(
+            "its timestamp {told_ms} ms is after that of the newest covered record, {newest_ms:?}"
+        ));
     }
     let entries = disk.queues.values().flat_map(|queue| &queue.entries);
     let named: BTreeSet<u64> = entries.map(|entry| entry.address).collect();
@@ -96,7 +104,10 @@ impl Invariant for CheckpointIsCovered {
             if let Some(last) = last {
                 let durable_to = disk.checkpoint.as_ref().and_then(|page| page.durable_to);
                 found.check(durable_to > Some(last.address), [], || {
-                    format!("the last record is at {}, vouched is {durable_to:?}", last.address)
+                    format!(
+                        "the last record is at {}, but the checkpoint is only at {durable_to:?}",
+                        last.address
+                    )
                 });
             }
             found.about(None);

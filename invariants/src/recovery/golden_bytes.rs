@@ -16,17 +16,18 @@ const RECORD: &str = "000000bbdaa320a73610a6860000000200000000000000000000000000
 /// The queue entry of [`RECORD`]: log offset 0, size 0xbb, and the hash of `TagA`.
 const ENTRY: &str = "0000000000000000000000bb000000000027a807";
 
-/// The checker for invariant S12, which [`CLAIM`] states.
+/// Checks invariant S12; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct GoldenBytes;
 
 const CLAIM: Claim = Claim {
     id: "S12",
-    sentence: "The recorded bytes of a released RocketMQ decode to the message that they were, and \
-               what workloads send is stored in that very version of the format.",
+    sentence: "A record from a released RocketMQ decodes to the expected message, and workload \
+               messages are stored in the same format version.",
     source: "bytes of a real 4.9.8 broker",
-    limits: "One record and its queue entry; the index is S3's. Of what was sent: the magic of \
-             version 1 and hosts of IPv4, for topics up to 127 bytes.",
+    limits: "Covers one record and its queue entry; S3 checks the index. For workload messages, \
+             checks the version 1 magic and IPv4 hosts, which apply to topic names of up to 127 \
+             bytes.",
 };
 
 fn bytes_of(hex: &str) -> Vec<u8> {
@@ -44,7 +45,9 @@ fn wrong(record: &str, entry: &str) -> Option<String> {
     let queue = bytes_of(entry);
     image.insert("store/consumequeue/TopicA/2/00000000000000000000".to_owned(), queue.into());
     let disk = NodeDisk::new("golden", image);
-    let Some(read) = disk.log.records.first() else { return Some("no record is read".into()) };
+    let Some(read) = disk.log.records.first() else {
+        return Some("no record was decoded from the golden bytes".into());
+    };
     let place = (read.topic.as_str(), read.queue_id, read.queue_offset, read.sys_flag);
     let times = (read.store_timestamp, read.tags_code, read.size(), read.crc_is_exact);
     let queue = disk.queues.get(&("TopicA".to_owned(), 2));
@@ -55,7 +58,7 @@ fn wrong(record: &str, entry: &str) -> Option<String> {
         && entries == [(0, 0xbb, 2_598_919)]
         && read.is_sound()
         && (disk.log.end, &disk.log.stop, disk.log.residue) == (0xbb, &Stop::Clean, None);
-    (!is_right).then(|| format!("the recorded bytes were read as {read:?} and {entries:?}"))
+    (!is_right).then(|| format!("the golden bytes were decoded as {read:?} and {entries:?}"))
 }
 
 impl Invariant for GoldenBytes {
@@ -71,7 +74,7 @@ impl Invariant for GoldenBytes {
                 let is_first_version = record.bytes[4..8] == [0xDA, 0xA3, 0x20, 0xA7];
                 let is_v4 = record.sys_flag & 0x30 == 0;
                 found.check(is_first_version && is_v4, [], || {
-                    format!("the record at {} is of another version", record.address)
+                    format!("the record at {} has a different format version", record.address)
                 });
             }
         }

@@ -6,19 +6,19 @@ use crate::disk::{IndexFile, IndexVouched, NodeDisk, Record, key_hash};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant S3, which [`CLAIM`] states.
+/// Checks invariant S3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct IndexMirrorsTheLog;
 
 const CLAIM: Claim = Claim {
     id: "S3",
-    sentence: "The index has an entry for every key of every record, in the order of the log, and \
-               each chain of a full file leads to all entries of its slot.",
-    source: "RocketMQ a14cf634a5, #3613, and index files whose names a clock step put in disorder",
-    limits: "After a start, only what the checkpoint vouches for, and entries without their slots, \
-             which are made from them in memory. At the end, nodes that are down or whose log \
-             failed are not judged, and the newest file's slots only when its header is up to \
-             date. Nothing is judged on nodes whose disk rots.",
+    sentence: "The index has an entry for every key of every record, in log order, and in a full \
+               file each hash chain reaches all entries of its slot.",
+    source: "RocketMQ a14cf634a5, #3613, and index file names that a clock jump put out of order",
+    limits: "After a startup, checks only the checkpointed entries and not the open file's slots, \
+             which are rebuilt in memory. At the end, skips nodes that are down or had an I/O \
+             error on the log, and checks the newest file's slots only if its header is up to \
+             date. Skips nodes with corruption.",
 };
 
 impl Invariant for IndexMirrorsTheLog {
@@ -56,7 +56,9 @@ fn rots(world: &World<'_>, node: &str) -> bool {
 /// Checks the index files that `vouched` covers, or all index files if it is `None`.
 fn check(disk: &NodeDisk, vouched: Option<IndexVouched>, found: &mut Found) {
     let index = &disk.index;
-    found.check(index.damage.is_empty(), [], || format!("unreadable: {:?}", index.damage));
+    found.check(index.damage.is_empty(), [], || {
+        format!("these index files cannot be decoded: {:?}", index.damage)
+    });
     let mut indexed = BTreeSet::new();
     let mut last = 0;
     let newest = index.files.last().map_or(0, |file| file.name);
@@ -73,7 +75,10 @@ fn check(disk: &NodeDisk, vouched: Option<IndexVouched>, found: &mut Found) {
         let is_open = file.name == newest || vouched.is_some_and(|v| file.name == v.file);
         let is_whole = is_open || sound == file.entries.len() as u64;
         found.check(is_whole, [], || {
-            format!("file {} is followed by another and ends at entry {sound}", file.name)
+            format!(
+                "index file {} is not the newest, but is valid only up to entry {sound}",
+                file.name
+            )
         });
         if !is_open || (vouched.is_none() && sound == file.count) {
             check_slots(file, sound, found);
@@ -94,7 +99,7 @@ fn check(disk: &NodeDisk, vouched: Option<IndexVouched>, found: &mut Found) {
 fn told(record: &Record) -> String {
     let keys: Vec<_> = record.keys.iter().map(|key| String::from_utf8_lossy(key)).collect();
     format!(
-        "the record at {} of {} (and perhaps later) is not found by all of {keys:?}",
+        "the record at {} in {} (and possibly later records) is not indexed under all of {keys:?}",
         record.address, record.topic
     )
 }
@@ -138,11 +143,11 @@ fn check_slots(file: &IndexFile, end: u64, found: &mut Found) {
     }
     let used = heads.iter().filter(|head| **head != 0).count() as u64;
     found.check(heads == file.slots, [], || {
-        format!("the slots of file {} are {:?} and not {heads:?}", file.name, file.slots)
+        format!("the slots of index file {} are {:?} instead of {heads:?}", file.name, file.slots)
     });
     found.check((file.count, file.slots_used) == (end, used), [], || {
         format!(
-            "file {} of {end} entries and {used} slots says {} and {}",
+            "index file {} has {end} entries and {used} used slots, but its header has {} and {}",
             file.name, file.count, file.slots_used
         )
     });

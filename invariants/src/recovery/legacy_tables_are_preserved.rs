@@ -7,19 +7,19 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::recovery::tables_are_complete;
 use crate::world::{Recovery, World};
 
-/// The checker for invariant S16, which [`CLAIM`] states.
+/// Checks invariant S16; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct LegacyTablesArePreserved;
 
 const CLAIM: Claim = Claim {
     id: "S16",
-    sentence: "The filters that RocketMQ left on a broker's disk are still there, and each delay \
-               level whose progress it left is still named, in the table or in its .bak, whatever \
-               starts and crashes follow.",
+    sentence: "The consumer filters and delay levels in the tables that RocketMQ left on a \
+               broker's disk remain in those tables or their .bak files across all restarts and \
+               crashes.",
     source: "RocketMQ #6881: the empty table is written before the old one is read",
-    limits: "By the tables' text without its spaces. Nobody changes the filters while no broker takes \
-             SQL92; how far a level is, its broker says. Not on nodes where S14 does not look, nor on \
-             disks without any table.",
+    limits: "Compares the tables' text without white space. The filters cannot change while no \
+             broker accepts SQL92, and the broker may change the offset of each delay level. Skips \
+             the nodes that S14 skips, and disks without any table.",
 };
 
 /// The path and contents of each RocketMQ metadata table that every broker's disk starts with.
@@ -62,7 +62,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         });
         found.check(is_there, [], || {
             let now = kept.unwrap_or_else(|| "nothing".to_owned());
-            format!("{}: {path} says {now}", disk.node)
+            format!("{}: {path} lost its original entries and contains {now}", disk.node)
         });
     }
 }

@@ -7,20 +7,19 @@ use crate::world::{Recovery, RecoveryEnd, World};
 /// The length of a ConsumeQueue entry in bytes.
 const ENTRY_LEN: u64 = 20;
 
-/// The checker for invariant S4, which [`CLAIM`] states.
+/// Checks invariant S4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct NoDanglingEntry;
 
 const CLAIM: Claim = Claim {
     id: "S4",
-    sentence: "In a store that serves no queue entry reaches past the log's end, and behind a \
-               queue's last entry there are zeros only.",
-    source: "entries past the cut; RocketMQ #495",
-    limits: "After each start, and at the end on nodes that run and whose log met no error since. \
-             That an entry points to a record, or fills a place \
-             rightly, is S2's. Where a log that rotted ends is not known. An entry of which the \
-             ledger says that its bits turned may lead anywhere until it is made anew, which a \
-             start without a clean end before it does in the last file.",
+    sentence: "In a serving store, no queue entry points beyond the end of the log, and only zeros \
+               follow a queue's last entry.",
+    source: "entries beyond a truncated log; RocketMQ #495",
+    limits: "Checked after each startup, and at the end on running nodes with no I/O error on the \
+             log since startup. S2 checks that each entry points to a record or is a valid filler. \
+             The end of a corrupt log is unknown. A corrupted entry may point anywhere until it is \
+             rebuilt, which a crash recovery does for the last file.",
 };
 
 impl NoDanglingEntry {
@@ -41,11 +40,13 @@ impl NoDanglingEntry {
             let end = furthest.map_or(0, QueueEntry::end);
             found.check(end <= disk.log.end || !is_known, [], || {
                 let log_end = disk.log.end;
-                format!("{furthest:?} of queue {key:?} ends at {end}, the log at {log_end}")
+                format!(
+                    "{furthest:?} of queue {key:?} ends at {end}, but the log ends at {log_end}"
+                )
             });
             found.check(queue.residue.is_none(), [], || {
                 let (max, residue) = (queue.max(), queue.residue);
-                format!("queue {key:?} ends at offset {max} and byte {residue:?} is not zero")
+                format!("queue {key:?} ends at offset {max}, but byte {residue:?} is not zero")
             });
         }
     }

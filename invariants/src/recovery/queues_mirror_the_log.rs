@@ -8,23 +8,22 @@ use crate::disk::{NodeDisk, QueueEntry, QueueKey, Record};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant S2, which [`CLAIM`] states.
+/// Checks invariant S2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct QueuesMirrorTheLog;
 
 const CLAIM: Claim = Claim {
     id: "S2",
-    sentence: "The ConsumeQueues hold exactly the log's records, in order, each with its address, \
-               size, offset and tag's code.",
+    sentence: "The ConsumeQueues contain exactly the log's records, in order, each with the \
+               correct log offset, size, queue offset and tag hash.",
     source: "RocketMQ #467, #495, #1434, #7355, #8032: undispatched tails, wrong entries",
-    limits: "After a start, records that were not on the disk before may lack their entries still. \
-             At the end, nodes that are down are not judged, and entries may be missing where a \
-             sync, write or read of the log failed. The schedule topic's codes are times, not \
-             compared; light queues of a multi-dispatch are not known. Nothing is judged behind \
-             bytes that are no record in a log that rotted. Only such a log lets a place be \
-             filled, and tags differ only from a record that the ledger says was struck: no \
-             checksum of the format covers them. An entry of which the ledger says that its bits \
-             turned may lead anywhere until it is made anew.",
+    limits: "After a startup, newly written records may still lack entries. At the end, skips \
+             nodes that are down, and allows missing entries after an I/O error on the log. Does \
+             not compare the schedule topic's tag codes, which are timestamps, and does not model \
+             multi-dispatch light queues. In a log with injected corruption, filler entries are \
+             allowed and nothing after undecodable bytes is checked. A tag may differ only for a \
+             corrupted record, because no checksum covers tags. A corrupted entry may point \
+             anywhere until it is rebuilt.",
 };
 
 impl Invariant for QueuesMirrorTheLog {
@@ -105,7 +104,10 @@ fn check(
     }
     for (key, record) in lacking {
         found.check(false, [], || {
-            format!("queue {key:?} lacks the record at {} (and perhaps later)", record.address)
+            format!(
+                "queue {key:?} has no entry for the record at {} (and possibly later records)",
+                record.address
+            )
         });
     }
 }
@@ -124,14 +126,15 @@ fn wrong(
         return Some("the record belongs to another queue");
     }
     if record.queue_offset != entry.offset {
-        return Some("the record has another offset");
+        return Some("the record has a different queue offset");
     }
     if record.size() != entry.size {
-        return Some("the record has another size");
+        return Some("the record has a different size");
     }
     let has_code =
         record.topic != topic::SCHEDULE && !world.ledger.is_struck(&disk.node, &record.span());
-    (has_code && record.tags_code != entry.tags_code).then_some("the record has another tag")
+    (has_code && record.tags_code != entry.tags_code)
+        .then_some("the record has a different tag hash")
 }
 
 #[cfg(test)]

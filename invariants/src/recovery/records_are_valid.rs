@@ -4,18 +4,18 @@ use crate::disk::{NodeDisk, Stop};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant S5, which [`CLAIM`] states.
+/// Checks invariant S5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RecordsAreValid;
 
 const CLAIM: Claim = Claim {
     id: "S5",
-    sentence: "In a log that serves, every record's magic, size, address and checksum hold, and \
-               behind the last there are zeros only.",
-    source: "stale bytes behind the end come back to life",
-    limits: "After a start, and at the end on nodes that run and whose log met no error since. Not \
-             judged on a node whose log the ledger says has rotted. What stands behind the end is \
-             judged after a start only.",
+    sentence: "In a serving log, every record has a valid magic, size, offset and checksum, and \
+               only zeros follow the last record.",
+    source: "stale bytes after the end of the log can later be read as records",
+    limits: "Checked after each startup, and at the end on running nodes with no I/O error on the \
+             log since startup. Skips logs with injected corruption. The bytes after the end are \
+             checked only after a startup.",
 };
 
 impl RecordsAreValid {
@@ -30,8 +30,11 @@ impl RecordsAreValid {
         for record in &log.records {
             found.check(record.is_sound(), [], || {
                 let (at, stated) = (record.address, record.stated_address);
-                let crc = if record.crc_holds { "holds" } else { "does not hold" };
-                format!("the record at {at} says it stands at {stated} and its checksum {crc}")
+                let crc = if record.crc_holds { "matches" } else { "does not match" };
+                format!(
+                    "the record at {at} is invalid: its stored offset is {stated} and its checksum \
+                     {crc}"
+                )
             });
         }
         true
@@ -51,7 +54,10 @@ impl Invariant for RecordsAreValid {
         // If the scan stopped at corruption, `check` has already reported it.
         if log.stop == Stop::Clean {
             found.check(log.residue.is_none(), [], || {
-                format!("the log ends at {} and old bytes stand at {:?}", log.end, log.residue)
+                format!(
+                    "the log ends at {}, but there are stale bytes at {:?}",
+                    log.end, log.residue
+                )
             });
         }
     }

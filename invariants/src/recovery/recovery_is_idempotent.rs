@@ -6,7 +6,7 @@ use crate::disk::{DiskImage, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant S1, which [`CLAIM`] states.
+/// Checks invariant S1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RecoveryIsIdempotent {
     /// The disk of each node as its last recovery left it.
@@ -15,13 +15,14 @@ pub(crate) struct RecoveryIsIdempotent {
 
 const CLAIM: Claim = Claim {
     id: "S1",
-    sentence: "recover(recover(d)) = recover(d), byte for byte.",
-    source: "RocketMQ #495: two unclean stops in a row leave entries that point wrong",
-    limits: "Files of the CommitLog and the ConsumeQueues; files of zeros only do not count. Needs \
-             a second recovery of the same bytes: Recovery::again, or a node that was stopped \
-             before anything was written. That a recovery cut short leads to the same end as one \
-             that was not is seen only through the other properties. Nothing is judged where the \
-             ledger says that the device damaged a file since the node went down.",
+    sentence: "Recovering an already recovered store changes no byte.",
+    source: "RocketMQ #495: two consecutive crashes leave queue entries that point to wrong \
+             offsets",
+    limits: "Compares CommitLog and ConsumeQueue files, ignoring files that contain only zeros. \
+             Requires a second recovery of the same bytes: Recovery::again, or a node that stopped \
+             before it wrote anything. Only other invariants check that an interrupted recovery \
+             has the same result as a complete recovery. Skipped if the device corrupted a file \
+             since the node went down.",
 };
 
 impl Invariant for RecoveryIsIdempotent {

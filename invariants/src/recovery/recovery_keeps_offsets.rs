@@ -4,19 +4,19 @@ use crate::disk::{NodeDisk, QueueKey, QueueScan};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant S17, which [`CLAIM`] states.
+/// Checks invariant S17; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RecoveryKeepsOffsets;
 
 const CLAIM: Claim = Claim {
     id: "S17",
-    sentence: "A start leaves each queue as long as the checkpoint vouched for, whatever became of \
-               the records that its entries lead to.",
-    source: "Found here as seeds/S17: the place of a durable message whose record is damaged goes \
-             to the next one, and a group that is past it never asks",
-    limits: "By the entry of the highest place whose record ends below the checkpoint's mark. Not \
-             judged are queues whose entries do not rise with their places, or of which the ledger \
-             says that an entry's bits turned; nor disks whose checkpoint is damaged or missing.",
+    sentence: "Recovery never shortens a queue below its checkpointed length, even if the records \
+               that its entries point to are corrupt.",
+    source: "found by the simulator (seeds/S17): the next message reuses the offset of a corrupt \
+             durable message, and a group that is past that offset never receives it",
+    limits: "Uses the highest queue entry whose record ends below the checkpoint. Skips queues \
+             whose entries are out of log order or had injected corruption, and disks whose \
+             checkpoint is corrupt or missing.",
 };
 
 impl Invariant for RecoveryKeepsOffsets {
@@ -35,7 +35,10 @@ impl Invariant for RecoveryKeepsOffsets {
             let kept = kept(&recovery.after, key);
             if kept < vouched && !is_struck(world, recovery.node(), key, queue) {
                 found.check(false, [], || {
-                    format!("queue {key:?} ended at {vouched}, and at {kept} after the start")
+                    format!(
+                        "queue {key:?} was checkpointed up to offset {vouched}, but ends at {kept} \
+                         after recovery"
+                    )
                 });
             } else {
                 found.check(true, [], String::new);

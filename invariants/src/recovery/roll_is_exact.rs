@@ -9,19 +9,19 @@ use crate::world::{Recovery, RecoveryEnd, World};
 /// The bytes that must remain free after a record, for the header of the end-of-segment marker.
 const BLANK_HEAD_LEN: u64 = 8;
 
-/// The checker for invariant S10, which [`CLAIM`] states.
+/// Checks invariant S10; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RollIsExact;
 
 const CLAIM: Claim = Claim {
     id: "S10",
-    sentence: "A log file that the log went on behind ends in a blank that fills it, with zeros \
-               behind its head, and the next file's first record would not have fitted.",
-    source: "END_OF_FILE; a record that fits to the byte stays",
-    limits: "After each start and at the end, on nodes that run and whose log met no error since. \
-             Not judged where the ledger says that the log has rotted. That the next record would \
-             not have fitted only where no power loss and no error of the log could have taken \
-             the one that stood there first.",
+    sentence: "A full log segment ends in a zero-padded marker that fills it, and the first record \
+               of the next segment would not have fitted.",
+    source: "END_OF_FILE; a record that fits exactly stays in its segment",
+    limits: "Checked after each startup, and at the end on running nodes with no I/O error on the \
+             log since startup. Skips logs with injected corruption. The size of the next record \
+             is checked only if no power loss or disk error can have removed the record that \
+             originally caused the roll.",
 };
 
 impl RollIsExact {
@@ -32,7 +32,11 @@ impl RollIsExact {
         for blank in &disk.log.blanks {
             let wrong = wrong(blank).or_else(|| early(world, disk, blank));
             found.check(wrong.is_none(), [], || {
-                format!("the file's end at {}: {}", blank.address, wrong.unwrap_or_default())
+                format!(
+                    "the end-of-segment marker at {} is wrong: {}",
+                    blank.address,
+                    wrong.unwrap_or_default()
+                )
             });
         }
     }
@@ -41,10 +45,12 @@ impl RollIsExact {
 fn wrong(blank: &Blank) -> Option<String> {
     let Blank { stated, left, is_clean, .. } = *blank;
     if stated != left {
-        return Some(format!("the blank says {stated} bytes and {left} are left"));
+        return Some(format!(
+            "its length is {stated} bytes, but {left} bytes remain in the segment"
+        ));
     }
     if !is_clean {
-        return Some("behind the blank's head there are not only zeros".to_owned());
+        return Some("the padding after its header contains nonzero bytes".to_owned());
     }
     None
 }
@@ -65,7 +71,7 @@ fn early(world: &World<'_>, disk: &NodeDisk, blank: &Blank) -> Option<String> {
     }
     let (left, next) = (blank.left, disk.log.at(blank.address + blank.left)?);
     let fits = next.size() + BLANK_HEAD_LEN <= left;
-    fits.then(|| format!("{left} bytes are left and the next record takes {}", next.size()))
+    fits.then(|| format!("{left} bytes remain, but the next record needs only {}", next.size()))
 }
 
 impl Invariant for RollIsExact {

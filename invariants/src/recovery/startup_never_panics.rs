@@ -4,16 +4,17 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::{Recovery, RecoveryEnd, World};
 
-/// The checker for invariant S9, which [`CLAIM`] states.
+/// Checks invariant S9; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct StartupNeverPanics;
 
 const CLAIM: Claim = Claim {
     id: "S9",
-    sentence: "A start never panics; it refuses only a disk that something damaged, and says why.",
-    source: "RocketMQ #9728, #10108: an empty last queue file makes the start throw",
-    limits: "Any damage of the node's disk before excuses a refusal, whether it is the cause or \
-             not. A start that never ends is the runner's to notice.",
+    sentence: "A startup never panics, fails only after a disk fault, and reports the reason for a \
+               failure.",
+    source: "RocketMQ #9728, #10108: an empty last queue file makes startup throw an exception",
+    limits: "Any earlier disk fault on the node excuses a failed startup, whether or not it is the \
+             cause. The runner detects a startup that hangs.",
 };
 
 impl Invariant for StartupNeverPanics {
@@ -24,13 +25,15 @@ impl Invariant for StartupNeverPanics {
     fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
         let wrong = match &recovery.end {
             RecoveryEnd::Started => None,
-            RecoveryEnd::Panicked { message } => Some(format!("the start panicked: {message}")),
+            RecoveryEnd::Panicked { message } => Some(format!("the startup panicked: {message}")),
             RecoveryEnd::Refused { error } if error.trim().is_empty() => {
-                Some("the start was refused without a word".to_owned())
+                Some("the startup failed without an error message".to_owned())
             }
             RecoveryEnd::Refused { error } => {
                 let excuse = world.ledger.of(recovery.node()).find(|entry| damages(entry));
-                excuse.is_none().then(|| format!("nothing damaged the disk, and yet: {error}"))
+                excuse
+                    .is_none()
+                    .then(|| format!("the startup failed without a disk fault: {error}"))
             }
         };
         found.check(wrong.is_none(), [], || wrong.unwrap_or_default());

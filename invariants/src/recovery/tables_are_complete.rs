@@ -5,18 +5,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::{Recovery, World};
 
-/// The checker for invariant S14, which [`CLAIM`] states.
+/// Checks invariant S14; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct TablesAreComplete;
 
 const CLAIM: Claim = Claim {
     id: "S14",
-    sentence: "Whatever a crash leaves, each of config/*.json is whole, or it is missing and its \
-               .bak is whole; and a .bak that is there is whole.",
-    source: "RocketMQ #5905: tables vanish, because nothing of their replacement is synced",
-    limits: "Whole means that its brackets match to the end; which version it is, and what is in \
-             it, is not judged. A damaged main file with a good .bak counts as broken: no crash \
-             may leave one. Not on nodes whose tables the ledger says have rotted.",
+    sentence: "After any crash, each config/*.json file is complete or is missing and has a \
+               complete .bak file, and every existing .bak file is complete.",
+    source: "RocketMQ #5905: tables vanish because their replacement is not fsynced",
+    limits: "Complete means that the brackets are balanced; the version and content are not \
+             checked. A corrupt main file with a valid .bak file is a violation, because no crash \
+             may cause that. Skips nodes whose tables had injected corruption or a failed fsync.",
 };
 
 const BACKUP: &str = ".bak";
@@ -42,7 +42,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     for (path, text) in &disk.image {
         if is_table(path.trim_end_matches(BACKUP)) {
             found.check(is_whole_json(text), [], || {
-                format!("{path} is no whole table: {} bytes", text.len())
+                format!("{path} is not a complete JSON object ({} bytes)", text.len())
             });
         }
     }

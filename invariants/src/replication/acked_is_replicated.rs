@@ -7,15 +7,15 @@ use crate::outcome::Class;
 use crate::promise::{Broker, Replication};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant H2, which [`CLAIM`] states.
+/// Checks invariant H2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AckedIsReplicated;
 
 const CLAIM: Claim = Claim {
     id: "H2",
-    sentence: "What a synchronous master with one slave has answered with OK stands on both disks when \
-               either of them ends, durably where they flush before they answer.",
-    source: "RocketMQ #3015: bytes that are no confirmation were taken for one",
+    sentence: "A message that a synchronous master with one slave acknowledged with OK is on both \
+               disks when either node exits, and is durable there under sync flush.",
+    source: "RocketMQ #3015: unrelated bytes were interpreted as a slave's acknowledgement",
     limits: "Covers plain messages that the pair must retain. Skips pairs with a corrupt log or a full \
              disk, and messages sent before the replica last stepped down.",
 };
@@ -49,7 +49,7 @@ impl Invariant for AckedIsReplicated {
             let holds = record.is_some_and(|record| record.id == Some(sent.id));
             found.about(Some(node));
             found.check(holds, sent.indices(), || {
-                format!("{} was OK before {node} ended, which does not hold it", sent.id)
+                format!("{} was OK before {node} exited, but is not on its disk", sent.id)
             });
             found.about(None);
         }

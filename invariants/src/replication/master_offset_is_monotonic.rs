@@ -22,7 +22,7 @@ struct ReportedMax {
     event: usize,
 }
 
-/// The checker for invariant H3, which [`CLAIM`] states.
+/// Checks invariant H3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct MasterOffsetIsMonotonic {
     told: BTreeMap<MessageQueue, ReportedMax>,
@@ -30,11 +30,12 @@ pub(crate) struct MasterOffsetIsMonotonic {
 
 const CLAIM: Claim = Claim {
     id: "H3",
-    sentence: "While a master lives, the end that it says a queue has never falls, whatever becomes of \
-               its slaves.",
-    source: "RocketMQ #6703, #6662: the confirmed offset goes back or runs away as members come and go",
-    limits: "Brokers with several copies, when nothing but their slaves was struck for a minute: others \
-             may lead a reader to a slave, which knows less.",
+    sentence: "While a master is running, the maximum offset that it reports for a queue never \
+               decreases, regardless of faults on its slaves.",
+    source: "RocketMQ #6703, #6662: the confirmed offset moves backwards or too far ahead when \
+             replicas join and leave",
+    limits: "Covers replicated brokers when only their slaves had faults in the last minute. Other \
+             faults may route a reader to a lagging slave.",
 };
 
 impl Invariant for MasterOffsetIsMonotonic {
@@ -63,7 +64,7 @@ impl Invariant for MasterOffsetIsMonotonic {
         if before.node == now.node && is_after && is_steady(world, bounds.queue, &before) {
             found.check(before.max <= max, [before.event, event.index], || {
                 format!(
-                    "{} fell from {} to {max} while {} leads",
+                    "the maximum offset of {} decreased from {} to {max} while {} was the master",
                     bounds.queue, before.max, now.node
                 )
             });

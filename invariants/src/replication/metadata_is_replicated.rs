@@ -11,17 +11,17 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The checker for invariant H7, which [`CLAIM`] states.
+/// Checks invariant H7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct MetadataIsReplicated;
 
 const CLAIM: Claim = Claim {
     id: "H7",
-    sentence: "Once faults have ended, every copy of a broker knows each topic that has a queue, which \
-               messages were deleted with theirs, and how far each group was 10 s before.",
-    source: "RocketMQ #9804, #7790, #1094; a slave is there to take over at any moment",
-    limits: "Copies that run, and whose disks were neither lost nor damaged nor short of space. Commits \
-             around which nothing was struck for 10 s.",
+    sentence: "After faults have ended, every replica has each topic that has a queue, each topic \
+               deletion, and each group's committed offsets from 10 s earlier.",
+    source: "RocketMQ #9804, #7790, #1094; a slave must be ready to take over at any time",
+    limits: "Covers running replicas whose disks were never lost, corrupt, failing or full, and \
+             commits with no fault for 10 s before and after.",
 };
 
 impl Invariant for MetadataIsReplicated {
@@ -60,7 +60,7 @@ fn check_topics(disk: &NodeDisk, found: &mut Found) {
     topics.dedup();
     for topic in topics {
         let holds = text.as_ref().is_some_and(|text| text.contains(&format!("\"{topic}\"")));
-        found.check(holds, [], || format!("topics.json does not know {topic}"));
+        found.check(holds, [], || format!("topics.json does not contain {topic}"));
     }
 }
 
@@ -73,7 +73,10 @@ fn check_deletions(world: &World<'_>, (disk, disks): (&NodeDisk, &[NodeDisk]), f
         let here = disk.deleted.get(queue);
         found.check(here == Some(first), [], || {
             let (topic, id) = queue;
-            format!("{topic} {id} was deleted up to {first}, and this copy says {here:?}")
+            format!(
+                "queue {id} of {topic} was deleted up to offset {first}, but this replica has \
+                 {here:?}"
+            )
         });
     }
 }
@@ -102,7 +105,9 @@ fn check_offsets(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         let here = stored.get(&(queue.topic.clone(), group.to_owned()));
         let here = here.and_then(|queues| queues.get(&queue.queue_id));
         found.check(here.is_some_and(|here| *here >= least), [event], || {
-            format!("{group} had committed {least} of {queue}, and this copy says {here:?}")
+            format!(
+                "{group} had committed offset {least} of {queue}, but this replica has {here:?}"
+            )
         });
     }
 }

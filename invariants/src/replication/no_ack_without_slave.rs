@@ -7,17 +7,18 @@ use crate::outcome::Class;
 use crate::promise::{Replica, Replication};
 use crate::world::World;
 
-/// The checker for invariant H5, which [`CLAIM`] states.
+/// Checks invariant H5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct NoAckWithoutSlave;
 
 const CLAIM: Claim = Claim {
     id: "H5",
-    sentence: "While all slaves of a synchronous master are down, it answers no message with OK that was \
-               sent meanwhile.",
-    source: "RocketMQ #5663: the set of those in sync shrinks, and an answer counts one that has left",
-    limits: "Plain messages with an offset in their answer. Slaves that are cut off are another matter: what \
-             they confirmed may be on its way.",
+    sentence: "A synchronous master does not return OK for a message that was sent while all its \
+               slaves were down.",
+    source: "RocketMQ #5663: the in-sync set shrinks, and an acknowledgement counts a replica that \
+             has left",
+    limits: "Covers plain messages whose response contained an offset. Does not cover partitioned \
+             slaves, because their acknowledgements may be in flight.",
 };
 
 impl Invariant for NoAckWithoutSlave {
@@ -42,7 +43,7 @@ impl Invariant for NoAckWithoutSlave {
         };
         let away = broker.copies.iter().filter(was_away).count();
         found.check(away + 1 < broker.copies.len(), sent.indices(), || {
-            format!("{id} was OK although its master was alone")
+            format!("{id} was OK although all slaves were down")
         });
     }
 }

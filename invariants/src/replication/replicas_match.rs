@@ -6,18 +6,18 @@ use crate::disk::{NodeDisk, Record};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant H1, which [`CLAIM`] states.
+/// Checks invariant H1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ReplicasMatch;
 
 const CLAIM: Claim = Claim {
     id: "H1",
-    sentence: "Once faults have ended, every copy of a log holds the same bytes at the same offsets, \
-               and none lacks the end.",
-    source: "RocketMQ #3661 and its HA protocol: a slave that was ahead grows together with its \
-             master's log at any byte",
-    limits: "Copies that run, and whose disks were not damaged. What one has deleted by its age \
-             another may still hold.",
+    sentence: "After faults have ended, all replicas of a log have the same bytes at the same \
+               offsets and the same end offset.",
+    source: "RocketMQ #3661 and its HA protocol: a slave that was ahead splices its log onto the \
+             master's log at an arbitrary byte",
+    limits: "Covers running replicas of brokers without log corruption. A replica may still have \
+             segments that another has deleted for retention.",
 };
 
 impl Invariant for ReplicasMatch {
@@ -48,7 +48,7 @@ impl Invariant for ReplicasMatch {
 /// Describes the first difference between two logs, if any.
 fn difference(one: &NodeDisk, other: &NodeDisk) -> Option<String> {
     if one.log.end != other.log.end {
-        return Some(format!("one ends at {}, the other at {}", one.log.end, other.log.end));
+        return Some(format!("the logs end at {} and {}", one.log.end, other.log.end));
     }
     let by_address = |disk: &NodeDisk| -> BTreeMap<u64, Record> {
         disk.log.records.iter().map(|record| (record.address, record.clone())).collect()
@@ -59,7 +59,7 @@ fn difference(one: &NodeDisk, other: &NodeDisk) -> Option<String> {
     let bytes =
         |of: &BTreeMap<u64, Record>, at| of.get(at).map(|record: &Record| record.bytes.clone());
     let differs = addresses.find(|at| bytes(&ours, at) != bytes(&theirs, at))?;
-    Some(format!("they differ at {differs}"))
+    Some(format!("the logs differ at offset {differs}"))
 }
 
 #[cfg(test)]

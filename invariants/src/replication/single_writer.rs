@@ -12,7 +12,7 @@ use crate::outcome::Class;
 use crate::promise::Replication;
 use crate::world::{SETTLE_MS, World};
 
-/// The checker for invariant H6, which [`CLAIM`] states.
+/// Checks invariant H6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct SingleWriter {
     /// For each broker name, the address in its message ids, with the time and event index of its
@@ -22,8 +22,8 @@ pub(crate) struct SingleWriter {
 
 const CLAIM: Claim = Claim {
     id: "H6",
-    sentence: "Of the copies of a broker one takes messages, until another is said to lead.",
-    source: "RocketMQ's slaves refuse producers; #6508: a broker serves before its role is sure",
+    sentence: "Only one replica of a broker accepts messages between two leadership changes.",
+    source: "RocketMQ's slaves reject sends; #6508: a broker serves before its role is certain",
     limits: "The message id identifies the broker that stored a message. In a raft group, a waiting \
              SEND_OK is skipped only if the send overlaps a restart or role change. Other sends are \
              skipped for 10 s after a role change or split brain, and in a raft group also for 10 s \
@@ -72,7 +72,7 @@ impl Invariant for SingleWriter {
             return;
         };
         found.check(*address == host, [*first, event.index], || {
-            format!("{name} takes messages at {address}, and {id} was stored at {host}")
+            format!("{name} accepts messages at {address}, but {id} was stored at {host}")
         });
     }
 }

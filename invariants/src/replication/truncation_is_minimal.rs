@@ -9,19 +9,20 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The checker for invariant H4, which [`CLAIM`] states.
+/// Checks invariant H4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct TruncationIsMinimal;
 
 const CLAIM: Claim = Claim {
     id: "H4",
-    sentence: "A log that went another way than its master's is cut where the two part, and not before: \
-               what was cut off is kept, and is not what came in its place.",
-    source: "RocketMQ #1155 and kafka#4882: a follower that cuts by a guess loses what both had",
-    limits: "Pairs: among more copies a third may bring back what one had cut off. Copies whose disks \
-             were not damaged, and that were not without power together: then the end for whose \
-             sake another was cut may be gone, and with it the cut. Nor where a slave was promoted before \
-             it came to the cut.",
+    sentence: "A log that diverged from its master's log is truncated at the point of divergence \
+               and no earlier: the saved tail differs from the data that replaced it.",
+    source: "RocketMQ #1155 and kafka#4882: a follower that guesses the truncation point loses \
+             data that both replicas had",
+    limits: "Covers only pairs, because a third replica may restore a truncated tail. Skips pairs \
+             with log corruption. Also skips pairs that were down together after a power loss, \
+             because the tail that caused the truncation may then be lost, and slaves that were \
+             promoted before they truncated.",
 };
 
 impl Invariant for TruncationIsMinimal {
@@ -42,7 +43,10 @@ impl Invariant for TruncationIsMinimal {
                     let now = disk.log_bytes(range.clone());
                     let may_come_again = may_come_again || was_kept(world, &disk.node, range.start);
                     found.check(may_come_again || now.as_ref() != Some(&first), [], || {
-                        format!("the record at {} was cut off, and came again", range.start)
+                        format!(
+                            "the record at {} was truncated and then replicated again unchanged",
+                            range.start
+                        )
                     });
                 }
                 found.about(None);

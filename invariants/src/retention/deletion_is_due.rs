@@ -5,19 +5,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Deletion, Fault};
 use crate::world::World;
 
-/// The checker for invariant E1, which [`CLAIM`] states.
+/// Checks invariant E1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DeletionIsDue;
 
 const CLAIM: Claim = Claim {
     id: "E1",
-    sentence: "A file of the log is deleted only when its newest record is older than what is \
-               kept, or when the disk is too full.",
-    source: "fileReservedTime, diskSpaceCleanForciblyRatio; RocketMQ judges by the file's own \
-             time, which a copy resets",
-    limits: "The hour of deleteWhen is not judged. Nodes whose clock the ledger says was touched \
-             are not judged. How full the disk was is taken at the removal, with some room for \
-             what came and went since the decision.",
+    sentence: "A log segment is deleted only if its newest record is older than the retention \
+               time, or if the disk is too full.",
+    source: "fileReservedTime, diskSpaceCleanForciblyRatio; RocketMQ uses the file's modification \
+             time, which copying the file resets",
+    limits: "Does not check the deleteWhen hour. Skips nodes with a clock fault. Disk usage is \
+             measured at the removal, with a tolerance for changes since the decision.",
 };
 
 /// The percentage points by which disk usage may drop between the decision and the removal, because
@@ -37,7 +36,9 @@ impl Invariant for DeletionIsDue {
             }
             found.about(Some(&disk.node));
             for deletion in world.ledger.deletions(&disk.node) {
-                found.check(is_due(deletion), [], || format!("{deletion:?} was not due"));
+                found.check(is_due(deletion), [], || {
+                    format!("{deletion:?} removed an unexpired segment")
+                });
             }
             found.about(None);
         }

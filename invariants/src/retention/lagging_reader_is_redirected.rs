@@ -4,15 +4,17 @@ use crate::history::{Event, PullStatus, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant E3, which [`CLAIM`] states.
+/// Checks invariant E3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct LaggingReaderIsRedirected;
 
 const CLAIM: Claim = Claim {
     id: "E3",
-    sentence: "A pull below the queue's lowest offset is told so, and lands on that offset.",
-    source: "OFFSET_TOO_SMALL of PULL_MESSAGE; RocketMQ #1825, #3503: groups sent to 0",
-    limits: "Pulls of readers that belong to no group, by the lowest offset of the same answer.",
+    sentence: "A pull below a queue's minimum offset is rejected and redirected to the minimum \
+               offset.",
+    source: "OFFSET_TOO_SMALL of PULL_MESSAGE; RocketMQ #1825, #3503: groups are redirected to \
+             offset 0",
+    limits: "Covers pulls outside consumer groups, using the minimum offset in the same response.",
 };
 
 impl Invariant for LaggingReaderIsRedirected {
@@ -28,7 +30,10 @@ impl Invariant for LaggingReaderIsRedirected {
         let is_told = pull.status == PullStatus::Illegal && pull.next == pull.min;
         found.check(is_told, [event.index], || {
             let (from, status, next, min) = (pull.from, pull.status, pull.next, pull.min);
-            format!("a pull at {from} was answered {status:?}, go on at {next}; lowest is {min}")
+            format!(
+                "a pull from offset {from}, below the minimum {min}, returned {status:?} with next \
+                 offset {next}"
+            )
         });
     }
 }

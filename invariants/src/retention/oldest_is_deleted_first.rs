@@ -4,17 +4,18 @@ use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant S11, which [`CLAIM`] states.
+/// Checks invariant S11; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct OldestIsDeletedFirst;
 
 const CLAIM: Claim = Claim {
     id: "S11",
-    sentence: "Deletion takes the log's files in order, and never the last that holds a record.",
-    source: "RocketMQ 390f73582b: the cleaner went on behind a file it could not delete, and left \
-             a hole",
-    limits: "Files of the CommitLog, as the page cache shows them at the removal. That a reader's \
-             bytes stay is the door's promise, tested with the store.",
+    sentence: "Retention deletes log segments oldest first, and never deletes the last segment \
+               that contains a record.",
+    source: "RocketMQ 390f73582b: the cleaner continued after a file that it could not delete, and \
+             left a hole",
+    limits: "Checks the CommitLog segments as the page cache shows them at the removal. The Disk \
+             trait guarantees that a reader's bytes stay valid, and the store's tests cover that.",
 };
 
 impl Invariant for OldestIsDeletedFirst {
@@ -27,7 +28,9 @@ impl Invariant for OldestIsDeletedFirst {
             found.about(Some(&disk.node));
             for deletion in world.ledger.deletions(&disk.node) {
                 let holds = !deletion.older_left && !deletion.was_last;
-                found.check(holds, [], || format!("{deletion:?} took another than the oldest"));
+                found.check(holds, [], || {
+                    format!("{deletion:?} removed the last segment or skipped an older segment")
+                });
             }
             found.about(None);
         }

@@ -5,19 +5,19 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The checker for invariant E5, which [`CLAIM`] states.
+/// Checks invariant E5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct PullHasNoGap;
 
 const CLAIM: Claim = Claim {
     id: "E5",
-    sentence: "While a node deletes, a pull gives a stretch of its queue that begins where it was \
-               asked for, has no gap and ends where the next pull shall begin; or it says that \
-               the offset is gone.",
-    source: "ROCKETMQ-332: while the head goes, a message that is there is taken for missing",
-    limits: "Readers without a filter, on nodes that have deleted something. What the messages \
-             hold is I1's and I2's. Not where the disk rots or gave an error: what is damaged is \
-             passed over.",
+    sentence: "While a node deletes segments, a pull either returns consecutive messages from the \
+               requested offset up to the next pull offset, or reports that the offset is gone.",
+    source: "ROCKETMQ-332: an existing message is treated as missing while the oldest segment is \
+             deleted",
+    limits: "Covers readers without a filter, on nodes that have deleted a segment. I1 and I2 \
+             check the content. Skipped after bit rot or a disk error, because the broker skips \
+             corrupt records.",
 };
 
 impl Invariant for PullHasNoGap {
@@ -44,7 +44,11 @@ impl Invariant for PullHasNoGap {
         };
         found.check(holds, [event.index], || {
             let (from, next, status) = (pull.from, pull.next, pull.status);
-            format!("a pull of {} at {from}: {status:?} {offsets:?}, then {next}", pull.queue)
+            format!(
+                "a pull of {} from offset {from} returned {status:?} with offsets {offsets:?} and \
+                 next offset {next}",
+                pull.queue
+            )
         });
     }
 }

@@ -5,18 +5,17 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
 use crate::world::World;
 
-/// The checker for invariant E2, which [`CLAIM`] states.
+/// Checks invariant E2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct QueuesFollowTheLog;
 
 const CLAIM: Claim = Claim {
     id: "E2",
-    sentence: "When all is quiet, no file of a queue but its last points below the log's start \
-               only.",
+    sentence: "At the end of the run, no queue file except the last points only to deleted log \
+               segments.",
     source: "deleteExpiredFile of RocketMQ's CleanConsumeQueueService",
-    limits: "Nodes that run and deleted something since they were started, and whose disk gave no \
-             error. What was deleted in the last two seconds, by the ledger, need not be followed \
-             yet. The index is not judged.",
+    limits: "Covers running nodes that have deleted a segment and had no disk error since startup. \
+             Ignores deletions in the last two seconds. Does not check the index.",
 };
 
 /// The time after a segment deletion by which the queues must be cleaned, in ms. A cleanup pass
@@ -51,7 +50,10 @@ impl Invariant for QueuesFollowTheLog {
                 let first = queue.entries.first().map_or(0, |entry| entry.offset / file_entries);
                 let holds = stale_to.min(last) <= first;
                 found.check(holds, [], || {
-                    format!("queue {key:?} keeps files {first} to {stale_to} of deleted messages")
+                    format!(
+                        "queue {key:?} still has files {first} to {stale_to}, which point to \
+                         deleted messages"
+                    )
                 });
             }
             found.about(None);

@@ -9,7 +9,7 @@ use crate::world::World;
 /// passes, which run every 10 s.
 const FREED_MS_MAX: u64 = 60_000;
 
-/// The checker for invariant E4, which [`CLAIM`] states.
+/// Checks invariant E4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct SpaceIsFreed;
 
@@ -20,14 +20,15 @@ const OVER_PERCENT_MAX: u64 = 1;
 
 const CLAIM: Claim = Claim {
     id: "E4",
-    sentence: "When all is quiet, a node that deletes at any hour keeps no file of its log, but \
-               those that the log ends in, that expired a minute ago, nor any at all while the \
-               disk is above the ratio at which it deletes whatever the age.",
-    source: "fileReservedTime, diskSpaceCleanForciblyRatio; RocketMQ 28a6b2a (#1778): one file \
-             that cannot go keeps all others",
-    limits: "The end of a run, on nodes that run since a minute, whose clock nobody touched and \
-             whose disk gave no error since they were started. A file whose records are unknown \
-             is not judged by its age, nor a disk that is above the ratio by one percent.",
+    sentence: "At the end of the run, a node that deletes at any hour keeps no old log segment \
+               that expired over a minute ago, and no old segment at all while its disk usage \
+               exceeds the forced-deletion ratio.",
+    source: "fileReservedTime, diskSpaceCleanForciblyRatio; RocketMQ 28a6b2a (#1778): one \
+             undeletable file blocks all other deletions",
+    limits: "The last two segments with data are exempt. Covers nodes that have run for a minute, \
+             with no clock fault and no disk error since startup. Does not check the age of a \
+             segment whose records are unknown. Tolerates disk usage of one percent above the \
+             ratio.",
 };
 
 impl Invariant for SpaceIsFreed {
@@ -48,13 +49,19 @@ impl Invariant for SpaceIsFreed {
             };
             let old = files.first().filter(expired);
             found.check(old.is_none(), [], || {
-                format!("the file at {:?} is older than {} ms", old, room.kept_ms)
+                format!(
+                    "the segment {:?} has outlived the retention time of {} ms",
+                    old, room.kept_ms
+                )
             });
             let percent = room.forcible_percent + OVER_PERCENT_MAX;
             let is_over = room.used * 100 > room.capacity * percent;
             found.check(!is_over || files.is_empty(), [], || {
                 let Room { used, capacity, .. } = room;
-                format!("{used} of {capacity} bytes are used, and {} files could go", files.len())
+                format!(
+                    "{used} of {capacity} bytes are used, but {} deletable segments remain",
+                    files.len()
+                )
             });
             found.about(None);
         }

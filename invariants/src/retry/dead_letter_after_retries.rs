@@ -9,7 +9,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant R3, which [`CLAIM`] states.
+/// Checks invariant R3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DeadLetterAfterRetries {
     /// For each group and message, the number of failures of the final retry and the index of the
@@ -19,11 +19,11 @@ pub(crate) struct DeadLetterAfterRetries {
 
 const CLAIM: Claim = Claim {
     id: "R3",
-    sentence: "A message ends among its group's dead letters when 16 retries have failed, not before, \
-               and once for each time that the last of them failed; and it is still what was sent.",
+    sentence: "A message becomes a dead letter only after 16 retries have failed, at most once per \
+               failure of the last retry, and with the content that was sent.",
     source: "internals.md §11.1: 17 deliveries in all",
-    limits: "Where a group has another number, that counts. The last retry fails twice when a member dies in between. That it ends there at all is \
-             R7's.",
+    limits: "Uses a group's own retry limit if it has one. The last retry can fail twice if a \
+             consumer dies in between. R7 checks that the dead letter is created.",
 };
 
 impl Invariant for DeadLetterAfterRetries {
@@ -67,7 +67,8 @@ impl DeadLetterAfterRetries {
             found.check(letters.len() <= times && is_same, events, || {
                 let (node, letters) = (&disk.node, letters.len());
                 format!(
-                    "{node}: {letters} dead letters of {group} are {id}, given up {times} times"
+                    "{node}: {group} has {letters} dead letters of {id} (too many or changed) \
+                     after {times} failures of the last retry"
                 )
             });
         }

@@ -5,17 +5,17 @@ use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant R11, which [`CLAIM`] states.
+/// Checks invariant R11; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct GroupRetryLimit;
 
 const CLAIM: Claim = Claim {
     id: "R11",
-    sentence: "A group's own number of attempts counts, and -1 stands for 16: no retry waits for a \
-               group that has failed more often, and no dead letter has failed less often.",
+    sentence: "A group's configured retry limit applies, where -1 means 16: no pending retry \
+               exceeds the limit, and no dead letter is below it.",
     source: "internals.md §11.1: retryMaxTimes",
-    limits: "By the log. No consumer of ours asks for another number than its group. R3 counts to the \
-             last failure.",
+    limits: "Checks the log. No workload's consumer requests a different limit than its group has. \
+             R3 compares dead letters with the recorded failures.",
 };
 
 impl Invariant for GroupRetryLimit {
@@ -46,7 +46,10 @@ fn check(disk: &NodeDisk, found: &mut Found) {
         found.check(holds, [], || {
             let (node, id, topic, failures) =
                 (&disk.node, record.id, &record.topic, record.failures);
-            format!("{node}: {group} failed {failures} times on {id:?}, which stands in {topic}")
+            format!(
+                "{node}: {id:?} is in {topic} with retry count {failures}, which violates the \
+                 limit of {group}"
+            )
         });
     }
 }

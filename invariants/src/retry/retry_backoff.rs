@@ -12,7 +12,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant R1, which [`CLAIM`] states.
+/// Checks invariant R1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RetryBackoff {
     /// The true time in ms and the event index of the first failure, by group, message and retry
@@ -25,11 +25,11 @@ pub(crate) struct RetryBackoff {
 
 const CLAIM: Claim = Claim {
     id: "R1",
-    sentence: "The k-th retry of a message waits as long as level 2 + k: 10 s, 30 s, 1 min, up to \
-               2 h.",
+    sentence: "The k-th retry of a message is delayed by level k + 2: 10 s, 30 s, 1 min, and so on \
+               up to 2 h.",
     source: "internals.md §11.1",
-    limits: "What a group sees is held against true time until any clock is wrong. No consumer of \
-             ours asks for another level. Messages that are owed.",
+    limits: "Covers guaranteed messages. Deliveries are compared with true time until the first \
+             clock fault. No workload requests a different delay level.",
 };
 
 /// Returns the delay level of the retry that follows failure number `failures`.
@@ -68,7 +68,7 @@ impl Invariant for RetryBackoff {
                 let (waited_ms, least_ms) = (event.at_ms - failed_ms, level_ms(level(before + 1)));
                 found.check(waited_ms >= least_ms, [*failed, event.index], || {
                     let failures = seen.failures;
-                    format!("{group} got {id} again after {waited_ms} ms, for the {failures}. time")
+                    format!("{group} received retry {failures} of {id} after only {waited_ms} ms")
                 });
             }
             _ => {}
@@ -91,7 +91,11 @@ fn check(disk: &NodeDisk, found: &mut Found) {
         let record = waiting.record;
         found.check(asked == level(record.failures), [], || {
             let (id, topic, failures) = (record.id, waiting.topic, record.failures);
-            format!("{}: {id:?} waits for {topic} at level {asked}, failed {failures}", disk.node)
+            format!(
+                "{}: {id:?} is pending for {topic} at level {asked}, but has retry count \
+                 {failures}",
+                disk.node
+            )
         });
     }
 }

@@ -8,7 +8,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant R2, which [`CLAIM`] states.
+/// Checks invariant R2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RetryCountIncrements {
     failed: BTreeSet<(String, Identity, u32)>,
@@ -16,10 +16,10 @@ pub(crate) struct RetryCountIncrements {
 
 const CLAIM: Claim = Claim {
     id: "R2",
-    sentence: "A message comes with no failure the first time, and with k failures only to a group \
-               that failed on it when it had k - 1.",
+    sentence: "A message's first delivery has retry count 0, and a group receives retry count k \
+               only after it failed on that message at count k - 1.",
     source: "internals.md §11.1: reconsumeTimes grows by one",
-    limits: "A copy of an earlier attempt may come once more when progress was lost.",
+    limits: "An earlier retry may be delivered again if a committed offset was lost.",
 };
 
 impl Invariant for RetryCountIncrements {
@@ -41,7 +41,10 @@ impl Invariant for RetryCountIncrements {
                 };
                 found.check(holds, [event.index], || {
                     let (failures, queue) = (seen.failures, &seen.queue);
-                    format!("{group} got {id} from {queue} with {failures} failures")
+                    format!(
+                        "{group} received {id} from {queue} with the unexpected retry count \
+                         {failures}"
+                    )
                 });
             }
             _ => {}

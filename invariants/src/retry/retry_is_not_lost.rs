@@ -12,7 +12,7 @@ use crate::ledger::{Entry, Fault};
 use crate::reused_offset::{ObservedQueues, Truncations};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant R7, which [`CLAIM`] states.
+/// Checks invariant R7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RetryIsNotLost {
     /// The messages that each group failed on, with the indexes of the first and last failure
@@ -28,14 +28,14 @@ pub(crate) struct RetryIsNotLost {
 
 const CLAIM: Claim = Claim {
     id: "R7",
-    sentence: "When all is quiet, a message that a group failed on was finished later, is one of its \
-               dead letters, or waits for its next attempt.",
-    source: "internals.md §11.1; clients that take any answer for a success lose the message",
-    limits: "Where nothing took a part of any log since the first failure: copies are new messages, \
-             and nobody is told their places. Not what is deleted by age since then, nor a message that \
-             a loss took while its consumer still had it, nor one at a place that was another's before \
-             a loss: who stood behind it then passes it unawares. Nor what an operator moved the group \
-             past, nor of groups whose members want different things.",
+    sentence: "At the end of the run, every message that a group failed on has been processed, is \
+               a dead letter, or has a pending retry.",
+    source: "internals.md §11.1; a client that treats every send-back response as a success loses \
+             the message",
+    limits: "Skipped if any log may have lost data or deleted a segment since the first failure, \
+             because retries are new records at unknown offsets. Also skips a message that was \
+             lost while its consumer had it, a message at a reused offset that a consumer may have \
+             passed, a message below an offset reset, and groups with mixed subscriptions.",
 };
 
 impl Invariant for RetryIsNotLost {
@@ -107,7 +107,7 @@ impl Invariant for RetryIsNotLost {
             let is_fine =
                 is_done || kept.contains(&(group, *id)) || self.is_passed(world, *id) || is_moved();
             found.check(is_fine, [*first, *last], || {
-                format!("{group} failed on {id} and never had it again")
+                format!("{group} failed on {id}, which has no pending retry or dead letter")
             });
         }
     }

@@ -5,15 +5,15 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant R5, which [`CLAIM`] states.
+/// Checks invariant R5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RetryStaysInGroup;
 
 const CLAIM: Claim = Claim {
     id: "R5",
-    sentence: "A group gets the retries of its own failures only, and no dead letter.",
+    sentence: "A group receives only the retries of its own failures, and no dead letters.",
     source: "internals.md §11.1: one retry topic for each group",
-    limits: "Nobody in a run subscribes to dead letters.",
+    limits: "No workload subscribes to a dead-letter topic.",
 };
 
 impl Invariant for RetryStaysInGroup {
@@ -26,7 +26,7 @@ impl Invariant for RetryStaysInGroup {
         let topic = &seen.queue.topic;
         let is_own = topic.strip_prefix(RETRY).is_none_or(|owner| owner == group);
         found.check(is_own && !topic.starts_with(DEAD), [event.index], || {
-            format!("{group} got {:?} from {topic}", seen.id)
+            format!("{group} received {:?} from {topic}", seen.id)
         });
     }
 }

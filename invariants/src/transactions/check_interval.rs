@@ -8,7 +8,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant T10, which [`CLAIM`] states.
+/// Checks invariant T10; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CheckInterval {
     /// The time and event index of the last check, by half message.
@@ -17,12 +17,12 @@ pub(crate) struct CheckInterval {
 
 const CLAIM: Claim = Claim {
     id: "T10",
-    sentence: "Between two questions about a half message transactionCheckInterval passes, or nearly: \
-               half of it at the least.",
-    source: "RocketMQ #9486, #544: half messages at the edge of their time are asked about again and \
-             again, or never",
-    limits: "Where no fault struck between the two, and while all clocks are right. That none is left \
-             out is T6's.",
+    sentence: "Two transaction checks for the same half message are at least half of \
+               transactionCheckInterval apart.",
+    source: "RocketMQ #9486, #544: half messages near their timeout are checked repeatedly or \
+             never",
+    limits: "Requires correct clocks and no fault between the two checks. T6 checks that no check \
+             is omitted.",
 };
 
 impl Invariant for CheckInterval {
@@ -42,7 +42,7 @@ impl Invariant for CheckInterval {
         }
         let (after_ms, interval_ms) = (event.at_ms - before_ms, checks(world).interval_ms);
         found.check(after_ms >= interval_ms / 2, [before, event.index], || {
-            format!("{} was asked about again after {after_ms} ms", checked.id)
+            format!("{} got another transaction check after only {after_ms} ms", checked.id)
         });
     }
 }

@@ -13,7 +13,7 @@ use crate::world::World;
 /// was not yet persisted.
 const WRITTEN_WITHIN_MS: u64 = 10_000;
 
-/// The checker for invariant T7, which [`CLAIM`] states.
+/// Checks invariant T7; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CheckLimit {
     /// The time and event index of each check, by half message.
@@ -22,11 +22,11 @@ pub(crate) struct CheckLimit {
 
 const CLAIM: Claim = Claim {
     id: "T7",
-    sentence: "Producers are asked about a half message transactionCheckMax times at most, and once \
-               more for each question in the last 10 s before an end of its broker.",
-    source: "internals.md §9.3; RocketMQ #7240, #9486: dozens of questions about one",
-    limits: "Where the broker's disk was never slow, full or broken: the count is written by the \
-             way.",
+    sentence: "A half message gets at most transactionCheckMax transaction checks, not counting \
+               checks in the 10 s before its broker exits.",
+    source: "internals.md §9.3; RocketMQ #7240, #9486: dozens of checks for one half message",
+    limits: "Skipped if the broker's disk was ever slow, full or faulty, because the count is \
+             persisted in the background.",
 };
 
 impl Invariant for CheckLimit {
@@ -64,7 +64,7 @@ impl Invariant for CheckLimit {
         let count = asked.len() - asked.iter().filter(is_again).count();
         let (max, events) = (checks(world).max, asked.iter().map(|(_, event)| *event));
         found.check(count <= max as usize, events, || {
-            format!("{} was asked about {count} times", checked.id)
+            format!("{} got {count} transaction checks", checked.id)
         });
     }
 }

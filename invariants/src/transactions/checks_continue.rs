@@ -6,7 +6,7 @@ use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant T6, which [`CLAIM`] states.
+/// Checks invariant T6; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ChecksContinue {
     questions: CheckTracker,
@@ -14,12 +14,13 @@ pub(crate) struct ChecksContinue {
 
 const CLAIM: Claim = Claim {
     id: "T6",
-    sentence: "While a producer of its group is there, somebody is asked about every undecided half \
-               message once per transactionCheckInterval, whatever crashes and jumps of clocks there \
-               were.",
-    source: "internals.md §9.3; RocketMQ #9500, #11126: one failure ends the questions about all",
-    limits: "When everything has drained, 135 s and one interval after the last fault. On brokers \
-             whose disk never failed: those are T9's.",
+    sentence: "While a producer of its group is connected, every pending half message gets a \
+               transaction check once per transactionCheckInterval, even after crashes and clock \
+               jumps.",
+    source: "internals.md §9.3; RocketMQ #9500, #11126: one failure stops the checks of all half \
+             messages",
+    limits: "Checked after all groups have drained, at least 135 s plus one interval after the \
+             last fault. T9 covers brokers with a disk fault.",
 };
 
 impl Invariant for ChecksContinue {
@@ -39,7 +40,7 @@ impl Invariant for ChecksContinue {
                 let sent = half.id.and_then(|id| world.history.sent(id));
                 let events = sent.map(|sent| sent.indices()).unwrap_or_default();
                 found.check(is_asked, events, || {
-                    format!("{}: nobody is asked about {:?} any more", disk.node, half.id)
+                    format!("{}: the transaction checks for {:?} have stopped", disk.node, half.id)
                 });
             }
         }
@@ -73,7 +74,7 @@ mod tests {
         log.half(0, 1_000);
         run.quiet(&[log.disk()]);
         let events = run.with_world(|world| world.history.sent(id).map(|sent| sent.indices()));
-        (run, events.expect("it was sent"))
+        (run, events.expect("the message was sent"))
     }
 
     #[test]

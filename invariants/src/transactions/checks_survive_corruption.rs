@@ -9,7 +9,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant T9, which [`CLAIM`] states.
+/// Checks invariant T9; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ChecksSurviveCorruption {
     questions: CheckTracker,
@@ -19,11 +19,12 @@ pub(crate) struct ChecksSurviveCorruption {
 
 const CLAIM: Claim = Claim {
     id: "T9",
-    sentence: "Also where a log was damaged or a disk failed, somebody is asked about every undecided \
-               half message that can be read, once at least.",
-    source: "RocketMQ #9500: one half message that cannot be read ends the questions about all",
-    limits: "As T6. Of a damaged log what stands before the first damage and nobody asked to end: the \
-             record that decides it, or sets it aside, may be what is damaged.",
+    sentence: "Even after log corruption or a disk error, every readable pending half message gets \
+               at least one transaction check.",
+    source: "RocketMQ #9500: one unreadable half message stops the checks of all others",
+    limits: "Has the limits of T6. In a corrupt log, covers only half messages before the first \
+             corruption for which no commit or rollback was sent, because the record that resolves \
+             or discards a message may be the corrupt one.",
 };
 
 /// Returns true if the node's disk had an I/O error or corruption.
@@ -54,7 +55,7 @@ impl Invariant for ChecksSurviveCorruption {
                 let sent = half.id.and_then(|id| world.history.sent(id));
                 let events = sent.map(|sent| sent.indices()).unwrap_or_default();
                 found.check(is_asked, events, || {
-                    format!("{}: nobody was asked about {:?}", disk.node, half.id)
+                    format!("{}: {:?} never got a transaction check", disk.node, half.id)
                 });
             }
         }
@@ -86,7 +87,7 @@ mod tests {
         log.half(0, 1_000);
         run.quiet(&[log.disk()]);
         let events = run.with_world(|world| world.history.sent(id).map(|sent| sent.indices()));
-        (run, events.expect("it was sent"))
+        (run, events.expect("the message was sent"))
     }
 
     #[test]

@@ -8,18 +8,18 @@ use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::{Entry, Fault};
 use crate::world::{Recovery, World};
 
-/// The checker for invariant T11, which [`CLAIM`] states.
+/// Checks invariant T11; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CommitIsAtomic;
 
 const CLAIM: Claim = Claim {
     id: "T11",
-    sentence: "Of a half message at most one committed message is in a log, behind it, and the record \
-               that says that it is decided is directly behind that one; where a loss of power or a \
-               failed write parted them, it follows later.",
-    source: "RocketMQ #5574, #7933: a commit that is sent twice, or asked for again after a crash, \
+    sentence: "A log contains at most one commit of a half message, after the half message and \
+               directly followed by its op record; the op record may follow later only after a \
+               power loss or a failed write.",
+    source: "RocketMQ #5574, #7933: a commit that is sent twice, or checked again after a crash, \
              is delivered twice",
-    limits: "Not in logs that something damaged.",
+    limits: "Skips logs with injected corruption.",
 };
 
 impl Invariant for CommitIsAtomic {
@@ -57,7 +57,10 @@ fn check(world: &World<'_>, disk: &NodeDisk, is_complete: bool, found: &mut Foun
         let before = committed.insert(*of, record.address);
         found.check(is_its && before.is_none(), [], || {
             let (node, id, at) = (&disk.node, record.id, record.address);
-            format!("{node}: {id:?} at {at} commits {of}, and so does what is at {before:?}")
+            format!(
+                "{node}: {id:?} at {at} is a mismatched or duplicate commit of the half message at \
+                 {of}; earlier commit: {before:?}"
+            )
         });
         let Some(half) = half else { continue };
         let ops = halves.ops.get(&half.queue_offset).map_or(&[][..], |ops| ops);
@@ -66,7 +69,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, is_complete: bool, found: &mut Foun
         let holds = is_next || may_cut && (may_miss || !ops.is_empty());
         found.check(holds, [], || {
             let (node, id, at) = (&disk.node, record.id, record.address);
-            format!("{node}: behind {id:?}, committed at {at}, nothing says that it is decided")
+            format!("{node}: no op record directly follows the commit of {id:?} at {at}")
         });
     }
 }

@@ -16,7 +16,7 @@ use crate::world::World;
 /// queries the queues one at a time, so it can miss a newer message.
 const BEFORE_MS: u64 = 60_000;
 
-/// The checker for invariant T1, which [`CLAIM`] states.
+/// Checks invariant T1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct CommitIsDelivered {
     decisions: Decisions,
@@ -28,12 +28,12 @@ pub(crate) struct CommitIsDelivered {
 
 const CLAIM: Claim = Claim {
     id: "T1",
-    sentence: "When all is quiet, a message whose commit was answered as the decision that stands is \
-               in the log, and every group had it that was there when it was sent.",
-    source: "at-least-once delivery; RocketMQ #8158: a commit that comes after several checks has no \
-             effect",
-    limits: "On brokers whose log lost nothing. Of one that asks for a delay it is enough that it \
-             waits or was delivered.",
+    sentence: "At the end of the run, a message whose commit was acknowledged as effective is in \
+               the log, and every group that was subscribed when it was sent has received it.",
+    source: "at-least-once delivery; RocketMQ #8158: a commit after several transaction checks has \
+             no effect",
+    limits: "Covers brokers whose log lost nothing. A message with a delay only has to be pending \
+             or delivered.",
 };
 
 impl Invariant for CommitIsDelivered {
@@ -83,7 +83,7 @@ impl Invariant for CommitIsDelivered {
             found.check(
                 is_early.is_some() || waiting.contains(id),
                 [sent.started, decision.event],
-                || format!("{id} was committed and is not in {}", sent.topic),
+                || format!("{id} was committed, but is not in {}", sent.topic),
             );
             // After a loss, a new message reuses the offset, and groups may already be past it.
             let copies = world.copies_of(&placed.queue);
@@ -101,7 +101,9 @@ impl Invariant for CommitIsDelivered {
                 }
                 let had = self.had.contains(&(group.clone(), *id));
                 let events = [event.index, sent.started, decision.event];
-                found.check(had, events, || format!("{group} never had {id}, which was committed"));
+                found.check(had, events, || {
+                    format!("{group} never received the committed message {id}")
+                });
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::world::World;
 /// The number of checks that may be lost because their producer is shutting down.
 const LOST_MAX: u32 = 5;
 
-/// The checker for invariant T12, which [`CLAIM`] states.
+/// Checks invariant T12; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct DiscardOnlyAfterChecks {
     asked: BTreeMap<Identity, u32>,
@@ -20,11 +20,11 @@ pub(crate) struct DiscardOnlyAfterChecks {
 
 const CLAIM: Claim = Claim {
     id: "T12",
-    sentence: "A half message is set aside only after producers of its group were asked \
-               transactionCheckMax times: what reaches none does not count.",
-    source: "RocketMQ #8311: half messages are discarded that nobody was ever asked about",
-    limits: "Where no fault struck since it was stored, and while all clocks are right. Five \
-             questions may reach producers that are just leaving.",
+    sentence: "A half message is discarded only after producers of its group have received \
+               transactionCheckMax transaction checks.",
+    source: "RocketMQ #8311: half messages are discarded without ever being checked",
+    limits: "Requires correct clocks and no fault since the message was stored. Up to five checks \
+             may go to producers that are shutting down.",
 };
 
 impl Invariant for DiscardOnlyAfterChecks {
@@ -48,7 +48,7 @@ impl Invariant for DiscardOnlyAfterChecks {
             }
             let asked = self.asked.get(&sent.id).copied().unwrap_or(0);
             found.check(asked + LOST_MAX >= checks(world).max, sent.indices(), || {
-                format!("{} was set aside after {asked} questions", sent.id)
+                format!("{} was discarded after only {asked} transaction checks", sent.id)
             });
         }
     }
@@ -83,6 +83,6 @@ mod tests {
     fn discard_after_too_few_checks_fails() {
         let (run, id) = aside(3);
         let events = run.with_world(|world| world.history.sent(id).map(|sent| sent.indices()));
-        run.assert_red(&events.expect("it was sent"));
+        run.assert_red(&events.expect("the message was sent"));
     }
 }

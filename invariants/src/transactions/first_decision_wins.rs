@@ -11,7 +11,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant T4, which [`CLAIM`] states.
+/// Checks invariant T4; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct FirstDecisionWins {
     decisions: Decisions,
@@ -22,11 +22,11 @@ pub(crate) struct FirstDecisionWins {
 
 const CLAIM: Claim = Claim {
     id: "T4",
-    sentence: "Of all decisions about a half message one is answered as the one that stands; to the \
-               others a broker says so only when there was another.",
-    source: "RocketMQ #5574: a second commit is carried out again; #1626",
-    limits: "Where no fault may have taken a decision from the broker's log: the next one counts \
-             then.",
+    sentence: "Only one commit or rollback of a half message is acknowledged as effective, and a \
+               broker reports a request as superseded only if another decision exists.",
+    source: "RocketMQ #5574: a second commit is executed again; #1626",
+    limits: "Skipped if a fault may have removed a decision from the broker's log, because the \
+             next decision then takes effect.",
 };
 
 impl Invariant for FirstDecisionWins {
@@ -41,7 +41,7 @@ impl Invariant for FirstDecisionWins {
                 let standing: Vec<usize> =
                     self.decisions.standing[&id].iter().map(|decision| decision.event).collect();
                 found.check(standing.len() == 1, standing.clone(), || {
-                    format!("{} decisions about {id} stand", standing.len())
+                    format!("{} decisions for {id} were acknowledged as effective", standing.len())
                 });
             }
             What::Decided { id, is_first: false, .. } => {
@@ -61,7 +61,7 @@ impl Invariant for FirstDecisionWins {
             let begun = self.decisions.begun.get(id).map_or(0, Vec::len);
             let is_fine = begun > late.len() || aside.contains(id);
             found.check(is_fine, late.iter().copied(), || {
-                format!("{id} was said to be decided before, and nobody else had decided")
+                format!("{id} was reported as already resolved, but no other decision was sent")
             });
         }
     }

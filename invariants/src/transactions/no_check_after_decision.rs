@@ -9,7 +9,7 @@ use crate::world::World;
 /// The maximum time that a transaction check is in flight in the absence of faults, in ms.
 const IN_FLIGHT_MS_MAX: u64 = 5_000;
 
-/// The checker for invariant T8, which [`CLAIM`] states.
+/// Checks invariant T8; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct NoCheckAfterDecision {
     decisions: Decisions,
@@ -17,11 +17,11 @@ pub(crate) struct NoCheckAfterDecision {
 
 const CLAIM: Claim = Claim {
     id: "T8",
-    sentence: "Nobody is asked about a half message later than 5 s after its decision was answered, \
-               whatever starts there were since.",
-    source: "RocketMQ #1517, #8158: decided half messages are asked about again",
-    limits: "Five seconds after any fault: it may have held the question up. Where no fault may have \
-             taken the decision.",
+    sentence: "No transaction check arrives more than 5 s after the commit or rollback of its half \
+               message was acknowledged, even after restarts.",
+    source: "RocketMQ #1517, #8158: resolved half messages are checked again",
+    limits: "Skipped for 5 s after any fault, because the fault may have delayed the check, and if \
+             a fault may have removed the decision.",
 };
 
 impl Invariant for NoCheckAfterDecision {
@@ -39,7 +39,9 @@ impl Invariant for NoCheckAfterDecision {
             .filter(|_| event.at_ms > calm_ms + IN_FLIGHT_MS_MAX && whole(world, id).is_some());
         let is_fine = decided.is_none_or(|decided| event.at_ms <= decided.at_ms + IN_FLIGHT_MS_MAX);
         let events = decided.map(|decided| decided.event).into_iter().chain([event.index]);
-        found.check(is_fine, events, || format!("{id} is decided and was asked about"));
+        found.check(is_fine, events, || {
+            format!("{id} got a transaction check after it was resolved")
+        });
     }
 }
 

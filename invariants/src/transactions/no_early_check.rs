@@ -5,16 +5,16 @@ use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant T5, which [`CLAIM`] states.
+/// Checks invariant T5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct NoEarlyCheck;
 
 const CLAIM: Claim = Claim {
     id: "T5",
-    sentence: "Nobody is asked about a half message before transactionTimeOut has passed since it was \
-               stored, or the time that the message itself says.",
+    sentence: "No transaction check is sent before transactionTimeOut, or the message's own \
+               immunity time, has passed since the half message was stored.",
     source: "internals.md §9.3",
-    limits: "While all clocks are right.",
+    limits: "Applies until the first clock fault.",
 };
 
 impl Invariant for NoEarlyCheck {
@@ -30,7 +30,10 @@ impl Invariant for NoEarlyCheck {
         let immunity_ms = checked.immunity_ms.unwrap_or(checks(world).timeout_ms);
         let after_ms = event.at_ms.saturating_sub(checked.store_timestamp);
         found.check(after_ms >= immunity_ms, [event.index], || {
-            format!("{} was asked about after {after_ms} ms, not {immunity_ms}", checked.id)
+            format!(
+                "{} got a transaction check after {after_ms} ms, before {immunity_ms} ms",
+                checked.id
+            )
         });
     }
 }

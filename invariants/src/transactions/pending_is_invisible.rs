@@ -5,7 +5,7 @@ use crate::history::{Event, Kind};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant T3, which [`CLAIM`] states.
+/// Checks invariant T3; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct PendingIsInvisible {
     decisions: Decisions,
@@ -13,9 +13,9 @@ pub(crate) struct PendingIsInvisible {
 
 const CLAIM: Claim = Claim {
     id: "T3",
-    sentence: "A client sees a transactional message only after somebody began to commit it.",
-    source: "internals.md §9.1: half messages stand in a topic of their own",
-    limits: "That a rollback was not the one that counted is T2's and T4's.",
+    sentence: "A client reads a transactional message only after a commit for it was sent.",
+    source: "internals.md §9.1: half messages are stored in a separate topic",
+    limits: "T2 and T4 check that a rollback did not take effect first.",
 };
 
 impl Invariant for PendingIsInvisible {
@@ -30,7 +30,7 @@ impl Invariant for PendingIsInvisible {
             let Some(sent) = sent.filter(|sent| sent.kind == Kind::Half) else { continue };
             let is_committed = self.decisions.begun_ms(sent.id, true).is_some();
             found.check(is_committed, [sent.started, event.index], || {
-                format!("{} was seen in {} and nobody committed it", sent.id, seen.queue)
+                format!("{} was read from {} before any commit was sent", sent.id, seen.queue)
             });
         }
     }

@@ -11,17 +11,17 @@ const GROUP: &str = "CID_RMQ_SYS_TRANS";
 /// The maximum time until the progress is persisted, in ms by the node's clock.
 const WRITTEN_WITHIN_MS: u64 = 15_000;
 
-/// The checker for invariant T13, which [`CLAIM`] states.
+/// Checks invariant T13; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct ProgressSkipsNothing;
 
 const CLAIM: Claim = Claim {
     id: "T13",
-    sentence: "The progress of transactions on disk never passes a half message that is undecided, nor \
-               a record that says that a later one is decided; and it reaches the end when none is \
-               undecided.",
-    source: "RocketMQ #7240: progress that is stuck; internals.md §9.3",
-    limits: "On nodes whose log was never damaged or lost.",
+    sentence: "The persisted transaction progress never skips a pending half message or the op \
+               record of a later half message, and reaches the end when no half message is \
+               pending.",
+    source: "RocketMQ #7240: the progress gets stuck; internals.md §9.3",
+    limits: "Covers nodes whose log was never corrupt or lost.",
 };
 
 impl Invariant for ProgressSkipsNothing {
@@ -59,13 +59,16 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     let skipped = halves.undecided().find(|half| half.queue_offset < half_at);
     found.check(skipped.is_none(), [], || {
         let id = skipped.and_then(|half| half.id);
-        format!("{}: the progress is {half_at} and passes {id:?}, which is undecided", disk.node)
+        format!("{}: the half topic progress {half_at} skips the pending message {id:?}", disk.node)
     });
     let later =
         halves.ops.range(half_at..).flat_map(|(of, ops)| ops.iter().map(move |op| (of, op)));
     let passed = later.clone().find(|(_, op)| op.queue_offset < op_at);
     found.check(passed.is_none(), [], || {
-        format!("{}: the progress is {half_at}, {op_at} and passes {passed:?}", disk.node)
+        format!(
+            "{}: the progress (half {half_at}, op {op_at}) skips the op record {passed:?}",
+            disk.node
+        )
     });
     let last = halves.halves.last_key_value();
     let ops = halves.ops.values().flatten().map(|op| (op.store_timestamp, op.queue_offset));
@@ -78,7 +81,11 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     if is_old && is_well && halves.undecided().next().is_none() {
         let is_at_end = (half_at, op_at) == (end + 1, last_op + 1);
         found.check(is_at_end, [], || {
-            format!("{}: all are decided and the progress is {half_at}, {op_at}", disk.node)
+            format!(
+                "{}: no half message is pending, but the progress is only (half {half_at}, op \
+                 {op_at})",
+                disk.node
+            )
         });
     }
 }

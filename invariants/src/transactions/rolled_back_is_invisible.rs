@@ -10,7 +10,7 @@ use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::World;
 
-/// The checker for invariant T2, which [`CLAIM`] states.
+/// Checks invariant T2; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct RolledBackIsInvisible {
     decisions: Decisions,
@@ -20,11 +20,11 @@ pub(crate) struct RolledBackIsInvisible {
 
 const CLAIM: Claim = Claim {
     id: "T2",
-    sentence: "A half message whose rollback was answered as the decision that stands is seen by \
-               nobody, neither after nor before, and no committed message of it is in any log.",
+    sentence: "A half message whose rollback was acknowledged as effective is never delivered, and \
+               no log contains a commit of it.",
     source: "internals.md §9.2",
-    limits: "Where no fault may have taken a decision from the broker's log: the next one counts \
-             then.",
+    limits: "Skipped if a fault may have removed a decision from the broker's log, because the \
+             next decision then takes effect.",
 };
 
 impl RolledBackIsInvisible {
@@ -49,7 +49,7 @@ impl Invariant for RolledBackIsInvisible {
                 self.rolled_back(sent.id).filter(|_| whole(world, sent.id).is_some())
             {
                 found.check(false, [decided, event.index], || {
-                    format!("{} was rolled back and seen in {}", sent.id, seen.queue)
+                    format!("{} was rolled back, but was read from {}", sent.id, seen.queue)
                 });
             }
         }
@@ -58,7 +58,7 @@ impl Invariant for RolledBackIsInvisible {
         {
             let seen = self.seen.get(&id).copied();
             found.check(seen.is_none(), seen.into_iter().chain([event.index]), || {
-                format!("{id} was seen, and its rollback stands")
+                format!("{id} was read, but its rollback was later acknowledged as effective")
             });
         }
     }
@@ -69,7 +69,7 @@ impl Invariant for RolledBackIsInvisible {
                 let Some(id) = record.id else { continue };
                 let decided = self.rolled_back(id).filter(|_| whole(world, id).is_some());
                 found.check(decided.is_none(), decided, || {
-                    format!("{}: {id} was rolled back and is committed", disk.node)
+                    format!("{}: {id} was rolled back, but the log contains its commit", disk.node)
                 });
             }
         }

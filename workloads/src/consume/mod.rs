@@ -176,7 +176,7 @@ impl Workload for Consume {
                             reader::read(&stage, reader, &plan.topics).await;
                         }
                         (_, Some(operator)) => reset::operate(&stage, operator, &next).await,
-                        _ => unreachable!("it is a client only if it is planned"),
+                        _ => unreachable!("every client index refers to a planned client"),
                     }
                 })
             }

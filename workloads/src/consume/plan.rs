@@ -231,7 +231,7 @@ mod tests {
             let drawn = plan(&Rng::from_seed([seed; 32]), &knobs);
             assert_eq!(drawn, plan(&Rng::from_seed([seed; 32]), &knobs));
             let text = toml::to_string(&drawn).expect("a plan is plain data");
-            assert_eq!(toml::from_str::<Plan>(&text).expect("its own text"), drawn);
+            assert_eq!(toml::from_str::<Plan>(&text).expect("a serialized plan parses"), drawn);
             assert!(drawn.groups.iter().all(|group| (1..=3).contains(&group.members.len())));
             groups.insert(drawn.groups.len());
         }

@@ -59,7 +59,7 @@ mod tests {
         let body = fit((0, 200), [50, 150], 0).unwrap();
         assert_eq!(500 + 150 + body + 8, FILE_LEN);
         assert_eq!(fit((0, 200), [50, 150], 1), Some(body + 1));
-        assert_eq!(fit((0, 9_000), [50, 150], 0), None, "somebody came in between");
+        assert_eq!(fit((0, 9_000), [50, 150], 0), None, "another producer appended in between");
         assert_eq!(fit((200, 0), [50, 150], 0), None);
         assert_eq!(fit((FILE_LEN - 100, FILE_LEN + 100), [50, 150], 0), None);
         assert_eq!(fit((FILE_LEN - 500, FILE_LEN - 300), [50, 150], 0), None);

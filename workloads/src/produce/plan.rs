@@ -231,7 +231,7 @@ mod tests {
         assert_eq!(drawn, plan(&Rng::from_seed([1; 32]), &knobs));
         assert_ne!(drawn, plan(&Rng::from_seed([2; 32]), &knobs));
         let text = toml::to_string(&drawn).expect("a plan is plain data");
-        assert_eq!(toml::from_str::<Plan>(&text).expect("its own text"), drawn);
+        assert_eq!(toml::from_str::<Plan>(&text).expect("a serialized plan parses"), drawn);
     }
 
     #[test]

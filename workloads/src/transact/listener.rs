@@ -69,13 +69,16 @@ impl Listener {
 impl TransactionListener for Listener {
     fn execute<'a>(&'a self, message: &'a Message) -> Boxed<'a, TransactionState> {
         Box::pin(async move {
-            let id = Identity::of(message).expect("workloads stamp what they send");
-            let op = self.plan.op(id).expect("it was planned");
+            let id = Identity::of(message).expect("workloads stamp every message with an identity");
+            let op = self.plan.op(id).expect("the message is in the plan");
             self.clock.sleep(Duration::from_millis(op.takes_ms)).await;
             if op.end == End::Abandoned {
                 std::future::pending::<()>().await;
             }
-            let half = self.transactions.half(id).expect("it is stored");
+            let half = self
+                .transactions
+                .half(id)
+                .expect("the half message is stored before its local transaction runs");
             for other in &op.others {
                 self.decide_later(half.clone(), *other);
             }

@@ -235,7 +235,7 @@ mod tests {
         assert_eq!(drawn(1), drawn(1));
         assert_ne!(drawn(1), drawn(2));
         let text = toml::to_string(&drawn(1)).expect("a plan is plain data");
-        assert_eq!(toml::from_str::<Plan>(&text).expect("its own text"), drawn(1));
+        assert_eq!(toml::from_str::<Plan>(&text).expect("a serialized plan parses"), drawn(1));
     }
 
     #[test]

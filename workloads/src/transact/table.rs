@@ -104,9 +104,9 @@ impl AttemptHook for HalfMessageHook {
     fn ended(&self, attempt: &Attempt, stored: Option<&Stored>, messages: &[Message]) {
         self.attempts.ended(attempt, stored, messages);
         let (Some(stored), Some(message)) = (stored, messages.first()) else { return };
-        let id = Identity::of(message).expect("workloads stamp what they send");
+        let id = Identity::of(message).expect("workloads stamp every message with an identity");
         let place = message_id::decode(&stored.offset_message_id);
-        let (_, physical) = place.expect("a broker names the place of what it has stored");
+        let (_, physical) = place.expect("a broker returns a valid offset message id");
         let group = message.properties.get(message::property::PGROUP).unwrap_or_default();
         let names = UndecidedTransaction {
             producer_group: group.to_owned(),
