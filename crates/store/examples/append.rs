@@ -49,8 +49,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let begun = clock.monotonic();
     let store = Store::open(handles(), config()).await?;
-    report("open again", messages, clock, begun)?;
-    assert_eq!(read_all(&store).await, messages, "everything is there after a restart");
+    report("reopen", messages, clock, begun)?;
+    assert_eq!(read_all(&store).await, messages, "all messages should survive a restart");
     store.shutdown().await?;
     Ok(())
 }

@@ -5,7 +5,10 @@
 //! producer, first alone and then alongside consumers that replay the backlog. The replay runs once
 //! per given rate limit (0 means unlimited), each time with a cold cache.
 
-#![expect(clippy::disallowed_methods, reason = "readers are tasks of this machine, not of a node")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the benchmark spawns its readers directly on tokio"
+)]
 
 use std::error::Error;
 use std::io::Write;
@@ -35,7 +38,7 @@ async fn main() -> Result<(), Failure> {
     let directory = match arguments.iter().position(|argument| argument == "--dir") {
         Some(at) => {
             let taken: Vec<String> = arguments.drain(at..).collect();
-            taken.get(1).map(PathBuf::from).ok_or("--dir wants a directory")?
+            taken.get(1).map(PathBuf::from).ok_or("--dir requires a directory")?
         }
         None => std::env::temp_dir(),
     };
@@ -65,7 +68,7 @@ async fn main() -> Result<(), Failure> {
         replay.await??;
         let took = runtime.clock.monotonic().since(begun);
         let rate = (gib << 10) as f64 / took.as_secs_f64();
-        let name = if mib == 0 { "no budget".to_owned() } else { format!("{mib} MiB/s") };
+        let name = if mib == 0 { "no rate limit".to_owned() } else { format!("{mib} MiB/s") };
         report(&name, latencies, &format!("; {gib} GiB replayed in {took:.1?}, {rate:.0} MiB/s"))?;
         end(store).await?;
     }
@@ -143,7 +146,7 @@ async fn forget(runtime: &Runtime) -> Result<(), Failure> {
         let segment = runtime.disk.open_segment(&format!("store/commitlog/{}", entry.name)).await?;
         segment.release(0..segment.len());
         if segment.is_loaded(0..segment.len()) {
-            return Err(format!("the kernel does not forget {}", entry.name).into());
+            return Err(format!("failed to evict {} from the page cache", entry.name).into());
         }
     }
     Ok(())

@@ -5,7 +5,7 @@
 //! reports append and dispatch time, memory, open files, shutdown time, and startup time after a
 //! graceful shutdown and after a kill. For the kill, the program runs itself as a child process.
 
-#![expect(clippy::disallowed_methods, reason = "what this process takes stands in /proc")]
+#![expect(clippy::disallowed_methods, reason = "the benchmark reads its resource usage from /proc")]
 
 use std::error::Error;
 use std::io::Write;
@@ -71,9 +71,9 @@ async fn measure(topics: u64, messages: u64) -> Result<Results, Failure> {
     store.dispatched().wait(store.appended().reached()).await?;
     rows.push(("… and its file", format!("{:.1?}", since(begun))));
     let appends = rounds(&store, &queues, messages).await?;
-    rows.push(("append, its CPU: to 5 queues", each(appends.few)));
-    rows.push(("… to all in turn", each(appends.all)));
-    rows.push(("… to 5 beside their dispatch", each(appends.few_beside)));
+    rows.push(("append CPU time: to 5 queues", each(appends.few)));
+    rows.push(("… to all, round-robin", each(appends.all)));
+    rows.push(("… to 5 while all are dispatched", each(appends.few_beside)));
     let begun = clock.monotonic();
     fill(&store, &queues, 0..messages).await?;
     store.dispatched().wait(store.appended().reached()).await?;
@@ -81,7 +81,7 @@ async fn measure(topics: u64, messages: u64) -> Result<Results, Failure> {
     rows.push(("find a queue by its name", each(find(&store, topics, messages, &clock)?)));
     rows.push(("queue files open", store.queue_files_open().to_string()));
     rows.push(("descriptors", std::fs::read_dir("/proc/self/fd")?.count().to_string()));
-    rows.push(("memory beside the log", anonymous()?));
+    rows.push(("anonymous memory", anonymous()?));
     drop(queues);
     let begun = clock.monotonic();
     store.shutdown().await?;
@@ -90,7 +90,7 @@ async fn measure(topics: u64, messages: u64) -> Result<Results, Failure> {
 
     let begun = clock.monotonic();
     let store = open(root.path()).await?;
-    rows.push(("start after a clean end", format!("{:.1?}", since(begun))));
+    rows.push(("startup after graceful shutdown", format!("{:.1?}", since(begun))));
     store.shutdown().await?;
     drop(store);
     let program = std::env::current_exe()?;
@@ -98,7 +98,7 @@ async fn measure(topics: u64, messages: u64) -> Result<Results, Failure> {
     victim.arg("victim").arg(root.path()).arg(topics.to_string()).status()?;
     let begun = clock.monotonic();
     let store = open(root.path()).await?;
-    rows.push(("start after a kill", format!("{:.1?}", since(begun))));
+    rows.push(("startup after a kill", format!("{:.1?}", since(begun))));
     store.caught_up().await?;
     rows.push(("… until all is visible", format!("{:.1?}", since(begun))));
     store.shutdown().await?;
@@ -153,7 +153,7 @@ async fn fill_and_time(
 /// Returns the CPU time of this thread, which excludes the time it was preempted.
 fn thread_cpu_time() -> Result<Duration, Failure> {
     let times = std::fs::read_to_string("/proc/thread-self/schedstat")?;
-    let ran = times.split(' ').next().ok_or("no time in /proc/thread-self/schedstat")?;
+    let ran = times.split(' ').next().ok_or("failed to parse /proc/thread-self/schedstat")?;
     Ok(Duration::from_nanos(ran.parse()?))
 }
 
@@ -181,7 +181,7 @@ fn find(store: &Store, topics: u64, messages: u64, clock: &Clock) -> Result<Dura
         // Use a stride so that consecutive lookups do not hit adjacent topics.
         let topic = &names[(number * 7919 % topics) as usize];
         let queue_id = (number / topics % QUEUES_PER_TOPIC) as u32;
-        store.find_queue(topic, queue_id).ok_or("a queue is not found")?;
+        store.find_queue(topic, queue_id).ok_or("queue not found")?;
     }
     Ok(clock.monotonic().since(begun))
 }

@@ -124,16 +124,16 @@ async fn recover(root: &Path, bytes: usize) -> Outcome {
     let found = store.appended().reached();
     report(&format!("open: {:.2} GiB of log", found as f64 / f64::from(1 << 30)))?;
     report(&format!(
-        "behind: dispatch {} MiB, flush {} MiB",
+        "lag: dispatch {} MiB, flush {} MiB",
         (found - store.dispatched().reached()) >> 20,
         (found - store.flushed().reached()) >> 20,
     ))?;
     append_batch(&store, &clock, 1, &vec![7; bytes]).await?;
-    report("the first message is taken")?;
+    report("first message accepted")?;
     store.caught_up().await?;
-    report("caught up: everything found is visible")?;
+    report("caught up: all recovered messages are visible")?;
     store.flushed().wait(found).await?;
-    report("everything found is durable")?;
+    report("all recovered messages are durable")?;
     store.shutdown().await?;
     Ok(())
 }

@@ -21,7 +21,10 @@
 //! shows the round with the median ratio. `highest` is the worst ratio. `best` divides the store's
 //! fastest round by the floor's fastest round, which approximates an undisturbed run.
 
-#![expect(clippy::disallowed_methods, reason = "writers are tasks of this machine, not of a node")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the benchmark spawns its writers directly on tokio"
+)]
 
 use std::error::Error;
 use std::io::Write;
@@ -230,7 +233,7 @@ async fn run(load: &Load, clock: &Clock, seconds: u64) -> Result<(u64, u64), Fai
     };
     match race(waiting, limit).await {
         Either::Left(messages) => Ok((messages?, refused.load(Ordering::Relaxed))),
-        Either::Right(()) => unreachable!("it only raises the flag"),
+        Either::Right(()) => unreachable!("the timer only sets the stop flag and never completes"),
     }
 }
 

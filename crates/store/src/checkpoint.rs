@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn mark_matches_the_documented_layout() {
         let page = checkpoint().encode();
-        assert_eq!(&page[24..64], [0; 40], "what RocketMQ 5 writes here is its own");
+        assert_eq!(&page[24..64], [0; 40], "these bytes are reserved for RocketMQ 5");
         assert_eq!(&page[64..72], b"hotfire2");
         assert_eq!(&page[72..80], (7_u64 << 40).to_be_bytes());
         assert_eq!(&page[80..88], 12_u64.to_be_bytes());

@@ -40,10 +40,10 @@ pub(crate) enum CheckpointError {
     #[error("{0}")]
     Closed(#[from] Closed),
     /// The checkpoint file could not be written. The previous checkpoint remains valid.
-    #[error("the checkpoint could not be written: {0}")]
+    #[error("failed to write the checkpoint: {0}")]
     Checkpoint(io::Error),
     /// The header or the slots of an IndexFile could not be written.
-    #[error("an IndexFile could not be written: {0}")]
+    #[error("failed to write an IndexFile: {0}")]
     Index(io::Error),
 }
 
@@ -63,7 +63,7 @@ impl Checkpointer {
             match self.write_checkpoint().await {
                 Ok(_) => {}
                 Err(CheckpointError::Closed(_)) => return,
-                Err(error) => tracing::warn!(%error, "trying again"),
+                Err(error) => tracing::warn!(%error, "checkpoint failed; retrying"),
             }
         }
     }
@@ -117,7 +117,7 @@ impl Checkpointer {
         let timestamp = self.index.sync().await.map_err(|error| match error {
             SyncError::Write(error) => CheckpointError::Index(error),
             SyncError::Sync(error) => {
-                self.log.poison(&format!("IndexFile: sync failed: {error}")).into()
+                self.log.poison(&format!("failed to fsync an IndexFile: {error}")).into()
             }
         })?;
         let index = IndexMark { timestamp, ..now.index };

@@ -40,7 +40,11 @@ impl ClockSteps {
     pub(crate) async fn open(disk: &Disk, path: String) -> io::Result<Self> {
         let page = match disk.read(&path).await {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                tracing::warn!(path, %error, "searches by time do not know when the clock was set");
+                tracing::warn!(
+                    path,
+                    %error,
+                    "failed to parse the clock steps; searches by time may be inexact"
+                );
                 Page::default()
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Page::default(),

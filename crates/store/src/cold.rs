@@ -308,7 +308,10 @@ mod tests {
             let (load, release) = reads.step(&(at - 500..at + 500), u64::MAX);
             assert!(load.start <= at - 500 && at + 500 <= load.end);
             (at, released) = (load.end, released.max(release.end));
-            assert!(at - released <= 2 * KEPT_BEHIND_MAX + STEP_MAX, "{released}..{at} is kept");
+            assert!(
+                at - released <= 2 * KEPT_BEHIND_MAX + STEP_MAX,
+                "{released}..{at} is still in memory"
+            );
         }
         assert_eq!(at % HUGE_PAGE, 0);
     }

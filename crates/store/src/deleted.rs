@@ -35,8 +35,13 @@ impl Deleted {
     pub(crate) async fn read(disk: &Disk, path: &str) -> io::Result<Self> {
         match disk.read(path).await {
             Ok(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                let consequence = "messages of deleted topics may be there again";
-                tracing::error!(path, %error, consequence, "the list of deleted queues is damaged");
+                let consequence = "messages of deleted topics may reappear";
+                tracing::error!(
+                    path,
+                    %error,
+                    consequence,
+                    "failed to parse the list of deleted queues"
+                );
                 Self::default()
             })),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
@@ -73,7 +78,7 @@ impl Deleted {
     }
 
     fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("the keys are texts and numbers, so it serialises")
+        serde_json::to_vec(self).expect("string and integer keys always serialize")
     }
 }
 

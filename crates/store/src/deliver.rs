@@ -51,7 +51,10 @@ impl Store {
         let Either::Right(Ok(())) = race(stop.stopped(), self.caught_up()).await else { return };
         if !self.delays().index().is_complete() {
             let found = self.read_rocketmq_pending(&progress.levels).await;
-            tracing::info!(found = found.len(), "delayed messages of RocketMQ wait here");
+            tracing::info!(
+                found = found.len(),
+                "loaded the pending delayed messages left by RocketMQ"
+            );
             self.delays().index().complete(found);
         }
         let delivered = self.delivered_by_rocketmq(&progress.levels).await;
@@ -77,7 +80,11 @@ impl Store {
                 if let SaveError::Closed(_) = error {
                     return;
                 }
-                tracing::error!(%error, "delayed messages wait until it can");
+                tracing::error!(
+                    %error,
+                    "failed to save the delay index; postponing the delivery of delayed \
+                     messages"
+                );
                 due.iter().for_each(|entry| self.delays().index().put_back(entry));
                 let pause = self.clock().sleep(PAUSE_WHILE_BUSY);
                 let Either::Right(()) = race(stop.stopped(), pause).await else { return };
@@ -91,7 +98,7 @@ impl Store {
                     let Either::Right(Ok(())) = ready else { return };
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "delayed messages wait until the store takes them");
+                    tracing::debug!(%error, "the store rejected delayed messages; retrying");
                     let pause = self.clock().sleep(PAUSE_WHILE_BUSY);
                     let Either::Right(()) = race(stop.stopped(), pause).await else { return };
                 }
@@ -118,7 +125,12 @@ impl Store {
                     Ok(Some(entry)) if !entry.is_filler() => entry,
                     Ok(_) => continue,
                     Err(error) => {
-                        tracing::error!(?queue, at, %error, "a delayed message cannot be found");
+                        tracing::error!(
+                            ?queue,
+                            at,
+                            %error,
+                            "failed to read the queue entry of a delayed message"
+                        );
                         continue;
                     }
                 };
@@ -215,7 +227,12 @@ impl Store {
             // RocketMQ read the whole queue, so everything in the recovered log is covered.
             Ok(None) => self.found_to(),
             Err(error) => {
-                tracing::error!(topic, queue_id, %error, "delayed messages may come again");
+                tracing::error!(
+                    topic,
+                    queue_id,
+                    %error,
+                    "failed to read a queue entry; delayed messages may be redelivered"
+                );
                 0
             }
         }
@@ -293,10 +310,10 @@ impl Store {
     async fn waiting_record(&self, entry: &Entry) -> Result<(Bytes, QueueHandle), String> {
         let record = self.message_at(PhysicalOffset(entry.physical)).await;
         let record = record.map_err(|error| error.to_string())?;
-        let record = record.ok_or_else(|| "there is no record".to_owned())?;
+        let record = record.ok_or_else(|| "the record does not exist".to_owned())?;
         let view = View::parse(&record).map_err(|error| error.to_string())?;
         let (topic, queue_id) = destination(&view)
-            .ok_or_else(|| "its properties name no topic and queue".to_owned())?;
+            .ok_or_else(|| "the properties have no destination topic and queue".to_owned())?;
         let queue = self.queue(topic, queue_id);
         Ok((record, queue))
     }
@@ -306,12 +323,17 @@ impl Store {
         let offset = entry.physical;
         match self.delays().index().fail(entry, self.clock().monotonic()) {
             Some(pause) => {
-                tracing::warn!(offset, cause, ?pause, "a delayed message cannot be delivered");
+                tracing::warn!(
+                    offset,
+                    cause,
+                    ?pause,
+                    "failed to deliver a delayed message; retrying"
+                );
             }
             None => tracing::error!(
                 offset,
                 cause,
-                "a delayed message is set aside undelivered until the next start"
+                "failed to deliver a delayed message; it is set aside until the next restart"
             ),
         }
     }

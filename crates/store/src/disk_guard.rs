@@ -29,10 +29,10 @@ impl Partition {
     /// Returns the reason that is reported to producers.
     pub(crate) fn cause(self) -> &'static str {
         match self {
-            Self::Log => "the disk is fuller than diskSpaceWarningLevelRatio",
-            Self::Queues => "a ConsumeQueue found no room on the disk",
+            Self::Log => "disk usage is above diskSpaceWarningLevelRatio",
+            Self::Queues => "no disk space is left for a ConsumeQueue",
             Self::Elsewhere => {
-                "a disk that holds queues, index, checkpoint or tables is fuller than \
+                "usage of the disk with the queues, index, checkpoint or tables is above \
                  diskSpaceWarningLevelRatio"
             }
         }
@@ -54,8 +54,10 @@ impl Guard {
         };
         let cause = partition.cause();
         match (before & bit != 0, is_full) {
-            (false, true) => tracing::error!(cause, "sends are refused until there is room"),
-            (true, false) => tracing::warn!(?partition, "there is room again; sends are taken"),
+            (false, true) => tracing::error!(cause, "rejecting sends until disk space is freed"),
+            (true, false) => {
+                tracing::warn!(?partition, "disk space is available again; accepting sends")
+            }
             _ => {}
         }
     }

@@ -99,10 +99,10 @@ fn queues_at_once() -> usize {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DispatchError {
     /// An I/O error, which can be retried.
-    #[error("a ConsumeQueue or an IndexFile could not be written: {0}")]
+    #[error("failed to write a ConsumeQueue or an IndexFile: {0}")]
     Disk(#[from] io::Error),
     /// The log contains no valid record at `offset`.
-    #[error("offset {offset} of the CommitLog cannot be dispatched: {cause}")]
+    #[error("failed to dispatch CommitLog offset {offset}: {cause}")]
     Damaged { offset: u64, cause: String },
 }
 
@@ -191,7 +191,7 @@ impl Dispatcher {
                 Err(DispatchError::Disk(error)) => {
                     let is_full = error.kind() == io::ErrorKind::StorageFull;
                     self.log.guard().set(Partition::Queues, is_full);
-                    tracing::error!(%error, "dispatch stalls; trying again");
+                    tracing::error!(%error, "dispatch failed; retrying");
                     let pause = clock.sleep(PAUSE_AFTER_FAILURE);
                     let Either::Right(()) = race(stop.stopped(), pause).await else { return };
                 }
@@ -374,7 +374,7 @@ impl Dispatcher {
             return Ok(());
         }
         let Some(segment) = self.log.segments().find(from) else {
-            return Err(self.damaged("there is no segment"));
+            return Err(self.damaged("no segment contains the offset"));
         };
         let end = limit.min(segment.end());
         if end - from < BLANK_HEAD_LEN {
@@ -430,7 +430,7 @@ impl Dispatcher {
         needed: u64,
     ) -> Result<Bytes, DispatchError> {
         if needed > rest.end - rest.start || needed <= CHUNK_LEN_MAX {
-            return Err(self.damaged("the record is longer than what is promised"));
+            return Err(self.damaged("the record extends beyond the visible log"));
         }
         Ok(segment.slice(rest.start..rest.start + needed)?)
     }
@@ -438,7 +438,9 @@ impl Dispatcher {
     /// Buffers the queue entry of one record.
     fn record(&mut self, view: &View<'_>, tags: Option<&[u8]>) -> Result<(), DispatchError> {
         if view.physical_offset.0 != self.at.position {
-            return Err(self.damaged(&format!("it says it stands at {}", view.physical_offset)));
+            return Err(
+                self.damaged(&format!("the record's offset field is {}", view.physical_offset))
+            );
         }
         if !has_queue_offset(view.sys_flag) {
             return Ok(());
@@ -446,7 +448,10 @@ impl Dispatcher {
         let tags_code = self.tags_code(view, tags);
         let queue = self.queue_cache.get(view.topic, view.queue_id);
         if !queue.is_storable() {
-            tracing::error!(view.topic, "a record whose topic can be no directory; left out");
+            tracing::error!(
+                view.topic,
+                "skipped a record whose topic is not a valid directory name"
+            );
             return Ok(());
         }
         let entry = Entry { physical: self.at.position, len: view.store_size, tags_code };
@@ -454,7 +459,7 @@ impl Dispatcher {
         match queue.put(queue_offset, &entry) {
             Put::Done(moved) => self.at.queue_entries += moved,
             Put::Already => {}
-            Put::Gap => return Err(self.damaged("its place in the queue is far behind")),
+            Put::Gap => return Err(self.damaged("the queue offset is far beyond the queue's end")),
         }
         if !queue.mark_unpublished() {
             self.unpublished.push(queue.clone());

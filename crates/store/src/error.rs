@@ -11,13 +11,13 @@ use crate::flow::Busy;
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteError {
     /// `deleted.json` could not be written. Nothing was deleted.
-    #[error("the topic is not deleted, because deleted.json cannot be written: {source}")]
+    #[error("failed to write deleted.json: {source}; the topic was not deleted")]
     Disk {
         /// The underlying I/O error.
         source: io::Error,
     },
     /// The store failed or shut down during the deletion.
-    #[error("whether the topic is deleted is unknown: {0}; start the broker again and look")]
+    #[error("the deletion was interrupted: {0}; restart the broker and check the topic")]
     Closed(Closed),
 }
 
@@ -35,7 +35,7 @@ pub enum OpenError {
         least: u64,
     },
     /// Another process has locked the store.
-    #[error("{path} is locked: {source}; stop the other broker or give this one a root of its own")]
+    #[error("{path} is locked: {source}; stop the other broker or use a different store directory")]
     Locked {
         /// The lock file.
         path: String,
@@ -46,8 +46,8 @@ pub enum OpenError {
     /// modification. The store refuses to open, because recovery would truncate acknowledged
     /// messages.
     #[error(
-        "the CommitLog is damaged at offset {offset} ({cause}), though it was durable up to \
-         {durable_to}; restore the segment from a copy, or move the store aside"
+        "the CommitLog is corrupt at offset {offset} ({cause}), although it was durable up to \
+         {durable_to}; restore the segment from a backup or replica, or move the store aside"
     )]
     Damaged {
         /// The offset of the first unreadable record.
@@ -60,10 +60,10 @@ pub enum OpenError {
     /// The CommitLog is missing although other files show that the store had one. Its disk may be
     /// unmounted or its path wrong. Opening would discard all queues and consumer offsets.
     #[error(
-        "there is no message in {directory}, but this store has had some: {left} {} left of them. \
-         {hint}If they are lost for good, move what is left away and start again: the broker keeps \
-         its topics and begins with an empty log",
-        if left.contains(',') { "are" } else { "is" }
+        "the CommitLog in {directory} is missing or empty, but {left} {} that this store had \
+         messages. {hint}If the log is permanently lost, move those files away and restart: the \
+         broker keeps its topics and starts with an empty log",
+        if left.contains(',') { "show" } else { "shows" }
     )]
     LogMissing {
         /// The configured CommitLog directory.
@@ -82,7 +82,7 @@ pub enum OpenError {
         source: io::Error,
     },
     /// The store failed permanently during recovery.
-    #[error("the store failed while it recovered: {0}; check the disk and start again")]
+    #[error("failed to recover the store: {0}; check the disk and restart")]
     Failed(Closed),
 }
 
@@ -103,12 +103,11 @@ impl OpenError {
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            "this user has no permission: start as the user who owns the files, or give them to \
-             this one"
+            "this user has no permission: run as the owner of the files, or change their owner"
         }
         io::ErrorKind::ReadOnlyFilesystem => "the file system is mounted read-only: remount it",
-        io::ErrorKind::StorageFull => "make room on the disk and start again",
-        _ => "check the disk and start again",
+        io::ErrorKind::StorageFull => "free up disk space and restart",
+        _ => "check the disk and restart",
     }
 }
 
@@ -121,7 +120,7 @@ pub enum AppendError {
     #[error("the next segment is not ready yet; try again")]
     SegmentNotReady,
     /// The message exceeds a size limit of the current configuration.
-    #[error("the {part} of {len} bytes exceeds {max}; send less")]
+    #[error("the {part} of {len} bytes exceeds the limit of {max}; reduce its size")]
     TooLarge {
         /// The part that is too large: body, properties, topic, record or batch.
         part: &'static str,
@@ -131,11 +130,13 @@ pub enum AppendError {
         max: u64,
     },
     /// The properties contain a zero byte. The checksum only covers the body, so recovery would
-    /// mistake such a record for one that was torn by a power loss.
-    #[error("the properties hold a zero byte, which no record may; write binary values as text")]
+    /// mistake such a record for a torn write.
+    #[error(
+        "the properties contain a zero byte, which is not allowed; encode binary values as text"
+    )]
     ZeroByte,
     /// The topic is not a valid directory name.
-    #[error("the topic {topic:?} cannot be stored; rename it")]
+    #[error("the topic {topic:?} is not a valid directory name; use a different name")]
     Topic {
         /// The rejected topic name.
         topic: String,
@@ -161,7 +162,7 @@ pub enum AppendError {
 pub enum CopyError {
     /// The data does not continue this log. Whole records before the mismatch may have been
     /// appended.
-    #[error("what was sent does not continue this log at offset {at}: {cause}")]
+    #[error("the replicated data does not continue this log at offset {at}: {cause}")]
     Misfit {
         /// The CommitLog offset of the mismatch.
         at: PhysicalOffset,
@@ -172,7 +173,7 @@ pub enum CopyError {
     #[error(transparent)]
     Append(#[from] AppendError),
     /// An I/O operation failed.
-    #[error("the log could not be copied: {0}; check the disk")]
+    #[error("failed to replicate the log: {0}; check the disk")]
     Disk(#[from] io::Error),
 }
 
@@ -181,8 +182,8 @@ pub enum CopyError {
 pub enum ReadError {
     /// The record was valid once and is now corrupt.
     #[error(
-        "the record at offset {offset} of the CommitLog is damaged ({cause}); restore the segment \
-         from a copy, or send the message again"
+        "the record at CommitLog offset {offset} is corrupt ({cause}); restore the segment from a \
+         backup or replica, or resend the message"
     )]
     Damaged {
         /// The CommitLog offset of the record.
@@ -191,7 +192,7 @@ pub enum ReadError {
         cause: String,
     },
     /// An I/O operation failed.
-    #[error("offset {offset} cannot be read: {source}; check the disk")]
+    #[error("failed to read offset {offset}: {source}; check the disk")]
     Disk {
         /// The CommitLog offset of the failed read.
         offset: PhysicalOffset,
@@ -204,10 +205,10 @@ pub enum ReadError {
 #[derive(Debug, thiserror::Error)]
 pub enum ShutdownError {
     /// The store had already failed, or failed during the final flush.
-    #[error("the store had failed: {0}; check the disk, the next start recovers")]
+    #[error("the store had failed: {0}; check the disk. The next startup will run recovery")]
     Poisoned(Closed),
     /// An I/O operation failed in the last steps of the shutdown.
-    #[error("{what}: {source}; the next start recovers")]
+    #[error("{what}: {source}; the next startup will run recovery")]
     Disk {
         /// The failed operation, including the path.
         what: String,

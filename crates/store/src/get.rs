@@ -148,7 +148,7 @@ async fn scan(
                 Ok(true) => continue,
                 known => {
                     let queue = request.queue;
-                    tracing::error!(?queue, from, %scan_error, ?known, "a message cannot be read");
+                    tracing::error!(?queue, from, %scan_error, ?known, "failed to read a message");
                     return batch.result(GetStatus::ReadFailed, from, min, max);
                 }
             },
@@ -196,7 +196,7 @@ fn without_file(batch: Batch<'_>, max: u64) -> GetResult {
         return batch.result(GetStatus::OffsetTooSmall, min, min, max);
     }
     let next = queue.next_file_after(from).unwrap_or(max);
-    tracing::error!(queue = ?request.queue, from, next, "a file of the queue is missing");
+    tracing::error!(queue = ?request.queue, from, next, "a ConsumeQueue file is missing");
     batch.result(GetStatus::OffsetFoundNull, next.min(max), min, max)
 }
 
@@ -361,14 +361,14 @@ impl<'a> Batch<'a> {
                 }
                 return Ok(true);
             }
-            let cause = format!("no segment holds {range:?}");
+            let cause = format!("no segment contains {range:?}");
             return Err(VerifyError { at: range.start, queue_offset, cause }.into());
         };
         if self.gone_to > 0 {
             return Ok(false);
         }
         if range.end > segment.end() {
-            let cause = format!("{range:?} ends behind its segment");
+            let cause = format!("{range:?} extends beyond its segment");
             return Err(VerifyError { at: range.start, queue_offset, cause }.into());
         }
         let is_cold = self.is_cold(&segment, &range);
@@ -413,13 +413,13 @@ impl<'a> Batch<'a> {
             return Ok(None);
         }
         if self.log.refusal().is_some() || !queue.is_durable(queue_offset) {
-            let cause = format!("the entry at {queue_offset} leads into damage, maybe by mistake");
+            let cause = format!("the entry at {queue_offset} is out of order and may be corrupt");
             return Err(io::Error::other(cause));
         }
         if rebuild_entry(self.log, queue, queue_offset).await? {
             return queue.entry(queue_offset).await;
         }
-        let cause = "it leads into a damaged part of the log, and its neighbours do not agree";
+        let cause = "the entry is out of order and points into a corrupt range of the log";
         self.log.quarantine().note_corrupt_entry(queue, queue_offset, cause);
         Ok(None)
     }

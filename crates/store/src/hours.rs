@@ -9,7 +9,7 @@ pub struct Hours(u32);
 
 /// An error from parsing a set of hours.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no list of hours; write numbers from 00 to 23, separated by a semicolon")]
+#[error("{text:?} is not a list of hours; use numbers from 00 to 23, separated by semicolons")]
 pub struct HoursError {
     /// The rejected string.
     text: String,
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn hours_round_trip_and_invalid_lists_are_rejected() {
         for (text, shown) in [("04", "04"), ("4", "04"), (" 16 ;04;", "04;16"), ("23;0", "00;23")] {
-            let hours: Hours = text.parse().expect("it is one");
+            let hours: Hours = text.parse().expect("the list is valid");
             assert_eq!(hours.to_string(), shown);
         }
         for wrong in ["", ";", "24", "-1", "four", "04,16"] {

@@ -61,7 +61,11 @@ impl Quarantine {
     pub(crate) async fn open(disk: &Disk, clock: Clock, path: String) -> io::Result<Self> {
         let page: Page = match disk.read(&path).await {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                tracing::error!(path, %error, "the list of damaged ranges cannot be read; anew");
+                tracing::error!(
+                    path,
+                    %error,
+                    "failed to parse the list of corrupt ranges; ignoring it"
+                );
                 Page::default()
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Page::default(),
@@ -115,8 +119,8 @@ impl Quarantine {
             queue_id,
             queue_offset,
             cause,
-            "an entry of a ConsumeQueue is damaged; its message is skipped. Stop the broker, \
-             remove the queue's directory and start again: it is filled from the CommitLog"
+            "a ConsumeQueue entry is corrupt, so its message is skipped; to rebuild the queue \
+             from the CommitLog, stop the broker, remove the queue's directory and restart"
         );
         let mut corrupt_entries =
             self.corrupt_entries.write().unwrap_or_else(PoisonError::into_inner);
@@ -134,8 +138,8 @@ impl Quarantine {
             from,
             to,
             cause,
-            "a range of the CommitLog is damaged; it is skipped and kept. Restore the segment from \
-             a copy, or let its messages be sent again"
+            "a CommitLog range is corrupt and was quarantined; restore the segment from a backup \
+             or replica, or resend its messages"
         );
         let range = Quarantined { from, to, cause: cause.into(), found_at_ms: self.clock.now_ms() };
         let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
@@ -204,13 +208,13 @@ mod tests {
         world.block_on(async {
             let (disk, path) = (runtime.disk, "quarantine.json");
             let open = || Quarantine::open(&disk, runtime.clock.clone(), path.to_owned());
-            let quarantine = open().await.expect("there is none yet");
+            let quarantine = open().await.expect("a missing file is not an error");
             quarantine.add(10, 20, "rot");
             let found_meanwhile = async { quarantine.add(30, 40, "rot") };
             let (written, ()) = tokio::join!(quarantine.write(&disk), found_meanwhile);
-            written.expect("there is room");
-            quarantine.write(&disk).await.expect("there is room");
-            let ranges = open().await.expect("it is whole").all();
+            written.expect("the disk has space");
+            quarantine.write(&disk).await.expect("the disk has space");
+            let ranges = open().await.expect("the file is valid").all();
             assert_eq!(ranges.iter().map(|it| it.from).collect::<Vec<_>>(), [10, 30]);
         });
     }

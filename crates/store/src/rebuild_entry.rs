@@ -55,8 +55,7 @@ pub(crate) async fn rebuild_entry(
         queue_id,
         queue_offset,
         physical,
-        "an entry of a ConsumeQueue was damaged; it is made anew from the CommitLog. The device \
-         loses bits: look at it"
+        "rebuilt a corrupt ConsumeQueue entry from the CommitLog; check the disk"
     );
     Ok(true)
 }

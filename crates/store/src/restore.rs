@@ -47,7 +47,7 @@ pub(crate) async fn restore(
                 }
                 tracing::warn!(
                     ?lacking,
-                    "these queues lack repaired messages; the next start rebuilds them"
+                    "these queues lack repaired messages; the next startup rebuilds them"
                 );
                 lacking.extend(listed(disk, layout).await?);
                 disk.replace(&layout.rebuild_queues(), &serde_json::to_vec(&lacking)?).await?;

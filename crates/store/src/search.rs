@@ -162,7 +162,7 @@ pub(crate) async fn store_time(
         // The message exists but its store time is unknown. `None` would make a search treat it as
         // deleted and therefore old.
         let offset = PhysicalOffset(entry.physical);
-        let cause = format!("the entry at {at} of its queue leads astray");
+        let cause = format!("the entry at queue offset {at} does not point to its record");
         return Err(ReadError::Damaged { offset, cause });
     }
     Ok(record.and_then(|record| View::parse(&record).ok().map(|view| view.store_timestamp)))

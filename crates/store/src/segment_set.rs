@@ -119,7 +119,11 @@ impl SegmentSet {
         for entry in disk.list(&set.directory).await? {
             let Some(base) = segment_base(&entry.name).filter(|_| entry.kind == EntryKind::File)
             else {
-                tracing::warn!(directory = set.directory, name = entry.name, "no segment; ignored");
+                tracing::warn!(
+                    directory = set.directory,
+                    name = entry.name,
+                    "ignoring a file that is not a segment"
+                );
                 continue;
             };
             let path = join(&set.directory, &entry.name);

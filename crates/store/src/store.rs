@@ -560,7 +560,7 @@ impl Store {
     pub async fn begin_at_next_open(&self, at: u64) -> io::Result<()> {
         let Shared { disk, layout, log, .. } = &*self.0;
         if log.appended().reached() > log.min_offset() {
-            return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the log holds messages"));
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the log is not empty"));
         }
         disk.replace(&layout.plan(), Plan::BeginAt(at).encode().as_bytes()).await
     }
@@ -760,14 +760,19 @@ impl Store {
         }
         let dispatched = progress.position.wait(log.visible().reached());
         if clock.timeout(DISPATCH_WAIT_MAX, dispatched).await.is_err() {
-            tracing::warn!("dispatch stalls; the next start makes up for it");
+            tracing::warn!("dispatch is stalled; the next startup will finish it");
         }
         end(&running.dispatching).await;
         end(&running.checkpointing).await;
         match self.0.delays.save().await {
             Ok(_) => {}
             Err(SaveError::Closed(closed)) => return Err(ShutdownError::Poisoned(closed)),
-            Err(error) => tracing::warn!(%error, "the next start reads more of the log"),
+            Err(error) => {
+                tracing::warn!(
+                    %error,
+                    "failed to save the delay index; the next startup reads more of the log"
+                )
+            }
         }
         // Write the index slots only if dispatch is complete. Otherwise the next startup rebuilds
         // them anyway, and a newly elected follower should not wait for a 20 MB write.
@@ -782,7 +787,10 @@ impl Store {
         if checkpointed < log.appended().reached() {
             // Keep the abort file, because without it RocketMQ would assume that the queues are
             // complete.
-            tracing::warn!(checkpointed, "queues lack what the log holds; the next start recovers");
+            tracing::warn!(
+                checkpointed,
+                "some records are not dispatched; the next startup will run recovery"
+            );
             return Ok(());
         }
         let stamp = EndsStamp {
@@ -792,7 +800,10 @@ impl Store {
         };
         let ends = encode_ends(&self.0.queues, &stamp);
         if let Err(error) = disk.replace(&layout.queue_ends(), &ends).await {
-            tracing::warn!(%error, "the next start looks into every ConsumeQueue");
+            tracing::warn!(
+                %error,
+                "failed to save the queue offsets; the next startup reads every ConsumeQueue"
+            );
         }
         let abort = layout.abort();
         disk.remove_file(&abort).await.map_err(|error| failed(&abort, error))?;

@@ -17,7 +17,7 @@ const LIGHT_PREFIX: &str = "%LMQ%";
 
 /// A record that failed verification.
 #[derive(Debug, thiserror::Error)]
-#[error("no record of place {queue_offset} stands at offset {at} of the CommitLog: {cause}")]
+#[error("no valid record for queue offset {queue_offset} at CommitLog offset {at}: {cause}")]
 pub(crate) struct VerifyError {
     /// The log offset at which the record was expected.
     pub(crate) at: u64,
@@ -43,11 +43,14 @@ pub(crate) fn verify_records(
         let view = View::parse(&run[at..]).map_err(|error| invalid(error.to_string()))?;
         check(&view, stands_at).map_err(|bad: BadRecord| invalid(bad.to_string()))?;
         if view.store_size != *len {
-            return Err(invalid(format!("it has {} bytes and not {len}", view.store_size)));
+            return Err(invalid(format!(
+                "the record has {} bytes, expected {len}",
+                view.store_size
+            )));
         }
         if !is_of(&view, queue, queue_offset) {
             let (topic, queue_id, other) = (view.topic, view.queue_id, view.queue_offset);
-            return Err(invalid(format!("it is the record of {topic}/{queue_id} at {other}")));
+            return Err(invalid(format!("the record belongs to {topic}/{queue_id} at {other}")));
         }
         at += *len as usize;
     }

@@ -65,7 +65,7 @@ impl Cleaner {
         for read in 1_u64.. {
             let entry = scan.next().map_err(|error| {
                 index.unreadable(&error);
-                format!("the delay index cannot be read: {error}")
+                format!("failed to read the delay index: {error}")
             })?;
             let is_last = entry.is_none();
             if let Some(entry) = entry.filter(|entry| range.contains(&entry.physical)) {
@@ -97,7 +97,7 @@ impl Cleaner {
                 }
                 Hold::Gone => {}
                 Hold::Busy if self.clock.monotonic() >= deadline => {
-                    return Err("a message in it is being delivered".into());
+                    return Err("a delayed message in the segment is being delivered".into());
                 }
                 Hold::Busy => {
                     busy.push(entry);
@@ -106,19 +106,23 @@ impl Cleaner {
             }
         }
         if copied > 0 {
-            tracing::info!(copied, base = range.start, "delayed messages outlive their segment");
+            tracing::info!(
+                copied,
+                base = range.start,
+                "copied pending delayed messages out of a segment before deleting it"
+            );
             runtime::sometimes!("store: a waiting message outlived its segment");
             self.log.flush_wanted().raise_to(end);
             self.log.flushed().wait(end).await.map_err(|closed| closed.to_string())?;
             let dispatched = self.clock.timeout(WAIT_MAX, self.dispatched.wait(end)).await;
             dispatched
-                .map_err(|_| "the copies of delayed messages are not dispatched yet")?
+                .map_err(|_| "timed out waiting for the copied delayed messages to be dispatched")?
                 .map_err(|closed| closed.to_string())?;
         }
         self.state.unreadable_since.store(0, Ordering::Relaxed);
         match self.delays.save().await {
             Ok(Some(saved)) if saved.position >= range.end => Ok(()),
-            Ok(_) => Err("not all delayed messages are known yet".into()),
+            Ok(_) => Err("the delay index is not complete yet".into()),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -132,13 +136,15 @@ impl Cleaner {
             match segment.map(|segment| valid_record_at(&segment, entry.physical)) {
                 Some(Ok(record)) => records.push((*entry, record)),
                 Some(Err(BadRecord::Disk(error))) if !self.gives_up_reading() => {
-                    return Err(format!("a message in it cannot be read: {error}"));
+                    return Err(format!(
+                        "failed to read a delayed message in the segment: {error}"
+                    ));
                 }
                 // Skip the unreadable message, which could not have been delivered either.
                 _ => {
                     tracing::error!(
                         offset = entry.physical,
-                        "a delayed message is damaged and goes with its segment"
+                        "a delayed message is unreadable and will be deleted with its segment"
                     );
                     damaged.entries.push(*entry);
                 }
@@ -155,7 +161,8 @@ impl Cleaner {
                 Ok(()) => {}
                 Err(AppendError::SegmentNotReady) => {
                     let ready = self.clock.timeout(WAIT_MAX, self.log.segment_ready()).await;
-                    let ready = ready.map_err(|_| "there is no room for delayed messages")?;
+                    let ready = ready
+                        .map_err(|_| "timed out waiting for space to copy delayed messages")?;
                     ready.map_err(|closed| closed.to_string())?;
                 }
                 Err(error) => return Err(error.to_string()),

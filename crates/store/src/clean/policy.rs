@@ -130,7 +130,10 @@ mod tests {
     fn gone(candidates: &[Candidate], conditions: &Conditions) -> usize {
         let policy = Retention::default();
         let reasons = select_segments(candidates, conditions, &policy);
-        assert!(reasons.is_empty() || is_due(conditions, &policy), "what goes was due");
+        assert!(
+            reasons.is_empty() || is_due(conditions, &policy),
+            "a deletion implies that a pass was due"
+        );
         reasons.len()
     }
 
@@ -148,7 +151,11 @@ mod tests {
         for conditions in [four, requested, at_noon(used(76))] {
             assert_eq!(gone(&[OLD, OLD, YOUNG, OLD], &conditions), 2, "{conditions:?}");
             assert_eq!(gone(&[YOUNG, OLD], &conditions), 0, "{conditions:?}");
-            assert_eq!(gone(&[UNKNOWN, OLD], &conditions), 0, "unknown is not old: {conditions:?}");
+            assert_eq!(
+                gone(&[UNKNOWN, OLD], &conditions),
+                0,
+                "an unknown age is not expired: {conditions:?}"
+            );
             assert_eq!(gone(&[OLD; 25], &conditions), BATCH_MAX);
         }
     }

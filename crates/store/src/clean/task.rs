@@ -123,12 +123,16 @@ impl Cleaner {
         for reason in &selected {
             let Some(first) = self.log.segments().first() else { break };
             if let Err(cause) = self.copy_pending_delayed(first.base..first.end()).await {
-                tracing::warn!(base = first.base, cause, "a segment of the log stays for now");
+                tracing::warn!(
+                    base = first.base,
+                    cause,
+                    "postponed the deletion of a CommitLog segment"
+                );
                 break;
             }
-            tracing::info!(base = first.base, ?reason, "a segment of the log is deleted");
+            tracing::info!(base = first.base, ?reason, "deleting a CommitLog segment");
             if let Err(error) = self.log.remove_first().await {
-                self.failed("a segment of the log", error)?;
+                self.failed("a CommitLog segment", error)?;
                 break;
             }
             self.delays.index().forget_below(self.log.min_offset());
@@ -151,13 +155,13 @@ impl Cleaner {
         let mut followed = self.state.followed.lock().await;
         let (min, durable_to) = (self.log.min_offset(), self.log.flushed().reached());
         if let Err(error) = self.queues.clean_stale(min, durable_to).await {
-            return self.failed("a file of a ConsumeQueue", error);
+            return self.failed("a ConsumeQueue file", error);
         }
         if *followed == min {
             return Ok(());
         }
         if let Err(error) = self.queues.clean(min, durable_to).await {
-            return self.failed("a file of a ConsumeQueue", error);
+            return self.failed("a ConsumeQueue file", error);
         }
         if let Err(error) = self.index.clean(min).await {
             return self.failed("an IndexFile", error);
@@ -171,11 +175,11 @@ impl Cleaner {
     fn failed(&self, what: &str, error: RemoveError) -> Result<(), Closed> {
         match error {
             RemoveError::Remove(error) => {
-                tracing::error!(what, %error, "cannot be removed; trying again");
+                tracing::error!(what, %error, "failed to remove a file; retrying in the next pass");
                 Ok(())
             }
             RemoveError::Sync(error) => {
-                Err(self.log.poison(&format!("the removal of {what} was not synced: {error}")))
+                Err(self.log.poison(&format!("failed to fsync the removal of {what}: {error}")))
             }
         }
     }
@@ -198,7 +202,7 @@ impl Cleaner {
         match self.disk.space_at(path) {
             Ok(space) => Some(space),
             Err(error) => {
-                tracing::warn!(path, %error, "the disk does not say how full it is");
+                tracing::warn!(path, %error, "failed to get the disk usage");
                 None
             }
         }
@@ -215,7 +219,7 @@ impl Cleaner {
         let is_full = elsewhere.iter().filter_map(|(key, path)| {
             let is_full = is_above(self.space_at(path), percent)?;
             if is_full && self.log.guard().full().is_none() {
-                tracing::error!(key, path, "this disk is fuller than diskSpaceWarningLevelRatio");
+                tracing::error!(key, path, "disk usage is above diskSpaceWarningLevelRatio");
             }
             Some(is_full)
         });

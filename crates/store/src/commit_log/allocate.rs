@@ -39,7 +39,7 @@ pub(crate) async fn keep_allocated(log: Arc<CommitLog>, stop: Stop) {
         match segment.file.allocate(from + ahead - segment.base).await {
             Ok(()) => log.preparation_ended(None),
             Err(error) => {
-                tracing::error!(%error, "the CommitLog finds no room to grow; trying again");
+                tracing::error!(%error, "failed to allocate space for the CommitLog; retrying");
                 log.preparation_ended(Some(error.to_string()));
                 let pause = log.clock.sleep(PAUSE_AFTER_FAILURE);
                 let Either::Right(()) = race(stop.stopped(), pause).await else { return };

@@ -86,7 +86,7 @@ impl CommitLog {
         match self.lock_held.elapsed(|| self.clock.monotonic()) {
             Some(held) if held > max => Err(AppendError::Busy {
                 cause: Busy::PageCache,
-                why: format!("an append has been under way for {} ms", held.as_millis()),
+                why: format!("an append has been running for {} ms", held.as_millis()),
             }),
             _ => Ok(self.appender()),
         }
@@ -131,10 +131,10 @@ impl CommitLog {
         let stuck_max = Duration::from_millis(self.config.flush_stuck_ms_max);
         let why = match self.syncing.elapsed(|| self.clock.monotonic()) {
             Some(elapsed) if elapsed > stuck_max => {
-                format!("a sync has been under way for {} ms", elapsed.as_millis())
+                format!("an fsync has been running for {} ms", elapsed.as_millis())
             }
             _ if unflushed > self.config.unflushed_bytes_max => {
-                format!("{unflushed} bytes wait for their flush")
+                format!("{unflushed} bytes are waiting to be flushed")
             }
             _ => return None,
         };
@@ -250,7 +250,7 @@ impl Appender<'_> {
             // succeed.
             None => self.log.busy(&self.tail).unwrap_or(AppendError::Busy {
                 cause: Busy::Flush,
-                why: "the flush has just caught up".into(),
+                why: "the store was briefly overloaded".into(),
             }),
         }
     }
@@ -337,7 +337,7 @@ impl Appender<'_> {
             Some(cause) => AppendError::Busy {
                 cause: Busy::Disk,
                 why: format!(
-                    "the CommitLog finds no room to grow: {cause}; free space on the disk"
+                    "failed to allocate space for the CommitLog: {cause}; free up disk space"
                 ),
             },
             None => AppendError::SegmentNotReady,
@@ -365,8 +365,8 @@ impl Appender<'_> {
     #[cold]
     fn failed(&mut self, error: &io::Error) -> AppendError {
         let end = self.tail.end;
-        let reason = format!("the CommitLog could not be written at {end}: {error}");
-        tracing::error!(reason, "the store has failed and takes nothing more");
+        let reason = format!("failed to write the CommitLog at offset {end}: {error}");
+        tracing::error!(reason, "the store has failed and no longer accepts messages");
         self.log.close(&reason);
         self.open = false;
         AppendError::Poisoned(self.tail.refuse(&reason))
@@ -377,7 +377,7 @@ impl Appender<'_> {
 #[cold]
 fn pool_exhausted() -> AppendError {
     runtime::sometimes!("store: no buffer of the pool was free");
-    let why = "the transient store pool is exhausted; its commits do not keep up".into();
+    let why = "the transient store pool is exhausted because commits are not keeping up".into();
     AppendError::Busy { cause: Busy::Memory, why }
 }
 

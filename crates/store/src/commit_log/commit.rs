@@ -59,7 +59,7 @@ impl CommitLog {
                     yield_now().await;
                 }
                 if let Err(error) = segment.write(at, &[part]) {
-                    let what = format!("the CommitLog could not be written at {at}: {error}");
+                    let what = format!("failed to write the CommitLog at offset {at}: {error}");
                     return Err(self.poison(&what));
                 }
             }

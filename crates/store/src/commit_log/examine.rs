@@ -54,8 +54,10 @@ impl CommitLog {
             }
         }
         if let Err(error) = self.quarantine().write(&self.disk).await {
-            tracing::warn!(%error, "the damaged range is not on record yet; the checkpoint comes \
-                                    behind it");
+            tracing::warn!(
+                %error,
+                "failed to write quarantine.json; retrying before the next checkpoint"
+            );
         }
         Ok(self.quarantine().end_of(offset).is_some())
     }

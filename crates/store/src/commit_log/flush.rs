@@ -39,9 +39,9 @@ impl CommitLog {
         let Some(unsynced_tail) = &self.unsynced_tail else { return Ok(()) };
         let synced = unsynced_tail.make_durable(&self.segments).await;
         synced.map_err(|error| {
-            self.poison(&format!("what recovery found could not be made durable: {error}"))
+            self.poison(&format!("failed to make the recovered log tail durable: {error}"))
         })?;
-        tracing::info!(to = unsynced_tail.to, "what recovery found is durable");
+        tracing::info!(to = unsynced_tail.to, "the recovered log tail is durable");
         self.flushed.raise_to(unsynced_tail.to);
         Ok(())
     }
@@ -60,7 +60,9 @@ impl CommitLog {
             self.timings.flush.record(self.clock.monotonic().since(began), 1);
             if let Err(error) = synced {
                 let base = segment.base;
-                return Err(self.poison(&format!("CommitLog segment {base}: sync failed: {error}")));
+                return Err(
+                    self.poison(&format!("failed to fsync CommitLog segment {base}: {error}"))
+                );
             }
         }
         self.flushed.raise_to(to);

@@ -118,10 +118,13 @@ impl CommitLog {
     pub(crate) fn new(disk: Disk, clock: Clock, config: Arc<StoreConfig>, opened: Opened) -> Self {
         let Opened { segments, segment, end, flushed, shown, unsynced_tail, .. } = opened;
         let Opened { quarantine, clock_steps, .. } = opened;
-        assert!(segment.base <= end && end <= segment.end(), "the tail lies in its segment");
+        assert!(
+            segment.base <= end && end <= segment.end(),
+            "the log tail must be within its segment"
+        );
         let pool = Pool::of(&config, &disk);
         if config.pool.is_some() && pool.is_none() {
-            tracing::warn!("SYNC_FLUSH: the transient store pool is not used");
+            tracing::warn!("the transient store pool is ignored under SYNC_FLUSH");
         }
         let appended = Watermark::new(end);
         let committed = if pool.is_some() { Watermark::new(end) } else { appended.clone() };
@@ -283,7 +286,7 @@ impl CommitLog {
     /// that no entry points to.
     pub(crate) async fn remove_first(&self) -> Result<u64, RemoveError> {
         let Some(first) = self.segments.first() else { return Ok(0) };
-        assert!(first.end() <= self.active_base(), "the segment that is written stays");
+        assert!(first.end() <= self.active_base(), "the active segment must not be removed");
         let removed = self.segments.remove_front(&self.disk, first.end()).await?;
         self.min.fetch_max(first.end(), Ordering::AcqRel);
         Ok(removed)
@@ -312,7 +315,7 @@ impl CommitLog {
     /// and a later successful fsync proves nothing about that range. Nothing is appended, flushed
     /// or acknowledged afterwards.
     pub(crate) fn poison(&self, reason: &str) -> Closed {
-        tracing::error!(reason, "the store has failed and takes nothing more");
+        tracing::error!(reason, "the store has failed and no longer accepts messages");
         let closed = self.refuse(reason);
         self.close(reason);
         closed

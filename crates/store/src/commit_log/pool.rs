@@ -56,8 +56,8 @@ impl Pool {
             tracing::warn!(
                 bytes,
                 %error,
-                "the transient store pool is not pinned; it may be paged out. Raise the limit of \
-                 locked memory to more than these bytes (ulimit -l, LimitMEMLOCK of systemd)"
+                "failed to pin the transient store pool, so it may be paged out; raise the locked \
+                 memory limit above this size (ulimit -l, or LimitMEMLOCK in systemd)"
             );
         }
         free.iter_mut().for_each(Vec::clear);
@@ -122,7 +122,7 @@ impl Pool {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let len = if len as u64 <= BLANK_HEAD_LEN { 0 } else { len as u64 };
         if !self.fits_last(segment, at, len) {
-            let bytes = self.free.pop().expect("the append has asked for room");
+            let bytes = self.free.pop().expect("the caller checked for a free buffer");
             self.filled.push_back(Filled { segment: segment.clone(), start: at, bytes });
         }
         if let Some(last) = self.filled.back_mut() {

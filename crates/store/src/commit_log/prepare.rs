@@ -30,11 +30,11 @@ pub(crate) async fn keep_prepared(log: Arc<CommitLog>, stop: Stop) {
         match log.segments.create_durably(&log.disk, last.end(), len).await {
             Ok(_) => log.preparation_ended(None),
             Err(CreateError::Sync(error)) => {
-                log.poison(&format!("the name of a new segment could not be synced: {error}"));
+                log.poison(&format!("failed to fsync a new segment: {error}"));
                 return;
             }
             Err(CreateError::Create(error)) => {
-                tracing::error!(%error, "the next segment could not be created; trying again");
+                tracing::error!(%error, "failed to create the next segment; retrying");
                 log.preparation_ended(Some(error.to_string()));
                 let pause = log.clock.sleep(PAUSE_AFTER_FAILURE);
                 let Either::Right(()) = race(stop.stopped(), pause).await else { return };

@@ -24,16 +24,16 @@ pub(crate) enum BadRecord {
     #[error(transparent)]
     Record(#[from] RecordError),
     /// The record's offset field does not match its location, so it is left over from an older log.
-    #[error("the record says that it stands at {0}; it is a stale one")]
+    #[error("the record is stale: its offset field is {0}")]
     Position(PhysicalOffset),
     /// The body does not match its checksum.
-    #[error("the checksum of the body does not hold; the record is torn or damaged")]
+    #[error("body checksum mismatch; the record is torn or corrupt")]
     Crc,
     /// Part of the properties was never written.
-    #[error("the properties hold zero bytes; the record is torn")]
+    #[error("the properties contain zero bytes; the record is torn")]
     TornProperties,
     /// The blank marker does not extend to the end of the segment.
-    #[error("a blank of {len} bytes does not end the segment")]
+    #[error("a blank marker of {len} bytes does not end at the segment's end")]
     Blank {
         /// The length stored in the blank marker.
         len: u32,

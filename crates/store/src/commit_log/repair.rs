@@ -63,14 +63,14 @@ impl CommitLog {
         let _ = reports.send(Damage { range, segment_end: segment.end(), answer }).await;
         let Ok(bytes) = answered.await else { return false };
         if let Err(error) = segment.write(from, &[&bytes]) {
-            tracing::error!(from, to, %error, "a damaged range of the CommitLog cannot be written");
+            tracing::error!(from, to, %error, "failed to rewrite a corrupt CommitLog range");
             return false;
         }
         runtime::sometimes!("store: damage was repaired from another copy");
         tracing::warn!(
             from,
             to,
-            "damage in the CommitLog was repaired from a copy; check this disk"
+            "repaired a corrupt CommitLog range from a replica; check this disk"
         );
         self.repairs.count.fetch_add(1, Ordering::Release);
         true

@@ -93,11 +93,11 @@ impl CommitLog {
             return Ok(None);
         }
         if from < self.min_offset() {
-            let cause = format!("offset {from} of the CommitLog was cleaned away");
+            let cause = format!("CommitLog offset {from} has been deleted by retention");
             return Err(io::Error::new(io::ErrorKind::NotFound, cause));
         }
         let Some(segment) = self.segments.find(from) else {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "there is no segment"));
+            return Err(io::Error::new(io::ErrorKind::NotFound, "no segment contains the offset"));
         };
         let end = limit.min(segment.end());
         if let Some(to) = self.quarantine().end_of(from) {
@@ -176,7 +176,7 @@ impl CommitLog {
         }
         let expected = next_record_offset(&appender.tail.segment, appender.tail.end);
         if from != expected {
-            return Err(misfit(expected, format!("it begins at {from}")));
+            return Err(misfit(expected, format!("the data starts at {from}")));
         }
         let mut len = 0;
         while len < bytes.len() {
@@ -201,16 +201,19 @@ impl CommitLog {
     pub(crate) async fn skip_corrupt_range(&self, from: u64, to: u64) -> Result<(), CopyError> {
         let expected = self.copied_to();
         if from != expected || to <= from {
-            return Err(misfit(expected, format!("a damaged range from {from} to {to}")));
+            return Err(misfit(expected, format!("unexpected corrupt range from {from} to {to}")));
         }
         // Persist the quarantine entry before anything is appended after the range.
-        self.quarantine().add(from, to, "the master cannot read it");
+        self.quarantine().add(from, to, "the range is unreadable on the master");
         self.quarantine().write(&self.disk).await?;
         let mut appender = self.appender();
         appender.leave_full_segment()?;
         let end = appender.tail.segment.end();
         if to > end {
-            return Err(misfit(from, format!("a damaged range to {to}, beyond the segment")));
+            return Err(misfit(
+                from,
+                format!("the corrupt range ends at {to}, beyond the segment"),
+            ));
         }
         appender.check_blocks(&appender.tail.segment, from, to - from)?;
         appender.tail.end = to;
@@ -239,7 +242,9 @@ impl Appender<'_> {
         check(&view, at).map_err(|bad| misfit(at, bad.to_string()))?;
         let len = u64::from(view.store_size);
         if at + len + BLANK_HEAD_LEN > segment_end {
-            let cause = format!("a record of {len} bytes; segments are of another size there");
+            let cause = format!(
+                "a record of {len} bytes does not fit; the master has a different segment size"
+            );
             return Err(misfit(at, cause));
         }
         self.check_blocks(&self.tail.segment, at, len)?;

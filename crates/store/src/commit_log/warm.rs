@@ -57,7 +57,7 @@ async fn warm(segment: &Segment, from: u64, stop: &Stop) -> Option<()> {
     }
     if let Err(error) = segment.file.pin(true) {
         let base = segment.base;
-        tracing::warn!(base, %error, "a warm segment could not be pinned; it may be paged out");
+        tracing::warn!(base, %error, "failed to pin a warmed segment; it may be paged out");
     }
     Some(())
 }
@@ -66,7 +66,7 @@ async fn warm(segment: &Segment, from: u64, stop: &Stop) -> Option<()> {
 /// unpinning fails.
 fn unpin(segment: &Segment) -> bool {
     if let Err(error) = segment.file.pin(false) {
-        tracing::debug!(segment.base, %error, "a segment could not be unpinned");
+        tracing::debug!(segment.base, %error, "failed to unpin a segment");
     }
     true
 }

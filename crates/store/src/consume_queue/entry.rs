@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn filler_is_recognized() {
-        let filler = Entry::decode(&Entry::FILLER.encode()).expect("a filler is written");
+        let filler = Entry::decode(&Entry::FILLER.encode()).expect("a filler should decode");
         assert!(filler.is_filler());
         assert!(!Entry { physical: 0, len: 100, tags_code: 0 }.is_filler());
     }

@@ -286,8 +286,8 @@ impl Queue {
     }
 
     /// Deletes all messages before `next`, and removes the queue's files unless it has entries at
-    /// or after `next`. Only dispatch and recovery call this. Returns how far the queue's end
-    /// offset advanced, which is 0 if it was already past `next`.
+    /// or after `next`. Only dispatch and recovery call this. Returns the amount by which the
+    /// end offset advanced, which is 0 if it was already past `next`.
     ///
     /// # Errors
     /// Returns an error if a file cannot be removed. The call can be retried.
@@ -314,7 +314,11 @@ impl Queue {
         if !spans.is_empty()
             && let Err(error) = self.common.open_files.disk().remove_dir(&self.directory()).await
         {
-            tracing::debug!(directory = self.directory(), %error, "the directory of a deleted queue stays");
+            tracing::debug!(
+                directory = self.directory(),
+                %error,
+                "failed to remove the directory of a deleted queue"
+            );
         }
         Ok(moved)
     }

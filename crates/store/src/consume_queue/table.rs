@@ -206,7 +206,7 @@ impl Queues {
 
 /// A failed sync of a queue or of the whole file system.
 #[derive(Debug, thiserror::Error)]
-#[error("ConsumeQueue {queue}: sync failed: {error}")]
+#[error("failed to fsync ConsumeQueue {queue}: {error}")]
 pub(crate) struct SyncError {
     queue: String,
     error: io::Error,

@@ -149,7 +149,11 @@ impl Writer {
             return Put::Gap;
         } else if at > end {
             // The records in between are lost, so their entries will never be dispatched.
-            tracing::error!(end, at, "a hole in a queue; filled");
+            tracing::error!(
+                end,
+                at,
+                "queue offsets are missing; padding the gap with filler entries"
+            );
             let missing = (at - end) as usize;
             self.buffered.extend_from_slice(&Entry::FILLER.encode().repeat(missing));
         }
@@ -223,7 +227,7 @@ mod tests {
         writer.put(5, &ENTRY, || true);
         assert_eq!(writer.strip(8), (1, 2));
         assert_eq!((writer.end, writer.unwritten(), writer.buffered_end()), (8, None, 8));
-        assert_eq!(writer.put(7, &ENTRY, || false), Put::Already, "it was deleted");
+        assert_eq!(writer.put(7, &ENTRY, || false), Put::Already, "the offset was deleted");
         assert_eq!(writer.put(8, &ENTRY, || false), Put::Done(1));
         assert!(writer.starts_late());
         writer.wrote(20);

@@ -563,7 +563,11 @@ impl State {
                 match run.first() {
                     Ok(entry) => break entry,
                     Err(error) if !is_damage(&error) => {
-                        tracing::warn!(run = run.number, %error, "reading the delay index again");
+                        tracing::warn!(
+                            run = run.number,
+                            %error,
+                            "failed to read the delay index; retrying"
+                        );
                         self.is_unread = true;
                         break None;
                     }
@@ -571,8 +575,8 @@ impl State {
                         tracing::error!(
                             run = run.number,
                             %error,
-                            "a page of the delay index is damaged: up to 255 messages wait until \
-                             the broker is started again, which computes it from the CommitLog"
+                            "a page of the delay index is corrupt; up to 255 messages stay \
+                             undelivered until a restart rebuilds the index from the CommitLog"
                         );
                         self.is_damaged = true;
                         run.skip_page();

@@ -242,7 +242,7 @@ fn encode_page(entries: &[Entry]) -> Vec<u8> {
 }
 
 fn decode_page(page: &[u8], count: usize) -> io::Result<Vec<Entry>> {
-    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the checksum does not hold");
+    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "page checksum mismatch");
     let (content, crc) = page.split_at_checked(CRC_AT).ok_or_else(damaged)?;
     if crc != crc32fast::hash(content).to_be_bytes() {
         return Err(damaged());

@@ -55,7 +55,7 @@ pub(crate) struct Saved {
 /// An error from saving the index.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SaveError {
-    #[error("the delay index could not be written: {0}")]
+    #[error("failed to write the delay index: {0}")]
     Disk(#[from] io::Error),
     #[error("{0}")]
     Closed(#[from] Closed),
@@ -122,7 +122,10 @@ pub(crate) async fn open(
         index.restore(manifest.numbered(), runs, log.start);
         return Ok(Found { index, has_manifest: true });
     }
-    tracing::warn!(directory, "the delay index is missing; computing it from the whole CommitLog");
+    tracing::warn!(
+        directory,
+        "the delay index is missing or unusable; rebuilding it from the whole CommitLog"
+    );
     // Write a manifest before removing the runs. A startup that finds neither would assume a
     // RocketMQ store and redeliver messages. The manifest also records the truncation for later
     // startups, until the next save.
@@ -220,7 +223,9 @@ impl Saver {
             match self.save().await {
                 Ok(_) => {}
                 Err(SaveError::Closed(_)) => return,
-                Err(error) => tracing::warn!(%error, "trying again later"),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to save the delay index; retrying later")
+                }
             }
         }
     }
@@ -296,7 +301,7 @@ impl Saver {
         if let Err(error) = self.disk.remove_file(&join(&self.directory, name)).await
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(name, %error, "a file of the delay index cannot be removed");
+            tracing::warn!(name, %error, "failed to remove a delay index file");
         }
     }
 

@@ -32,7 +32,7 @@ impl Model {
     async fn start(disk: &Disk, log: Vec<Event>, now_ms: u64) -> Self {
         let end = log.len() as u64 * RECORD_LEN;
         let found = open(disk, "delay", IN_MEMORY_MAX, 0..end, (end, EverDelayed::default())).await;
-        let found = found.expect("the disk is well");
+        let found = found.expect("no disk fault is injected");
         let flushed = Watermark::new(end);
         let index = Arc::new(found.index);
         let marks = (flushed.clone(), Watermark::default());
@@ -51,7 +51,7 @@ impl Model {
                     model.waiting.insert(entry.physical, *entry);
                 }
                 Event::Done(physical) => {
-                    model.waiting.remove(physical).expect("what waited is done once");
+                    model.waiting.remove(physical).expect("each pending message is done only once");
                 }
             }
         }
@@ -91,7 +91,7 @@ impl Model {
             self.waiting.values().copied().filter(|entry| entry.due_ms <= self.now_ms).collect();
         due.sort_unstable();
         due.truncate(max);
-        assert_eq!(taken, due, "the earliest that are due, and nothing else");
+        assert_eq!(taken, due, "exactly the earliest due messages are taken");
         for entry in taken {
             if rng.chance(0.1) {
                 index.put_back(&entry);
@@ -119,8 +119,8 @@ fn index_matches_a_naive_model_across_crashes() {
                     9..=12 => model.deliver(&rng),
                     13 | 14 => model.now_ms += rng.below(1 << rng.below(22)),
                     15..=18 => {
-                        model.saver.begin().await.expect("the disk is well");
-                        model.saver.save().await.expect("the disk is well");
+                        model.saver.begin().await.expect("no disk fault is injected");
+                        model.saver.save().await.expect("no disk fault is injected");
                     }
                     _ => {
                         control.power_fail(&node);
@@ -132,7 +132,7 @@ fn index_matches_a_naive_model_across_crashes() {
                 // Like the delivery task, ensure that a manifest exists. Also dispatch each
                 // delivery before the next step.
                 model.dispatch();
-                model.saver.begin().await.expect("the disk is well");
+                model.saver.begin().await.expect("no disk fault is injected");
             }
             assert_eq!(model.saver.index().len(), model.waiting.len() as u64);
             merges += model.saver.index().merges();
@@ -148,15 +148,16 @@ fn first_manifest_waits_until_its_position_is_durable() {
     world.block_on(async {
         let (disk, clock) = (world.runtime(&node).disk, world.runtime(&node).clock);
         let found = open(&disk, "delay", IN_MEMORY_MAX, 0..0, (0, EverDelayed::default())).await;
-        let (index, flushed) = (found.expect("the disk is well").index, Watermark::default());
+        let (index, flushed) =
+            (found.expect("no disk fault is injected").index, Watermark::default());
         let marks = (flushed.clone(), Watermark::default());
         let saver = Saver::new(disk, "delay".into(), marks, Arc::new(index), false);
         let entry = Entry { due_ms: 1, physical: RECORD_LEN, kind: 0 };
         saver.index().apply(&mut vec![Event::Parked(entry)], 2 * RECORD_LEN);
         let begun = clock.timeout(Duration::from_secs(1), saver.begin()).await;
-        assert!(begun.is_err(), "the record before it is not durable");
+        assert!(begun.is_err(), "the manifest must wait for the log flush");
         flushed.raise_to(RECORD_LEN);
-        saver.begin().await.expect("the disk is well");
+        saver.begin().await.expect("no disk fault is injected");
     });
 }
 
@@ -172,16 +173,16 @@ fn corrupt_page_makes_the_next_startup_rebuild_the_index() {
             model.append(Event::Parked(entry(number * RECORD_LEN)));
         }
         model.dispatch();
-        model.saver.save().await.expect("the disk is well");
+        model.saver.save().await.expect("no disk fault is injected");
         let path = "delay/00000000000000000000.run";
-        let mut run = disk.read(path).await.expect("it was written").to_vec();
+        let mut run = disk.read(path).await.expect("the file exists").to_vec();
         run[4096 + 100] ^= 1;
-        disk.write(path, &run).await.expect("there is room");
+        disk.write(path, &run).await.expect("the disk has space");
         let model = Model::start(&disk, model.log, 1 << 50).await;
         let none = Monotonic(Duration::ZERO);
         let taken = model.saver.index().take_due(1 << 50, none, 10_000);
-        assert_eq!(taken.len(), 1_000 - 255, "all but those of the page");
-        assert_eq!(model.saver.save().await.expect("the disk is well"), None);
+        assert_eq!(taken.len(), 1_000 - 255, "only the corrupt page is skipped");
+        assert_eq!(model.saver.save().await.expect("no disk fault is injected"), None);
         let model = Model::start(&disk, model.log, 1 << 50).await;
         assert_eq!(model.saver.index().len(), 1_000);
     });
@@ -199,12 +200,12 @@ fn truncation_is_reported_until_the_index_is_saved() {
         assert!(!whole.saver.index().is_cut());
         log.iter().for_each(|event| whole.append(*event));
         whole.dispatch();
-        whole.saver.save().await.expect("there is room");
+        whole.saver.save().await.expect("the disk has space");
         let cut = log[..5].to_vec();
         assert!(Model::start(&disk, cut.clone(), 0).await.saver.index().is_cut());
         let again = Model::start(&disk, cut.clone(), 0).await;
-        assert!(again.saver.index().is_cut(), "nobody has saved it yet");
-        again.saver.save().await.expect("there is room");
+        assert!(again.saver.index().is_cut(), "the index has not been saved yet");
+        again.saver.save().await.expect("the disk has space");
         assert!(!Model::start(&disk, cut, 0).await.saver.index().is_cut());
     });
 }
@@ -223,18 +224,18 @@ fn truncation_is_reported_even_if_the_index_is_corrupt() {
             let mut whole = Model::start(&disk, Vec::new(), 0).await;
             log.iter().for_each(|event| whole.append(*event));
             whole.dispatch();
-            whole.saver.save().await.expect("there is room");
+            whole.saver.save().await.expect("the disk has space");
             let (path, at) = match is_run_damaged {
                 true => ("delay/00000000000000000000.run", 4096 + 100),
                 false => ("delay/manifest", 10),
             };
-            let mut file = disk.read(path).await.expect("it was written").to_vec();
+            let mut file = disk.read(path).await.expect("the file exists").to_vec();
             file[at] ^= 1;
-            disk.write(path, &file).await.expect("there is room");
+            disk.write(path, &file).await.expect("the disk has space");
             if is_run_damaged {
                 let again = Model::start(&disk, log.clone(), 1 << 50).await;
                 again.saver.index().take_due(1 << 50, Monotonic(Duration::ZERO), 10_000);
-                assert_eq!(again.saver.save().await.expect("there is room"), None);
+                assert_eq!(again.saver.save().await.expect("the disk has space"), None);
                 assert!(!again.saver.index().is_cut());
             }
             let cut = log[..600].to_vec();
@@ -244,7 +245,7 @@ fn truncation_is_reported_even_if_the_index_is_corrupt() {
                 assert_eq!(start.saver.index().len(), 600);
             }
             let saved = Model::start(&disk, cut.clone(), 0).await;
-            saved.saver.save().await.expect("there is room");
+            saved.saver.save().await.expect("the disk has space");
             let whole = Model::start(&disk, cut, 0).await;
             assert!(!whole.saver.index().is_cut());
         });

@@ -78,9 +78,9 @@ mod tests {
         let last = next(1_709_251_199_999, 0);
         assert_eq!(last, 20_240_229_235_959_999);
         let after = next(1_709_251_199_999 - 3_600_000, last);
-        assert_eq!(after, 20_240_301_000_000_000, "a millisecond later, over the day's end");
+        assert_eq!(after, 20_240_301_000_000_000, "one millisecond later, on the next day");
         assert_eq!(next(0, after), after + 1);
-        assert_eq!(next(0, 20_249_999_999_999_999), 20_250_000_000_000_000, "no moment at all");
+        assert_eq!(next(0, 20_249_999_999_999_999), 20_250_000_000_000_000, "not a valid time");
     }
 
     #[test]

@@ -90,7 +90,11 @@ impl Opening<'_> {
         };
         let is_checked = from > first && from <= self.info.end && checkpointed.is_none();
         if from > self.info.end || (is_checked && self.record(from)?.is_none()) {
-            tracing::error!(self.directory, from, "the index is not one of this log; made anew");
+            tracing::error!(
+                self.directory,
+                from,
+                "the index does not match the CommitLog; rebuilding it"
+            );
             (kept, from, start, self.state) = (0, first, first, State::default());
         }
         self.remove(&names[kept..]).await?;
@@ -117,7 +121,11 @@ impl Opening<'_> {
         for entry in self.disk.list(self.directory).await? {
             match name::parse(&entry.name).filter(|_| entry.kind == EntryKind::File) {
                 Some(name) => names.push(name),
-                None => tracing::warn!(self.directory, entry.name, "no IndexFile; ignored"),
+                None => tracing::warn!(
+                    self.directory,
+                    entry.name,
+                    "ignoring a file that is not an IndexFile"
+                ),
             }
         }
         Ok(names)
@@ -221,7 +229,7 @@ impl Opening<'_> {
             None => !self.info.unclean || header.end_timestamp <= self.info.index_timestamp,
         };
         if !is_checkpointed {
-            tracing::warn!(self.directory, name, "an IndexFile that nothing vouches for");
+            tracing::warn!(self.directory, name, "an IndexFile is not covered by the checkpoint");
             return Ok(false);
         }
         if header.is_full(self.shape) {
@@ -231,7 +239,11 @@ impl Opening<'_> {
         if !is_newest {
             // This catches a file that a power loss left zero-filled, whose end time of 0 passes
             // the check above.
-            tracing::error!(self.directory, name, "an IndexFile that another follows is not full");
+            tracing::error!(
+                self.directory,
+                name,
+                "an IndexFile is not full although a newer one exists"
+            );
             return Ok(false);
         }
         let active = Active::load(name, file.clone(), self.shape, header)?;
@@ -259,7 +271,7 @@ impl Opening<'_> {
 
     fn set_active(&mut self, name: u64, active: Option<Active>) -> bool {
         if active.is_none() {
-            tracing::error!(self.directory, name, "the entries of an IndexFile are damaged");
+            tracing::error!(self.directory, name, "the entries of an IndexFile are corrupt");
         }
         self.state.active = active;
         self.state.active.is_some()
@@ -283,7 +295,7 @@ impl Opening<'_> {
         let file = self.disk.open_sparse(&path).await?;
         let (len, expected) = (file.len(), self.shape.file_len());
         if len != expected {
-            tracing::error!(path, len, expected, "an IndexFile of another length");
+            tracing::error!(path, len, expected, "an IndexFile has the wrong length");
             return Ok(None);
         }
         let bytes = file.slice(0, super::format::HEADER_LEN)?;
@@ -295,7 +307,7 @@ impl Opening<'_> {
             header.count <= self.shape.entries && in_order && in_place
         });
         if valid.is_none() {
-            tracing::error!(path, ?header, "the header of an IndexFile is damaged");
+            tracing::error!(path, ?header, "the header of an IndexFile is corrupt");
         }
         let gap = valid.map(|header| self.is_gap_before(&header)).transpose()?.unwrap_or(false);
         if gap {
@@ -307,7 +319,11 @@ impl Opening<'_> {
     /// Removes files, newest first. Each removal is durable before the next.
     async fn remove(&self, names: &[u64]) -> io::Result<()> {
         for name in names.iter().rev() {
-            tracing::warn!(self.directory, name, "removed an IndexFile; it is made anew");
+            tracing::warn!(
+                self.directory,
+                name,
+                "removing an IndexFile; it will be rebuilt from the CommitLog"
+            );
             self.disk.remove_file(&join(self.directory, &name::text(*name))).await?;
             self.disk.sync_dir(self.directory).await?;
         }
@@ -317,6 +333,6 @@ impl Opening<'_> {
 
 /// Adds the log offset to the error of a failed log read.
 fn unread(offset: u64, error: &io::Error) -> io::Error {
-    let what = format!("offset {offset} of the CommitLog cannot be read: {error}");
+    let what = format!("failed to read CommitLog offset {offset}: {error}");
     io::Error::new(error.kind(), what)
 }

@@ -165,18 +165,24 @@ impl Pass<'_> {
             let (file, byte) = walk.file_of(at);
             (file, Some(byte))
         };
-        let message = || format!("{}/{} place {}", view.topic, view.queue_id, view.queue_offset);
+        let message =
+            || format!("{}/{} queue offset {}", view.topic, view.queue_id, view.queue_offset);
         if !is_whole {
-            let what = format!("the body of {} at offset {at} is not what was stored", message());
+            let what =
+                format!("the body of {} at log offset {at} does not match its checksum", message());
             self.report.add(Severity::Error, Kind::LogCrc, location(&self.walk), what);
         }
         if torn {
-            let what = format!("the properties of {} at offset {at} hold zero bytes", message());
+            let what =
+                format!("the properties of {} at log offset {at} contain zero bytes", message());
             self.report.add(Severity::Warning, Kind::LogProperties, location(&self.walk), what);
         }
         if time < self.last_ms {
             let back = self.last_ms - time;
-            let what = format!("{} at offset {at} is {back} ms older", message());
+            let what = format!(
+                "{} at log offset {at} is {back} ms older than the previous record",
+                message()
+            );
             self.report.add(Severity::Warning, Kind::LogTime, location(&self.walk), what);
         }
         self.last_ms = time;
@@ -201,8 +207,8 @@ impl Pass<'_> {
         let cause = &bad.cause;
         if !covered {
             let what = format!(
-                "the log ends at offset {at} ({cause}) and the next start cuts it there, though a \
-                 whole record follows at {next}"
+                "the log ends at offset {at} ({cause}) and the next startup truncates it there, \
+                 although a valid record follows at {next}"
             );
             self.report.add(Severity::Warning, Kind::LogTail, location, what);
             return false;
@@ -225,7 +231,8 @@ impl Pass<'_> {
                 true => (Severity::Note, Kind::LogTail),
                 false => (Severity::Warning, Kind::LogResidue),
             };
-            let what = format!("the log ends at offset {at} ({cause}); bytes stand at {residue}");
+            let what =
+                format!("the log ends at offset {at} ({cause}); nonzero bytes follow at {residue}");
             self.report.add(severity, kind, location, what);
         }
         false
@@ -238,7 +245,9 @@ impl Pass<'_> {
         let (severity, more) = match next {
             Some(next) => (
                 Severity::Warning,
-                format!(" and the next start cuts it there, though a record follows at {next}"),
+                format!(
+                    " and the next startup truncates it there, although a record follows at {next}"
+                ),
             ),
             None => (Severity::Note, String::new()),
         };
@@ -270,18 +279,21 @@ impl Pass<'_> {
         if let Some(mark) = page.mark {
             let to = mark.durable_to;
             if end < to {
-                let what = format!("it vouches for {to}, the last whole record ends at {end}");
+                let what = format!(
+                    "the checkpoint covers offset {to}, but the last valid record ends at {end}"
+                );
                 self.report.add(Severity::Error, Kind::LogShort, file(), what);
             } else if to < end && !self.trust.unclean {
                 let what =
-                    format!("{} bytes behind {to} are read again by the next start", end - to);
+                    format!("the next startup rereads the {} bytes after offset {to}", end - to);
                 self.report.add(Severity::Note, Kind::LogBehind, file(), what);
             }
         }
         for (name, time) in ["physic", "logics", "index"].iter().zip(page.times) {
             if records > 0 && time > self.last_ms {
                 let newest = self.last_ms;
-                let what = format!("its {name} time is {time}, the newest record's is {newest}");
+                let what =
+                    format!("the {name} time is {time}, but the newest record's time is {newest}");
                 self.report.add(Severity::Warning, Kind::CheckpointAhead, file(), what);
             }
         }
@@ -306,14 +318,14 @@ async fn check_page(
     let page = match disk.read(&path).await {
         Ok(page) => Page::read(&page),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let what = "there is no such file";
+            let what = "the file does not exist";
             report.add(Severity::Note, Kind::CheckpointAbsent, location(), what);
             return Ok(Page::default());
         }
         Err(error) => return Err(InspectError::disk(&path, error)),
     };
     if page.is_void {
-        let what = "the checksum of hotfire's mark does not hold";
+        let what = "hotfire's mark has an invalid checksum";
         report.add(Severity::Warning, Kind::CheckpointVoid, location(), what);
     }
     Ok(page)
@@ -323,34 +335,38 @@ async fn check_page(
 fn check_names(survey: &Survey, report: &mut Report) {
     if survey.unclean {
         let location = (survey.layout.abort(), None);
-        let what = "the abort file is there: the broker runs, or its process was killed";
+        let what = "the abort file exists: the broker is running or was killed";
         report.add(Severity::Note, Kind::Unclean, location, what);
     }
     if survey.has_ring {
-        let what = "the newest messages may be only here (directIo): if no broker runs, start and stop \
-                    hotfire before the store is dumped or given to RocketMQ";
+        let what = "the newest messages may exist only in this file (directIo); if no broker is \
+                    running, start and stop hotfire before dumping the store or opening it with \
+                    RocketMQ";
         report.add(Severity::Warning, Kind::Unclean, (survey.layout.ring(), None), what);
     }
     for pair in survey.log.windows(2) {
         let (end, next) = (pair[0].end(), pair[1].base);
         let location = (pair[1].path.clone(), None);
         if end != next {
-            let what = format!("the segments before it end at {end}, it starts at {next}");
+            let what = format!("the segment starts at {next}, but the previous one ends at {end}");
             report.add(Severity::Error, Kind::LogMissing, location, what);
         } else if pair[0].len != pair[1].len {
-            let what = format!("{} bytes, the one before it {}", pair[1].len, pair[0].len);
+            let what = format!(
+                "the segment has {} bytes, but the previous one has {}",
+                pair[1].len, pair[0].len
+            );
             report.add(Severity::Warning, Kind::LogLength, location, what);
         }
     }
     for path in &survey.empty {
-        report.add(Severity::Note, Kind::EmptyFile, (path.clone(), None), "it has no bytes");
+        report.add(Severity::Note, Kind::EmptyFile, (path.clone(), None), "the file is empty");
     }
     for path in &survey.foreign {
-        let what = "no file of a store has this name";
+        let what = "the name is not that of any store file";
         report.add(Severity::Note, Kind::Foreign, (path.clone(), None), what);
     }
     for path in &survey.unchecked {
-        let what = "a part of other versions of RocketMQ, or a temporary file";
+        let what = "the file is temporary or belongs to another RocketMQ version";
         report.add(Severity::Note, Kind::Unchecked, (path.clone(), None), what);
     }
 }
@@ -367,8 +383,8 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
         let location = || (path.to_owned(), None);
         let saved = readable(backup.map(|entry| entry.name.clone())).await;
         let saved = match &saved {
-            Some(Ok(())) => "its .bak reads",
-            Some(Err(_)) => "its .bak does not read either",
+            Some(Ok(())) => "its .bak is valid",
+            Some(Err(_)) => "its .bak is also invalid",
             None => "there is no .bak",
         };
         match readable(current.map(|entry| entry.name.clone())).await {
@@ -378,7 +394,7 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
                 report.add(Severity::Error, Kind::ConfigText, location(), what);
             }
             None => {
-                let what = format!("there is no such file; {saved}");
+                let what = format!("the file does not exist; {saved}");
                 report.add(Severity::Error, Kind::ConfigMissing, location(), what);
             }
         }

@@ -86,7 +86,7 @@ async fn dump_log(
             Step::Bad(bad) => match (bad.next, bad.residue) {
                 (None, None) => return Ok(()),
                 (Some(next), _) => {
-                    let why = format!("{}; the next record stands at {next}", bad.cause);
+                    let why = format!("{}; the next record is at {next}", bad.cause);
                     sink(Dumped::Bad { offset: at, why })
                 }
                 (None, Some(_)) => {
@@ -148,13 +148,13 @@ async fn show(
         Ok(record) => match View::parse(&record) {
             Ok(view) if view.queue_offset.0 == queue_offset => return sink(Dumped::Record(&view)),
             Ok(view) => {
-                format!("the record there has place {}, not {queue_offset}", view.queue_offset)
+                format!("the record has queue offset {}, not {queue_offset}", view.queue_offset)
             }
             Err(error) => error.to_string(),
         },
         Err(cause) => cause.to_string(),
     };
-    sink(Dumped::Bad { offset, why: format!("place {queue_offset} of the queue: {why}") })
+    sink(Dumped::Bad { offset, why: format!("queue offset {queue_offset}: {why}") })
 }
 
 impl DumpRequest {

@@ -6,10 +6,10 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
     /// The directory does not contain a store.
-    #[error("there is no commitlog directory here; give the store's root (storePathRootDir)")]
+    #[error("no commitlog directory found; specify the store's root (storePathRootDir)")]
     NoStore,
     /// The separately configured CommitLog directory is empty or missing.
-    #[error("there is nothing in {directory}; mount its disk, or correct storePathCommitLog")]
+    #[error("{directory} is empty or missing; mount its disk, or correct storePathCommitLog")]
     NoLog {
         /// The configured CommitLog directory.
         directory: String,
@@ -23,7 +23,10 @@ pub enum InspectError {
         source: io::Error,
     },
     /// No record starts at the requested offset.
-    #[error("no record starts at offset {offset}{}; see where they do without it", and_next(*next))]
+    #[error(
+        "no record starts at offset {offset}{}; omit the offset to list all records",
+        and_next(*next)
+    )]
     NoRecord {
         /// The requested log offset.
         offset: u64,
@@ -31,9 +34,7 @@ pub enum InspectError {
         next: Option<u64>,
     },
     /// The requested queue does not exist.
-    #[error(
-        "there is no ConsumeQueue of {topic}/{queue_id}; leave out --queue to read the CommitLog"
-    )]
+    #[error("ConsumeQueue {topic}/{queue_id} does not exist; omit --queue to read the CommitLog")]
     NoQueue {
         /// The topic.
         topic: String,

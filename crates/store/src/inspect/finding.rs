@@ -29,7 +29,7 @@ impl Severity {
 
 /// The category of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the table in `Kind::row` says what each one is")]
+#[expect(missing_docs, reason = "`Kind::row` describes each variant")]
 pub enum Kind {
     Unread,
     LogMissing,
@@ -67,46 +67,44 @@ pub enum Kind {
     Foreign,
 }
 
-const RESTORE: &str = "restore the segment from a copy, or let a slave take over; a start cuts \
-                       nothing that was durable";
-const REBUILD_QUEUES: &str = "`hotfire store repair` removes the ConsumeQueue; the next start of \
-                              hotfire fills it again from the CommitLog";
-const REBUILD_INDEX: &str = "`hotfire store repair` removes the index; the next start of hotfire \
-                             builds it again from the CommitLog";
-const NEXT_START: &str = "nothing to do: the next start deals with it";
+const RESTORE: &str = "restore the segment from a backup, or promote a slave; startup never \
+     truncates durable data";
+const REBUILD_QUEUES: &str = "`hotfire store repair` removes the ConsumeQueue, and hotfire \
+     rebuilds it from the CommitLog at the next startup";
+const REBUILD_INDEX: &str = "`hotfire store repair` removes the index, and hotfire rebuilds it \
+     from the CommitLog at the next startup";
+const NEXT_START: &str = "no action needed: the next startup handles it";
 
 impl Kind {
     /// Returns the kind's machine-readable name, its description and its remedy.
     fn row(self) -> [&'static str; 3] {
         match self {
-            Self::Unread => ["unread", "what the disk refuses to read", "check the disk"],
+            Self::Unread => ["unread", "data that cannot be read from the disk", "check the disk"],
             Self::LogMissing => ["log-missing", "a CommitLog segment is missing", RESTORE],
-            Self::LogRecord => ["log-record", "no record where one should stand", RESTORE],
-            Self::LogPosition => ["log-position", "a record says it stands elsewhere", RESTORE],
-            Self::LogCrc => ["log-crc", "a body without the checksum it was stored with", RESTORE],
+            Self::LogRecord => ["log-record", "invalid data where a record is expected", RESTORE],
+            Self::LogPosition => ["log-position", "a record with the wrong offset field", RESTORE],
+            Self::LogCrc => ["log-crc", "a body that does not match its checksum", RESTORE],
             Self::LogProperties => [
                 "log-properties",
-                "zero bytes in properties, as a tear leaves them",
-                "compare with a copy; the checksum covers the body alone",
+                "zero bytes in the properties, which indicate a torn write",
+                "compare with a backup or replica; the checksum covers only the body",
             ],
             Self::LogShort => {
-                ["log-short", "the CommitLog ends before what the checkpoint vouches for", RESTORE]
+                ["log-short", "the CommitLog ends before the checkpointed offset", RESTORE]
             }
             Self::LogTail => [
                 "log-tail",
-                "behind the last whole record something was left by an unclean end",
-                "nothing to do: the next start ends the log there and zeroes what is behind",
+                "an unclean shutdown left partial data after the last valid record",
+                "no action needed: the next startup truncates the log there and zeroes the rest",
             ],
             Self::LogResidue => [
                 "log-residue",
-                "bytes behind the end of the CommitLog",
-                "the next start of hotfire zeroes them; RocketMQ may read them as messages again",
+                "nonzero bytes after the end of the CommitLog",
+                "hotfire zeroes them at the next startup; RocketMQ may read them as messages",
             ],
-            Self::LogBehind => [
-                "log-behind",
-                "the CommitLog goes on behind what the checkpoint vouches for",
-                NEXT_START,
-            ],
+            Self::LogBehind => {
+                ["log-behind", "the CommitLog extends beyond the checkpointed offset", NEXT_START]
+            }
             Self::LogLength => [
                 "log-length",
                 "CommitLog segments of different lengths",
@@ -114,39 +112,42 @@ impl Kind {
             ],
             Self::LogTime => [
                 "log-time",
-                "a store time before that of the record before",
-                "the machine's clock stepped back, or old records came back to life; searches by \
-                 time are inexact there",
+                "a store time earlier than that of the previous record",
+                "the clock stepped back, or stale records reappeared; searches by time are \
+                 inexact in this range",
             ],
             Self::PlaceGap => [
                 "place-gap",
-                "places of a queue that no record in the CommitLog has",
-                "messages are missing between the two: look for damage in the CommitLog",
+                "queue offsets without a record in the CommitLog",
+                "messages are missing between the two offsets; check the CommitLog for corruption",
             ],
             Self::PlaceTwice => [
                 "place-twice",
-                "a place of a queue that two records have",
+                "two records with the same queue offset",
                 "only one of them can be consumed; `hotfire store dump` shows both",
             ],
             Self::QueueMissing => {
                 ["queue-missing", "records without their ConsumeQueue entry", REBUILD_QUEUES]
             }
-            Self::QueueEntry => {
-                ["queue-entry", "a ConsumeQueue entry that is not its record's", REBUILD_QUEUES]
-            }
+            Self::QueueEntry => [
+                "queue-entry",
+                "a ConsumeQueue entry that does not match its record",
+                REBUILD_QUEUES,
+            ],
             Self::QueueTags => [
                 "queue-tags",
-                "a tags code that is not the record's",
-                "filters and delays go wrong for it; `hotfire store repair` rebuilds the queue",
+                "a tags code that does not match its record",
+                "the message may be filtered or delayed incorrectly; `hotfire store repair` \
+                 rebuilds the queue",
             ],
             Self::QueueDangling => {
                 ["queue-dangling", "a ConsumeQueue entry without a record", REBUILD_QUEUES]
             }
             Self::QueueFile => {
-                ["queue-file", "a ConsumeQueue file that does not fit the others", REBUILD_QUEUES]
+                ["queue-file", "a misaligned or noncontiguous ConsumeQueue file", REBUILD_QUEUES]
             }
             Self::IndexFile => {
-                ["index-file", "an IndexFile that does not fit the others", REBUILD_INDEX]
+                ["index-file", "an IndexFile inconsistent with the others", REBUILD_INDEX]
             }
             Self::IndexHeader => {
                 ["index-header", "an IndexFile's header contradicts its entries", REBUILD_INDEX]
@@ -155,56 +156,57 @@ impl Kind {
             Self::IndexEntry => {
                 ["index-entry", "an index entry whose record has no such key", REBUILD_INDEX]
             }
-            Self::IndexMissing => {
-                ["index-missing", "keys that the index does not have", REBUILD_INDEX]
-            }
+            Self::IndexMissing => ["index-missing", "keys missing from the index", REBUILD_INDEX],
             Self::IndexLayout => [
                 "index-layout",
                 "an IndexFile whose number of slots is unknown; it was not checked",
-                "give --index-slots N, the broker's maxHashSlotNum",
+                "pass --index-slots with the broker's maxHashSlotNum",
             ],
             Self::CheckpointVoid => [
                 "checkpoint-void",
-                "a checkpoint whose mark does not hold",
-                "another broker ran in between, or it is damaged; the next start reads the whole \
-                 CommitLog. `hotfire store repair` drops the mark",
+                "a checkpoint with an invalid hotfire mark",
+                "another broker has run on the store, or the file is corrupt; the next startup \
+                 reads the whole CommitLog. `hotfire store repair` removes the mark",
             ],
             Self::CheckpointAhead => [
                 "checkpoint-ahead",
                 "a checkpoint that is ahead of the CommitLog",
-                "look for a lost segment; RocketMQ would recover from too late a place",
+                "check for a lost segment; RocketMQ would start its recovery too late in the log",
             ],
             Self::CheckpointAbsent => [
                 "checkpoint-absent",
-                "no checkpoint vouches for anything",
-                "nothing to do: the next start reads the whole CommitLog",
+                "the checkpoint file is missing",
+                "no action needed: the next startup reads the whole CommitLog",
             ],
             Self::Unclean => [
                 "unclean",
                 "the store was not shut down cleanly",
-                "nothing to do: the next start recovers",
+                "no action needed: the next startup runs recovery",
             ],
             Self::ConfigText => [
                 "config-text",
-                "a configuration file that is no JSON",
-                "`hotfire store repair` restores it from .bak, if that one reads",
+                "a configuration file that is not valid JSON",
+                "`hotfire store repair` restores it from its .bak, if that is valid",
             ],
             Self::ConfigMissing => [
                 "config-missing",
-                "a configuration file of which only the .bak is there",
+                "a missing configuration file that has a .bak",
                 "`hotfire store repair` restores it",
             ],
             Self::EmptyFile => [
                 "empty-file",
-                "a file without bytes, the rest of a creation that was cut short",
-                "nothing to do for hotfire; RocketMQ refuses to start with it: `hotfire store \
+                "an empty file left by a crash during its creation",
+                "harmless for hotfire, but RocketMQ refuses to start with it; `hotfire store \
                  repair` removes it",
             ],
-            Self::Unchecked => ["unchecked", "files that are not checked here", "nothing to do"],
+            Self::Unchecked => {
+                ["unchecked", "files that this tool does not check", "no action needed"]
+            }
             Self::Foreign => [
                 "foreign",
                 "files that do not belong to a store",
-                "move them away if they are not yours; RocketMQ refuses to start with some",
+                "move them out of the store unless you need them there; some prevent RocketMQ \
+                 from starting",
             ],
         }
     }

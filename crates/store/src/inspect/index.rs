@@ -127,7 +127,8 @@ impl<'a> Index<'a> {
                     self.check_seconds(&entry, time, findings);
                 }
                 None => {
-                    let what = format!("entry {} has a hash of no key of its record", entry.number);
+                    let what =
+                        format!("the hash of entry {} matches no key of its record", entry.number);
                     self.add(Kind::IndexEntry, &entry, what, findings);
                 }
             }
@@ -136,7 +137,8 @@ impl<'a> Index<'a> {
         if missing > 0 && !self.is_partial {
             let severity = self.trust.index_severity(at, time);
             let keys = self.hashes.len();
-            let what = format!("{missing} of {keys} keys of the record at {at} ({})", view.topic);
+            let what =
+                format!("missing {missing} of {keys} keys of the record at {at} ({})", view.topic);
             let (kind, file) = (Kind::IndexMissing, "index".to_owned());
             findings.add(Finding { severity, kind, file, at: None, what });
         }
@@ -155,7 +157,8 @@ impl<'a> Index<'a> {
                 self.counts.gone += 1;
             } else {
                 let (number, at) = (entry.number, entry.at);
-                let what = format!("entry {number} points to {at}, where no such record stands");
+                let what =
+                    format!("entry {number} points to {at}, where there is no matching record");
                 self.add(Kind::IndexEntry, &entry, what, findings);
             }
         }
@@ -188,8 +191,7 @@ impl<'a> Index<'a> {
         let seconds = (time_ms.saturating_sub(begin_ms) / 1000).min(i32::MAX as u64);
         if begin_ms > 0 && i64::from(entry.seconds) != seconds as i64 {
             let (number, said) = (entry.number, entry.seconds);
-            let what =
-                format!("entry {number} says {said} s after the file's begin, not {seconds}");
+            let what = format!("entry {number} has a time offset of {said} s, expected {seconds}");
             self.add(Kind::IndexEntry, entry, what, findings);
         }
     }
@@ -240,13 +242,13 @@ impl<'a> Index<'a> {
         let len = window.len();
         let Some(slots) = self.slots.or_else(|| slots_of(len)).filter(|slots| fits(*slots, len))
         else {
-            let what = format!("{len} bytes do not tell how many slots it has");
+            let what = format!("cannot infer the slot count from a length of {len} bytes");
             self.give_up(path, Kind::IndexLayout, what, findings);
             return None;
         };
         let (count, room) = (u64::from(number(&header, 36)), (len - HEADER_LEN - slots * 4) / 20);
         if count > room.max(1) {
-            let what = format!("it says that {count} is its next entry, but has room for {room}");
+            let what = format!("the header's entry count is {count}, but the capacity is {room}");
             self.give_up(path, Kind::IndexHeader, what, findings);
             return None;
         }
@@ -277,7 +279,7 @@ impl<'a> Index<'a> {
             add(
                 Kind::IndexHeader,
                 24,
-                format!("it says it ends at {says}; its last entry: {last}"),
+                format!("the header's end offset is {says}, but the last entry points to {last}"),
             );
         }
         for slot in 0..open.slots {
@@ -286,7 +288,7 @@ impl<'a> Index<'a> {
             match open.window.get(at, SLOT_LEN).map(|bytes| number(&bytes, 0)) {
                 Ok(found) if found == newest => {}
                 Ok(found) => {
-                    let what = format!("slot {slot} says entry {found}, its newest is {newest}");
+                    let what = format!("slot {slot} points to entry {found}, expected {newest}");
                     add(Kind::IndexChain, at, what);
                 }
                 Err(error) => return add(Kind::Unread, at, error.to_string()),
@@ -334,12 +336,15 @@ impl Open {
         let expected = std::mem::replace(newest, entry.number as u32);
         let broken = if entry.previous != expected {
             let previous = entry.previous;
-            Some(format!("entry {} goes on at {previous}, not at {expected}", entry.number))
+            Some(format!("entry {} links to entry {previous}, expected {expected}", entry.number))
         } else if entry.at < self.last_at {
-            Some(format!("entry {} is of an older record than the one before", entry.number))
+            Some(format!(
+                "entry {} points to an older record than the previous entry",
+                entry.number
+            ))
         } else if entry.number == 1 && entry.at != self.begin_at {
             let (says, begins) = (self.begin_at, entry.at);
-            Some(format!("the header says that the file begins at {says}, not {begins}"))
+            Some(format!("the header's begin offset is {says}, expected {begins}"))
         } else {
             None
         };

@@ -8,7 +8,7 @@ pub(super) fn check(text: &[u8]) -> Result<(), String> {
     let mut scan = Scan { text, at: 0 };
     scan.value(0)?;
     scan.blank();
-    if scan.at < text.len() { Err(scan.wrong("more behind the value")) } else { Ok(()) }
+    if scan.at < text.len() { Err(scan.wrong("trailing data")) } else { Ok(()) }
 }
 
 struct Scan<'a> {
@@ -19,7 +19,7 @@ struct Scan<'a> {
 impl Scan<'_> {
     fn value(&mut self, depth: usize) -> Result<(), String> {
         if depth > DEPTH_MAX {
-            return Err(self.wrong("values too deep in each other"));
+            return Err(self.wrong("nesting too deep"));
         }
         self.blank();
         match self.text.get(self.at) {
@@ -27,7 +27,7 @@ impl Scan<'_> {
                 match scan.text.get(scan.at) {
                     Some(b'"') => scan.string()?,
                     Some(b'-' | b'0'..=b'9') => scan.word(),
-                    _ => return Err(scan.wrong("no key")),
+                    _ => return Err(scan.wrong("expected a key")),
                 }
                 scan.expect(b':')?;
                 scan.value(depth + 1)
@@ -41,9 +41,9 @@ impl Scan<'_> {
                 let is_number =
                     || std::str::from_utf8(word).is_ok_and(|w| w.parse::<f64>().is_ok());
                 let known = [&b"true"[..], b"false", b"null"].contains(&word) || is_number();
-                if known { Ok(()) } else { Err(self.wrong("no value")) }
+                if known { Ok(()) } else { Err(self.wrong("expected a value")) }
             }
-            _ => Err(self.wrong("no value")),
+            _ => Err(self.wrong("expected a value")),
         }
     }
 
@@ -69,7 +69,7 @@ impl Scan<'_> {
                     self.at += 1;
                     return Ok(());
                 }
-                _ => return Err(self.wrong("no comma and no end")),
+                _ => return Err(self.wrong("expected a comma or closing bracket")),
             }
         }
     }
@@ -83,7 +83,7 @@ impl Scan<'_> {
                     return Ok(());
                 }
                 Some(b'\\') => self.at += 2,
-                Some(0) | None => return Err(self.wrong("a text that does not end")),
+                Some(0) | None => return Err(self.wrong("unterminated string")),
                 Some(_) => self.at += 1,
             }
         }
@@ -99,7 +99,7 @@ impl Scan<'_> {
     fn expect(&mut self, byte: u8) -> Result<(), String> {
         self.blank();
         if self.text.get(self.at) != Some(&byte) {
-            return Err(self.wrong("no colon"));
+            return Err(self.wrong("expected a colon"));
         }
         self.at += 1;
         Ok(())
@@ -113,7 +113,7 @@ impl Scan<'_> {
 
     fn wrong(&self, what: &str) -> String {
         if self.at >= self.text.len() {
-            return format!("it ends at byte {}, in the middle", self.text.len());
+            return format!("unexpected end of file at byte {}", self.text.len());
         }
         format!("{what} at byte {}", self.at)
     }

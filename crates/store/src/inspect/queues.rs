@@ -153,14 +153,14 @@ impl<'a> Queues<'a> {
         let expected = Entry { physical: at, len: view.store_size, tags_code: 0 };
         let what = match queue.slot(self.source, queue_offset).await {
             Slot::Nothing => {
-                let what = format!("place {queue_offset} is empty; its record stands at {at}");
+                let what = format!("entry {queue_offset} is empty; its record is at {at}");
                 return reporter.add(queue, Kind::QueueMissing, queue_offset, what);
             }
             Slot::Unread(error) => {
                 return reporter.add(queue, Kind::Unread, queue_offset, error.to_string());
             }
             Slot::Garbage => {
-                format!("place {queue_offset} holds no entry; its record stands at {at}")
+                format!("entry {queue_offset} is invalid; its record is at {at}")
             }
             Slot::Entry(Entry { physical, len, tags_code }) => {
                 if (physical, len) == (expected.physical, expected.len) {
@@ -168,7 +168,10 @@ impl<'a> Queues<'a> {
                     return check_tags(&self.levels, view, tags_code, queue, &mut reporter);
                 }
                 let right = view.store_size;
-                format!("place {queue_offset} says {len} bytes at {physical}, not {right} at {at}")
+                format!(
+                    "entry {queue_offset} points to {len} bytes at {physical}, expected {right} \
+                     at {at}"
+                )
             }
         };
         reporter.add(queue, Kind::QueueEntry, queue_offset, what);
@@ -185,7 +188,7 @@ impl<'a> Queues<'a> {
         *seen += 1;
         if *seen == 1 {
             let at = view.physical_offset;
-            let what = format!("there is no such directory; a record of the queue stands at {at}");
+            let what = format!("the directory is missing, but the queue has a record at {at}");
             let file = format!("consumequeue/{topic}/{queue_id}");
             findings.add(Finding { severity, kind: Kind::QueueMissing, file, at: None, what });
         }
@@ -214,7 +217,7 @@ impl<'a> Queues<'a> {
             }
             if queue.files.topic.starts_with(LIGHT_PREFIX) {
                 let (severity, kind) = (Severity::Note, Kind::Unchecked);
-                let what = "a light queue: its entries belong to other topics' records".to_owned();
+                let what = "a light queue: its entries point to other topics' records".to_owned();
                 let file = queue.file_of(0).0;
                 findings.add(Finding { severity, kind, file, at: None, what });
                 continue;
@@ -271,18 +274,19 @@ impl Reporter<'_> {
                 return self.add(queue, Kind::Unread, queue_offset, error.to_string());
             }
             Slot::Nothing => return,
-            Slot::Garbage => format!("place {queue_offset} holds bytes that are no entry"),
+            Slot::Garbage => format!("entry {queue_offset} is invalid"),
             Slot::Entry(entry) if entry.is_filler() => {
-                format!("place {queue_offset} is a filler, where the log has no message to come")
+                format!("entry {queue_offset} is a filler, but no later message is in the log")
             }
             Slot::Entry(entry) => {
                 let (len, physical) = (entry.len, entry.physical);
                 format!(
-                    "place {queue_offset} says {len} bytes at {physical}: no record has this place"
+                    "entry {queue_offset} points to {len} bytes at {physical}, but no record has \
+                     this queue offset"
                 )
             }
         };
-        let behind = if is_behind { ", and it stands behind the queue's end" } else { "" };
+        let behind = if is_behind { ", and it is beyond the queue's end" } else { "" };
         self.add(queue, Kind::QueueDangling, queue_offset, what + behind);
     }
 }
@@ -304,12 +308,12 @@ impl Queue<'_> {
             }
             Some(next) if queue_offset < next => {
                 self.next = Some(next);
-                let what = format!("place {queue_offset} again, after place {}", next - 1);
+                let what = format!("queue offset {queue_offset} repeats after {}", next - 1);
                 reporter.add(self, Kind::PlaceTwice, queue_offset, what);
                 return None;
             }
             Some(next) if queue_offset > next => {
-                let what = format!("after place {} comes place {queue_offset}", next - 1);
+                let what = format!("queue offset {} is followed by {queue_offset}", next - 1);
                 reporter.add(self, Kind::PlaceGap, next, what);
                 let holes = next..queue_offset.min(next + self.capacity());
                 self.check_gone(source, holes, 0, &mut reporter).await;
@@ -418,16 +422,13 @@ impl Queue<'_> {
         for segment in &self.files.segments {
             if segment.len % ENTRY_LEN != 0 || segment.base % ENTRY_LEN != 0 {
                 let (base, len) = (segment.base, segment.len);
-                add(
-                    segment,
-                    format!("no whole number of entries: it starts at {base}, {len} long"),
-                );
+                add(segment, format!("not aligned to whole entries: start {base}, length {len}"));
             }
         }
         for pair in self.files.segments.windows(2) {
             if pair[0].end() != pair[1].base {
                 let expected = pair[0].end();
-                add(&pair[1], format!("the file before it ends at {expected}, not here"));
+                add(&pair[1], format!("not contiguous: the previous file ends at {expected}"));
             }
         }
         is_sound
@@ -451,8 +452,7 @@ fn check_tags(
     let level = delay.and_then(|text| std::str::from_utf8(text).ok()).and_then(delay::level);
     let Some(delay_ms) = level.and_then(|level| levels.delay_ms(level)) else {
         if code != hash {
-            let what =
-                format!("place {queue_offset} has the code {code}, its record's tags have {hash}");
+            let what = format!("entry {queue_offset} has tags code {code}, expected {hash}");
             reporter.add(queue, Kind::QueueTags, queue_offset, what);
         }
         return;
@@ -461,12 +461,9 @@ fn check_tags(
     if code != due {
         // This is at most a warning, because the broker may be configured with other delay levels.
         reporter.severity = reporter.severity.min(Severity::Warning);
-        let why = if code == hash {
-            ", but the code of its tags (a RocketMQ that rebuilt the queue)"
-        } else {
-            ""
-        };
-        let what = format!("place {queue_offset} is due at {due} ms, and its code is {code}{why}");
+        let why =
+            if code == hash { ", the hash of its tags (RocketMQ rebuilt the queue)" } else { "" };
+        let what = format!("entry {queue_offset} is due at {due} ms, but its code is {code}{why}");
         reporter.add(queue, Kind::QueueTags, queue_offset, what);
     }
 }

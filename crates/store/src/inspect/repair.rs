@@ -63,8 +63,8 @@ impl Plan {
         plan.rebuild_queues(survey, report, log_errors);
         plan.rebuild_index(survey, report, log_errors);
         if log_errors {
-            let text = "the CommitLog is damaged: restore the segment from a copy; what is there \
-                        is never cut or changed by a tool";
+            let text = "the CommitLog is corrupt: restore the segment from a backup or replica; \
+                        this tool never modifies the log";
             plan.left.push(text.into());
         }
         plan
@@ -76,7 +76,7 @@ impl Plan {
 
     fn remove_empty(&mut self, survey: &Survey) {
         for path in &survey.empty {
-            let why = "it has no bytes: a creation that was cut short";
+            let why = "the file is empty because its creation was interrupted";
             self.add(Remedy::Remove(vec![path.clone()]), path, why, 0);
         }
     }
@@ -84,7 +84,7 @@ impl Plan {
     fn drop_mark(&mut self, survey: &Survey, report: &Report) {
         if report.findings.has(Severity::Warning, Kind::CheckpointVoid) {
             let path = survey.layout.checkpoint();
-            let why = "its checksum does not hold, so it vouches for nothing";
+            let why = "the mark has an invalid checksum and cannot be used";
             self.add(Remedy::DropMark(path), "hotfire's mark in the checkpoint", why, 0);
         }
     }
@@ -98,10 +98,10 @@ impl Plan {
                 continue;
             }
             if reads(disk, &backup.name).await {
-                let why = "it is no JSON or not there, and its .bak is";
+                let why = "the file is missing or invalid, and its .bak is valid";
                 self.add(Remedy::Restore(path.to_owned(), backup.name.clone()), path, why, 0);
             } else {
-                self.left.push(format!("{path}: neither it nor its .bak reads; write it anew"));
+                self.left.push(format!("{path}: neither it nor its .bak is valid; recreate it"));
             }
         }
     }
@@ -110,13 +110,13 @@ impl Plan {
         for broken in &report.broken_queues {
             let name = format!("consumequeue/{}/{}", broken.topic, broken.queue_id);
             if log_errors {
-                self.left.push(format!("{name}: not before the CommitLog is whole again"));
+                self.left.push(format!("{name}: restore the CommitLog first"));
                 continue;
             }
             if !broken.is_in_log {
                 // A rebuild without any record would restart the queue at offset 0, far below its
                 // consumers' offsets.
-                let text = "the CommitLog has no message of it that would tell where it stands";
+                let text = "the CommitLog has no message from which to recover its offsets";
                 self.left.push(format!("{name}: {text}"));
                 continue;
             }
@@ -132,7 +132,7 @@ impl Plan {
             }
             let bytes = files.segments.iter().map(|segment| segment.len).sum();
             let paths = files.segments.iter().map(|segment| segment.path.clone()).collect();
-            let why = "its entries are wrong; the next start of hotfire fills it from the log";
+            let why = "the queue has invalid entries; the next startup rebuilds it from the log";
             self.add(Remedy::Remove(paths), name, why, bytes);
         }
     }
@@ -146,13 +146,13 @@ impl Plan {
             return;
         }
         if log_errors {
-            self.left.push("index: not before the CommitLog is whole again".into());
+            self.left.push("index: restore the CommitLog first".into());
             return;
         }
         self.awaited.push("index".into());
         let bytes = survey.indexes.iter().map(|file| file.len).sum();
         let paths = survey.indexes.iter().map(|file| file.name.clone()).collect();
-        let why = "its entries are wrong; the next start of hotfire builds it from the log";
+        let why = "the index has invalid entries; the next startup rebuilds it from the log";
         self.add(Remedy::Remove(paths), "index", why, bytes);
     }
 }

@@ -21,19 +21,19 @@ const HEAD_LEN: u64 = PHYSICAL_OFFSET_AT as u64 + 8;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Cause {
     /// The bytes are zero, so nothing was ever written there.
-    #[error("zeros stand there")]
+    #[error("the bytes are zero")]
     Zeros,
     /// The bytes do not parse as a record.
     #[error("{0}")]
     Record(#[from] RecordError),
     /// The record's offset field does not match its location.
-    #[error("the record there says that it stands at {0}")]
+    #[error("the record's offset field is {0}")]
     Position(u64),
     /// The blank marker does not extend to the end of the segment.
-    #[error("a blank of {len} bytes stands there, {left} before the segment's end")]
+    #[error("the blank marker covers {len} bytes, but the segment has {left} left")]
     Blank { len: u32, left: u64 },
     /// No segment contains a record at the offset.
-    #[error("no record of the log stands there")]
+    #[error("the log has no record at this offset")]
     Outside,
     /// The read failed.
     #[error("{0}")]

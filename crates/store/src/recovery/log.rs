@@ -97,7 +97,7 @@ pub(super) fn find_end(
     let (from, limit) = (range.start, range.end);
     let end = walk(segments, durability, quarantine, range, seen)?;
     if end.offset > limit {
-        let cause = "no record begins where the log is to be cut".to_owned();
+        let cause = "the truncation offset is not a record boundary".to_owned();
         return Err(OpenError::damaged(limit, durability.durable_to, cause));
     }
     if end.offset < durability.durable_to {
@@ -107,10 +107,10 @@ pub(super) fn find_end(
     quarantine.keep_within(first..end.offset);
     let read = end.offset.saturating_sub(from);
     if end.is_plain {
-        tracing::info!(end = end.offset, read, "the CommitLog is valid to its end");
+        tracing::info!(end = end.offset, read, "the CommitLog has no torn tail");
     } else {
         let (end, cause) = (end.offset, &end.cause);
-        tracing::warn!(end, read, cause, "the last record was not written whole; it is cut off");
+        tracing::warn!(end, read, cause, "the last record is torn; truncating it");
     }
     Ok(end)
 }
@@ -167,7 +167,7 @@ async fn make_room(tail: &Segment, end: u64) -> io::Result<()> {
         // Open the store anyway. Messages can be read, and appends are rejected until there is
         // space.
         Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-            tracing::warn!(%error, "the CommitLog finds no room to grow");
+            tracing::warn!(%error, "failed to allocate space for the CommitLog");
             Ok(())
         }
         made => made,
@@ -253,6 +253,10 @@ fn report_what_is_lost(segments: &SegmentSet, tail: &Segment, end: &End) {
     let Some(next) = segments.find(tail.end()) else { return };
     if let Ok(Found::Record(_)) = next_at(&next, next.base) {
         let (offset, cause) = (end.offset, &end.cause);
-        tracing::error!(offset, cause, "records behind this offset of the CommitLog are cut off");
+        tracing::error!(
+            offset,
+            cause,
+            "truncating the CommitLog at this offset, although valid records follow"
+        );
     }
 }

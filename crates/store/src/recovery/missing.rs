@@ -101,7 +101,7 @@ async fn missing(disk: &Disk, layout: &Layout, left: Vec<String>) -> OpenError {
         true => {
             format!("There is a CommitLog in {default}: move it, or correct storePathCommitLog. ")
         }
-        false => "Mount the disk that holds the CommitLog, or correct storePathCommitLog. ".into(),
+        false => "Mount the CommitLog's disk, or correct storePathCommitLog. ".into(),
     };
     OpenError::LogMissing { directory, left: left.join(", "), hint }
 }

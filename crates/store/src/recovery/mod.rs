@@ -177,13 +177,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     );
     let delays = delays.await.map_err(|error| OpenError::disk(&directory, error))?;
     let from = from.min(delays.index.from());
-    tracing::info!(
-        unclean,
-        checkpointed,
-        from,
-        end,
-        "the log is recovered; dispatching from there"
-    );
+    tracing::info!(unclean, checkpointed, from, end, "recovered the CommitLog; resuming dispatch");
 
     let log = Arc::new(CommitLog::new(disk.clone(), clock.clone(), config.clone(), opened));
     let queues = Arc::new(queues);

@@ -48,7 +48,7 @@ impl Plan {
         let Some(text) = read(disk, &path).await? else { return Ok(None) };
         let plan = Self::decode(&text);
         plan.map(Some).ok_or_else(|| {
-            let cause = "it says neither where to cut the log nor where to begin it";
+            let cause = "expected `cut to <offset>` or `begin at <offset>`";
             OpenError::disk(&path, std::io::Error::new(std::io::ErrorKind::InvalidData, cause))
         })
     }

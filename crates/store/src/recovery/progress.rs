@@ -35,7 +35,7 @@ impl<'a> Progress<'a> {
         let now = clock.monotonic();
         watch.report(0, to.saturating_sub(from));
         let mb_max = to.saturating_sub(from) / 1_000_000;
-        tracing::info!(from, mb_max, "reading the CommitLog from where the checkpoint ends");
+        tracing::info!(from, mb_max, "reading the CommitLog from the checkpoint");
         Self { clock, watch, from, to, begun: now, logged_at: now, look_at: from + LOOK_LEN }
     }
 

@@ -37,7 +37,11 @@ pub(super) async fn open(
     for found in disk.walk(&root).await.map_err(failed)? {
         let Some(name) = Name::parse(&found) else {
             let name = found.name;
-            tracing::warn!(directory = root, name, "no file of a ConsumeQueue; ignored");
+            tracing::warn!(
+                directory = root,
+                name,
+                "ignoring a file that is not part of a ConsumeQueue"
+            );
             continue;
         };
         let Name { topic, queue_id: Some(queue_id), base } = name else { continue };
@@ -210,7 +214,12 @@ async fn remove_misaligned_files(queue: &Queue) -> io::Result<()> {
         let fits = file.len.is_multiple_of(ENTRY_LEN) && file.base.is_multiple_of(ENTRY_LEN);
         if !fits || expected.is_some_and(|expected| expected != file.base) {
             let (directory, Span { base, len }) = (queue.directory(), file);
-            tracing::error!(directory, base, len, "a ConsumeQueue file does not fit; removed");
+            tracing::error!(
+                directory,
+                base,
+                len,
+                "removing a misaligned or noncontiguous ConsumeQueue file"
+            );
             return queue.remove_from(file.base).await;
         }
         expected = Some(file.end());
@@ -283,7 +292,12 @@ async fn matching_end(queue: &Queue, log_view: &LogView<'_>, end: u64) -> io::Re
             return Ok(Some(end));
         }
         let queue_id = queue.queue_id();
-        tracing::error!(topic = queue.topic(), queue_id, at = end - 1, "an entry points astray");
+        tracing::error!(
+            topic = queue.topic(),
+            queue_id,
+            at = end - 1,
+            "a ConsumeQueue entry does not match its record"
+        );
         end -= 1;
     }
     Ok(None)

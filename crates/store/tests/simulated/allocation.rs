@@ -23,20 +23,20 @@ async fn append_soon(world: &World, node: &Node, store: &Store, len: usize) {
         match store.appender().append(&message(&queue, &body, &[b"TAGS\x01A"])) {
             Err(AppendError::SegmentNotReady) => {}
             appended => {
-                appended.expect("there is room");
+                appended.expect("the disk has space");
                 return;
             }
         }
         // Start waiting late, to cover the case in which the blocks are already allocated.
         world.sleep(Duration::from_secs(1)).await;
         let ready = clock.timeout(Duration::from_secs(60), store.segment_ready()).await;
-        ready.expect("it says so when it is ready").expect("the store lives");
+        ready.expect("the segment becomes ready").expect("the store has not failed");
     }
-    panic!("ready ten times, and never for {len} bytes");
+    panic!("no space for {len} bytes after ten attempts");
 }
 
 async fn start(world: &World, node: &Node) -> Store {
-    open(world, node, config()).await.expect("it opens")
+    open(world, node, config()).await.expect("the store opens")
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn short_messages_do_not_wait_for_the_blocks_of_a_long_one() {
         let store = start(&world, &node).await;
         let queue = store.queue("Orders", 0);
         for _ in 0..6 {
-            append_plain(&store, &queue, &[1; 900_000]).await.expect("there is room");
+            append_plain(&store, &queue, &[1; 900_000]).await.expect("the disk has space");
             world.sleep(Duration::from_secs(1)).await;
         }
         let body = vec![2; LONG];
@@ -82,7 +82,7 @@ fn batch_that_passes_has_room_is_appended_completely() {
         let store = start(&world, &node).await;
         let queue = store.queue("Orders", 0);
         for _ in 0..6 {
-            append_plain(&store, &queue, &[1; 1_000_000]).await.expect("there is room");
+            append_plain(&store, &queue, &[1; 1_000_000]).await.expect("the disk has space");
             world.sleep(Duration::from_secs(1)).await;
         }
         let body = vec![2; 100_000];
@@ -99,7 +99,7 @@ fn batch_that_passes_has_room_is_appended_completely() {
             }
             world.sleep(Duration::from_secs(1)).await;
         }
-        panic!("there is never room");
+        panic!("the batch never got space");
     });
 }
 
@@ -109,8 +109,8 @@ fn message_too_long_for_an_old_empty_segment_goes_into_the_next() {
     let world = World::new(4);
     let node = world.node("store");
     world.block_on(async {
-        let short = open(&world, &node, small(FlushMode::Async)).await.expect("it opens");
-        short.shutdown().await.expect("it ends well");
+        let short = open(&world, &node, small(FlushMode::Async)).await.expect("the store opens");
+        short.shutdown().await.expect("the shutdown succeeds");
         world.restart(&node);
         let store = start(&world, &node).await;
         append_soon(&world, &node, &store, 100_000).await;
@@ -125,28 +125,28 @@ fn a_store_opens_on_a_full_disk() {
     let node = world.node("store");
     world.block_on(async {
         let config = || StoreConfig { queue_flush_interval_ms: 3_600_000, ..config() };
-        let store = open(&world, &node, config()).await.expect("it opens");
+        let store = open(&world, &node, config()).await.expect("the store opens");
         for _ in 0..7 {
             let queue = store.queue("Orders", 0);
-            append_plain(&store, &queue, &[1; 1_000_000]).await.expect("there is room");
+            append_plain(&store, &queue, &[1; 1_000_000]).await.expect("the disk has space");
         }
-        store.shutdown().await.expect("it ends well");
+        store.shutdown().await.expect("the shutdown succeeds");
         world.restart(&node);
-        let store = open(&world, &node, config()).await.expect("it opens");
+        let store = open(&world, &node, config()).await.expect("the store opens");
         let queue = store.queue("Orders", 0);
         // The second message rolls over to the next segment and leaves partly unallocated padding.
         for len in [500_000, 900_000] {
-            append_plain(&store, &queue, &vec![1; len]).await.expect("there is room");
+            append_plain(&store, &queue, &vec![1; len]).await.expect("the disk has space");
         }
         assert!(store.appended().reached() > 8 << 20, "the next segment is written");
-        store.dispatched().wait(store.appended().reached()).await.expect("it is dispatched");
-        let space = world.runtime(&node).disk.space().expect("it says");
+        store.dispatched().wait(store.appended().reached()).await.expect("dispatch succeeds");
+        let space = world.runtime(&node).disk.space().expect("the disk reports its space");
         world.kill(&node);
         // Shrink the disk further, so that it stays full even if startup frees some space.
         let used = space.total - space.available;
         fault::full_disk::capacity(&world, &node, used - (4 << 20));
         world.restart(&node);
-        let store = open(&world, &node, config()).await.expect("it opens without room");
+        let store = open(&world, &node, config()).await.expect("the store opens on a full disk");
         assert_eq!(read_all(&store, &store.queue("Orders", 0)).await.len(), 9);
         fault::full_disk::capacity(&world, &node, 1 << 40);
         world.sleep(Duration::from_secs(5)).await;

@@ -33,7 +33,7 @@ async fn record(store: &Store, len: u64) -> Result<Appended, AppendError> {
 async fn leave(store: &Store, left: u64) {
     let empty = append(store, &store.queue("Orders", 0), b"").await.unwrap();
     let filled = record(store, SEGMENT - left - 2 * u64::from(empty.len)).await.unwrap();
-    assert_eq!(filled.end, SEGMENT - left, "the segment is filled up to where it should be");
+    assert_eq!(filled.end, SEGMENT - left, "the segment is filled to the target offset");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn longest_record_is_accepted_and_one_more_byte_is_rejected() {
                     panic!("{len} bytes: {refused:?}");
                 };
                 assert_eq!((outcome, max), (len, SEGMENT - BLANK_HEAD));
-                assert_eq!(store.appended().reached(), end, "nothing of it is in the log");
+                assert_eq!(store.appended().reached(), end, "a rejected record is not in the log");
             }
             for _ in 0..3 {
                 let whole = append(&store, &queue, &body(SEGMENT - BLANK_HEAD)).await.unwrap();
@@ -93,7 +93,7 @@ fn longest_record_is_accepted_and_one_more_byte_is_rejected() {
                 store.flushed().wait(whole.end).await.unwrap();
             }
             let last = append(&store, &queue, b"behind").await.unwrap();
-            assert_eq!(last.queue_offset.0, 4, "a refusal uses no place");
+            assert_eq!(last.queue_offset.0, 4, "a rejection consumes no queue offset");
             store.dispatched().wait(last.end).await.unwrap();
             assert_eq!(read_all(&store, &queue).await.len(), 5);
         });

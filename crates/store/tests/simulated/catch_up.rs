@@ -40,7 +40,7 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,
-        Poll::Pending => panic!("it waits"),
+        Poll::Pending => panic!("the future is not ready"),
     }
 }
 
@@ -53,11 +53,11 @@ async fn at_once<T: Send + 'static>(
     let runtime = world.runtime(node);
     let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let looked = async move {
-        let store = Store::open(handles, small(FlushMode::Async)).await.expect("it opens");
+        let store = Store::open(handles, small(FlushMode::Async)).await.expect("the store opens");
         let seen = look(&store);
         (store, seen)
     };
-    world.on(node, looked).await.expect("the node lives")
+    world.on(node, looked).await.expect("the node is running")
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn appends_get_the_next_offsets_before_recovered_messages_are_visible() {
             QUEUES.map(|(topic, queue_id)| {
                 let queue = store.queue(topic, queue_id);
                 let appended = store.appender().append(&message(&queue, b"new", &[]));
-                (queue.max_offset().0, appended.expect("it is taken").queue_offset.0)
+                (queue.max_offset().0, appended.expect("the append succeeds").queue_offset.0)
             })
         })
         .await;
@@ -91,13 +91,13 @@ fn consumer_beyond_the_visible_end_is_not_reset_during_catch_up() {
     world.block_on(async {
         killed(&world, &node, 30).await;
         let (store, ()) = at_once(&world, &node, |store| {
-            let queue = store.find_queue("Orders", 1).expect("the walk found it");
+            let queue = store.find_queue("Orders", 1).expect("recovery found the queue");
             assert!(!queue.is_caught_up());
             assert_eq!((queue.max_offset().0, queue.known_end().0), (0, 30));
             for from in [0, 7, 29, 30, 31, 1_000] {
                 let result = now(get(store, &queue, from));
                 assert_eq!(result.status, GetStatus::OffsetOverflowOne, "from {from}");
-                assert_eq!(result.next_begin.0, from, "a consumer must not be sent elsewhere");
+                assert_eq!(result.next_begin.0, from, "the consumer must not be reset");
             }
         })
         .await;
@@ -124,7 +124,7 @@ fn startup_after_graceful_shutdown_needs_no_catch_up() {
         world.restart(&node);
         at_once(&world, &node, |store| {
             assert_eq!(store.dispatched().reached(), store.appended().reached());
-            let queue = store.find_queue("Orders", 1).expect("it is there");
+            let queue = store.find_queue("Orders", 1).expect("it exists");
             assert!(queue.is_caught_up());
             assert_eq!(now(get(store, &queue, 31)).status, GetStatus::OffsetOverflowBadly);
         })
@@ -143,7 +143,10 @@ fn a_store_killed_while_it_catches_up_catches_up_the_next_time() {
             for _ in 0..4 {
                 let (store, ()) = at_once(&world, &node, |store| {
                     let queue = store.queue("Orders", 0);
-                    store.appender().append(&message(&queue, b"new", &[])).expect("it is taken");
+                    store
+                        .appender()
+                        .append(&message(&queue, b"new", &[]))
+                        .expect("the append succeeds");
                 })
                 .await;
                 world.sleep(Duration::from_micros(rng.below(200))).await;
@@ -201,10 +204,13 @@ fn a_store_whose_dispatch_stalls_keeps_its_abort_file_when_it_is_shut_down() {
         let appended = append(&store, &store.queue("Bills", 0), &[2; 100]).await.unwrap();
         let closing = store.clone();
         let closed = world.on(&node, async move { closing.shutdown().await }).await;
-        closed.expect("nobody kills it").expect("the log is sound");
+        closed.expect("the node is running").expect("the log is valid");
         assert!(store.dispatched().reached() < appended.end);
         let image = world.disk_image(&node);
-        assert!(image.cache.contains_key("store/abort"), "a RocketMQ would not fill its queue");
+        assert!(
+            image.cache.contains_key("store/abort"),
+            "RocketMQ needs the abort file to rebuild the queue"
+        );
 
         world.restart(&node);
         world.runtime(&node).disk.remove_file("store/consumequeue/Bills").await.unwrap();

@@ -59,17 +59,21 @@ fn expired_segments_and_their_queue_files_stay_deleted_after_restart() {
         world.sleep(Duration::from_secs(30)).await;
         let min = queue.min_offset().0;
         assert!(store.min_offset().0 > 0 && min > 0, "{} {min}", store.min_offset());
-        assert_eq!(held[0], bytes, "a reader keeps what it holds");
+        assert_eq!(held[0], bytes, "a reader's slice stays valid");
         let outcome = get(&store, &queue, 0).await;
         assert_eq!((outcome.status, outcome.next_begin.0), (GetStatus::OffsetTooSmall, min));
         let there = read_all(&store, &queue).await;
         assert_eq!(there.len() as u64, 41 - min);
-        assert_eq!(there[0].1.physical, store.min_offset().0, "the first that is kept is served");
+        assert_eq!(
+            there[0].1.physical,
+            store.min_offset().0,
+            "the first remaining message is served"
+        );
         let files = |topic: &str| {
             let image = world.disk_image(&node).cache;
             image.keys().filter(|path| path.contains(topic)).count()
         };
-        assert_eq!(files("consumequeue/Orders/0"), 2, "20 entries each, and one file went");
+        assert_eq!(files("consumequeue/Orders/0"), 2, "one file of 20 entries was removed");
 
         world.power_fail(&node);
         world.restart(&node);
@@ -92,8 +96,8 @@ fn unexpired_and_active_segments_are_kept() {
         world.sleep(KEPT - Duration::from_secs(60)).await;
         assert_eq!(store.min_offset().0, 0, "nothing is old enough");
         world.sleep(KEPT * 10).await;
-        assert_eq!(store.min_offset().0, 2 * (64 << 10), "the third is written");
-        assert_eq!(segments(&world, &node), 2, "and the fourth prepared");
+        assert_eq!(store.min_offset().0, 2 * (64 << 10), "the third segment is active");
+        assert_eq!(segments(&world, &node), 2, "the fourth segment is prepared");
         fill(&store, &queue, 1).await;
         assert!(get(&store, &queue, 40).await.status == GetStatus::Found);
     });
@@ -136,9 +140,9 @@ fn full_disk_rejects_appends_until_the_oldest_segments_are_deleted() {
         assert!(matches!(refused, AppendError::Busy { cause: Busy::Disk, .. }), "{refused:?}");
         assert!(refused.to_string().starts_with("[DISK]"), "{refused}");
         world.sleep(Duration::from_secs(15)).await;
-        assert_eq!(store.disk_full(), None, "the oldest went");
+        assert_eq!(store.disk_full(), None, "the oldest segments were deleted");
         let min = queue.min_offset().0;
-        assert!((1..50).contains(&min), "and not more than must: {min}");
+        assert!((1..50).contains(&min), "no more than necessary was deleted: {min}");
         fill(&store, &queue, 1).await;
         assert_eq!(read_all(&store, &queue).await.len() as u64, 101 - min);
     });
@@ -182,13 +186,13 @@ fn queues_are_cleaned_for_segments_deleted_before_a_restart() {
             world.sleep(Duration::from_millis(1)).await;
         }
         let image = world.disk_image(&node).cache;
-        assert_eq!(image.keys().filter(of_queue).count(), 2, "the queue has not followed yet");
+        assert_eq!(image.keys().filter(of_queue).count(), 2, "the queue has not been cleaned yet");
         world.kill(&node);
         world.restart(&node);
         let _store = open(&world, &node, expiring()).await.unwrap();
         world.sleep(Duration::from_secs(30)).await;
         let image = world.disk_image(&node).cache;
-        assert_eq!(image.keys().filter(of_queue).count(), 1, "the first is not needed");
+        assert_eq!(image.keys().filter(of_queue).count(), 1, "the first file was removed");
     });
 }
 
@@ -210,12 +214,16 @@ fn stale_last_file_is_removed_once_the_queue_has_a_new_file() {
             let image = world.disk_image(&node).cache;
             image.keys().filter(|path| path.contains("consumequeue/Orders/0")).count()
         };
-        assert_eq!((orders.min_offset().0, files()), (20, 1), "all are gone, the last file stays");
+        assert_eq!(
+            (orders.min_offset().0, files()),
+            (20, 1),
+            "the last file is kept without messages"
+        );
 
         fill(&store, &orders, 1).await;
         world.sleep(Duration::from_secs(1)).await;
-        assert_eq!(store.min_offset(), log_start, "the log has lost nothing more");
-        assert_eq!((orders.min_offset().0, files()), (20, 1), "the stale one is not needed now");
+        assert_eq!(store.min_offset(), log_start, "no further segment was deleted");
+        assert_eq!((orders.min_offset().0, files()), (20, 1), "the stale file was removed");
         assert_eq!(read_all(&store, &orders).await.len(), 1);
     });
 }
@@ -241,7 +249,7 @@ fn a_stale_file_stays_until_the_next_message_is_durable() {
         assert_eq!((orders.min_offset().0, files()), (20, 1));
         fill(&store, &orders, 1).await;
         world.sleep(Duration::from_secs(1)).await;
-        assert_eq!(files(), 2, "the old one alone says that the queue has come to 20");
+        assert_eq!(files(), 2, "only the old file durably records offset 20");
         world.sleep(Duration::from_secs(30)).await;
         assert_eq!(files(), 1);
     });

@@ -112,7 +112,7 @@ fn message_is_found_by_key_when_the_client_clock_is_hours_ahead() {
             store.query(&request).await.unwrap().messages.len()
         };
         assert_eq!(found(ahead - 1_000, i64::MAX as u64).await, 1);
-        assert_eq!(found(now - 1_000, now + 1_000).await, 1, "by its store time as ever");
+        assert_eq!(found(now - 1_000, now + 1_000).await, 1, "found by store time");
         assert_eq!(found(ahead + 1, i64::MAX as u64).await, 0, "neither stored nor born then");
     });
 }
@@ -130,7 +130,7 @@ fn a_message_does_not_wait_for_the_file_of_its_queue() {
         append(&store, &queue, b"x").await.unwrap();
         let seen = world.runtime(&node).clock;
         let seen = seen.timeout(Duration::from_secs(5), queue.dispatched().wait(1)).await;
-        seen.expect("it is visible while the disk stands still").unwrap();
+        seen.expect("the message is visible while the disk is stalled").unwrap();
         let request = GetRequest {
             queue: &queue,
             from: message::QueueOffset(0),
@@ -168,7 +168,7 @@ fn redispatch_is_not_recorded_as_a_clock_step() {
         }
         let files = world.disk_image(&node).cache;
         let steps = files.get("store/clocksteps.json");
-        assert_eq!(steps, None, "it was never set");
+        assert_eq!(steps, None, "the clock never stepped back");
     });
 }
 

@@ -68,8 +68,8 @@ fn cold_reads_return_smaller_batches() {
         let cold = get(&store, &queue, 0).await;
         assert_eq!((cold.status, cold.count, cold.next_begin.0), (GetStatus::Found, 8, 8));
         let end = store.appended().reached();
-        assert!(segment.is_loaded(0..end), "the read goes ahead of its reader");
-        assert_eq!(get(&store, &queue, 8).await.count, 32, "and so the next one is a hot one");
+        assert!(segment.is_loaded(0..end), "the load reads ahead");
+        assert_eq!(get(&store, &queue, 8).await.count, 32, "the next read is served from memory");
     });
 }
 
@@ -92,7 +92,11 @@ fn cold_read_byte_limit_exempts_the_first_message() {
         queue.caught_up().await.unwrap();
         let segment = first_segment(&world, &node).await;
         segment.release(0..segment.len());
-        assert_eq!(get(&store, &queue, 0).await.count, 1, "the first comes whatever its length");
+        assert_eq!(
+            get(&store, &queue, 0).await.count,
+            1,
+            "the first message ignores the byte limit"
+        );
     });
 }
 
@@ -113,10 +117,10 @@ fn rate_limit_applies_to_cold_reads_but_not_hot_reads() {
             clock.monotonic().since(begun)
         };
         first.release(0..first.len());
-        assert!(read(0).await < Duration::from_secs(5), "the first finds the budget untouched");
+        assert!(read(0).await < Duration::from_secs(5), "the first read is not throttled");
         evict(&world, &first).await;
         let paid = read(0).await;
-        assert!(paid > Duration::from_secs(60), "the second pays for the first: {paid:?}");
+        assert!(paid > Duration::from_secs(60), "the second read is throttled: {paid:?}");
         // Appending and reading at the tail are not affected by the rate limit.
         first.release(0..first.len());
         let end = append(&store, &queue, b"new").await.unwrap().end;
@@ -207,7 +211,7 @@ fn concurrent_readers_share_one_load() {
             reader.join().await;
         }
         let took = runtime.clock.monotonic().since(begun);
-        assert!(took < Duration::from_secs(5), "only the first had to pay: {took:?}");
+        assert!(took < Duration::from_secs(5), "only one load was charged: {took:?}");
     });
 }
 
@@ -232,7 +236,7 @@ fn record_filter_skips_unwanted_messages() {
         };
         let odd = store.get_where(&request, &|view| view.body[0] % 2 == 1).await;
         assert_eq!((odd.status, odd.count, odd.messages.len()), (GetStatus::Found, 4, 4));
-        assert_eq!(odd.next_begin.0, 8, "where the fifth would have come");
+        assert_eq!(odd.next_begin.0, 8, "the read stops after the fourth match");
         let none = store.get_where(&request, &|_| false).await;
         assert_eq!((none.status, none.next_begin.0), (GetStatus::NoMatchedMessage, 20));
     });

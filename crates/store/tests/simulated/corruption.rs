@@ -59,7 +59,7 @@ async fn read_skipping_corrupt(store: &Store) -> (BTreeSet<(String, u32, u64)>, 
                 GetStatus::MessageWasRemoving => {}
                 other => panic!("{queue:?} at {from}: {other:?}"),
             }
-            assert!(result.next_begin > from, "it goes on");
+            assert!(result.next_begin > from, "the read makes progress");
             from = result.next_begin;
         }
     }
@@ -90,7 +90,7 @@ fn flipped_bit_in_durable_data_loses_one_message_and_is_quarantined() {
             world.sleep(std::time::Duration::from_secs(3)).await;
             let image = world.disk_image(&node).durable;
             assert_eq!(image[&segment_path(1)], rotten, "its bytes are kept");
-            assert!(image.contains_key("store/quarantine.json"), "it is on record");
+            assert!(image.contains_key("store/quarantine.json"), "the quarantine is persisted");
             // The corrupt message's queue offset is not reused.
             for (topic, queue_id) in QUEUES {
                 let queue = store.queue(topic, queue_id);
@@ -100,7 +100,7 @@ fn flipped_bit_in_durable_data_loses_one_message_and_is_quarantined() {
             store.shutdown().await.unwrap();
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
-            assert_eq!(store.quarantined(), ranges, "it stays on record");
+            assert_eq!(store.quarantined(), ranges, "the quarantine survives a restart");
             let (found, _) = read_skipping_corrupt(&store).await;
             assert_eq!(found.len() as u64, COUNT - 1 + 4);
         });
@@ -216,7 +216,7 @@ fn record_corrupted_while_the_store_is_open_is_never_served() {
             assert_eq!((ranges.len(), ranges[0].from), (1, SEGMENT), "{ranges:?}");
             assert!(ranges[0].to - SEGMENT < 1_000, "one record: {ranges:?}");
             let image = world.disk_image(&node).durable;
-            assert!(image.contains_key("store/quarantine.json"), "it is on record");
+            assert!(image.contains_key("store/quarantine.json"), "the quarantine is persisted");
             let refused = store.message_at(start).await;
             assert!(matches!(refused, Err(ReadError::Damaged { .. })), "{refused:?}");
             let key = unique_key(&body);
@@ -261,7 +261,7 @@ fn search_by_time_skips_a_corrupt_message() {
             let mut found = Vec::new();
             for queue_offset in [10, 37, 38, 60] {
                 let time = store.store_time(&queue, QueueOffset(queue_offset)).await.unwrap();
-                found.push(time.expect("it is there"));
+                found.push(time.expect("it exists"));
             }
             let before: Vec<_> = search_all(&store, &queue, &found).await;
             // Corrupt the message that a binary search probes first.
@@ -302,9 +302,12 @@ fn corrupt_entry_is_rebuilt_on_read() {
             let store = store_with_flipped_bit(&world, &node, file, at).await;
             let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT, 0), "at {at}");
-            assert_eq!(store.quarantined(), [], "the log is sound");
+            assert_eq!(store.quarantined(), [], "the log is valid");
             let image = world.disk_image(&node);
-            assert_ne!(image.cache[file], image.durable[file], "written anew at {at}");
+            assert_ne!(
+                image.cache[file], image.durable[file],
+                "the entry was rewritten, byte {at}"
+            );
         });
     }
 }
@@ -340,7 +343,7 @@ fn search_by_time_rebuilds_a_corrupt_entry() {
         let mut found = Vec::new();
         for queue_offset in [10, 37, 38, 60] {
             let time = store.store_time(&queue, QueueOffset(queue_offset)).await.unwrap();
-            found.push(time.expect("it is there"));
+            found.push(time.expect("it exists"));
         }
         let before: Vec<_> = search_all(&store, &queue, &found).await;
         // Point the entry that a binary search probes first beyond the log, and then at another
@@ -430,7 +433,7 @@ fn corrupt_entry_pointing_beyond_the_checkpoint_is_rebuilt() {
             let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
             let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT + 1, 0), "{target:?}");
-            assert_eq!(store.quarantined(), [], "the log is sound");
+            assert_eq!(store.quarantined(), [], "the log is valid");
         });
     }
 }

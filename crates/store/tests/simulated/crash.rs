@@ -58,7 +58,7 @@ async fn live(world: &World, node: &Node, config: &StoreConfig, oracle: &Oracle,
         End::Shutdown => {
             let closing = store.clone();
             let closed = world.on(node, async move { closing.shutdown().await }).await;
-            closed.expect("nobody kills it").expect("a sound store shuts down");
+            closed.expect("the node is running").expect("the shutdown succeeds");
             let state = &mut *oracle.state();
             state.promised.clone_from(&state.taken);
             drop(store);
@@ -96,10 +96,7 @@ fn histories(seeds: std::ops::Range<u64>, ends: &[End], config: &StoreConfig) {
             live(&world, &node, config, &oracle, End::Shutdown).await;
         });
         let state = oracle.state();
-        assert!(
-            !state.promised.is_empty(),
-            "seed {seed}: a run that promises nothing shows nothing"
-        );
+        assert!(!state.promised.is_empty(), "seed {seed}: the run acknowledged no message");
     }
 }
 

@@ -85,7 +85,8 @@ struct Window<'a> {
 
 impl Window<'_> {
     async fn open(&self) -> Store {
-        let store = open(self.world, &self.node, self.config.clone()).await.expect("it opens");
+        let store =
+            open(self.world, &self.node, self.config.clone()).await.expect("the store opens");
         let (watched, control) = (store.flushed().clone(), self.world.control());
         let (node, history) = (self.node.clone(), self.history.clone());
         self.world.spawn_on(&self.node, async move {
@@ -119,7 +120,7 @@ impl Window<'_> {
             let queue = store.queue(topic, queue_id);
             let mut body = vec![0; rng.below(len) as usize];
             rng.fill(&mut body);
-            let appended = append(store, &queue, &body).await.expect("it takes the message");
+            let appended = append(store, &queue, &body).await.expect("the append succeeds");
             let now = self.world.recorded_operations(&self.node);
             let taken = StoredMessage {
                 physical: appended.physical.0,
@@ -137,7 +138,7 @@ impl Window<'_> {
     /// Waits until everything is durable, so that the window starts with a clean disk.
     async fn settle(&self, store: &Store) {
         self.world.sleep(Duration::from_secs(60)).await;
-        store.flushed().wait(store.appended().reached()).await.expect("it flushes");
+        store.flushed().wait(store.appended().reached()).await.expect("the flush succeeds");
     }
 
     /// Starts recording, and dates all earlier activity to operation 0.
@@ -164,7 +165,7 @@ impl Window<'_> {
     async fn crash_everywhere(&mut self, name: &str) {
         let crashes = self.world.recorded_crashes(&self.node);
         self.world.kill(&self.node);
-        assert!(crashes.operations() > 0, "{name}: a window without operations shows nothing");
+        assert!(crashes.operations() > 0, "{name}: the window has no disk operations");
         for at in 0..=crashes.operations() {
             self.crash_at(name, &crashes, at).await;
         }
@@ -197,7 +198,7 @@ impl Window<'_> {
     async fn end_of(&self, wreck: &Wreck) -> u64 {
         let node = self.world.node("scout");
         self.world.restart_on(&node, wreck);
-        let opened = open(self.world, &node, self.config.clone()).await.expect("it opens");
+        let opened = open(self.world, &node, self.config.clone()).await.expect("the store opens");
         let end = opened.appended().reached();
         self.world.kill(&node);
         end
@@ -217,13 +218,13 @@ impl Window<'_> {
         let opened = open(self.world, &node, self.config.clone()).await;
         let store = opened.unwrap_or_else(|error| panic!("{when}: {error}"));
         let end = store.appended().reached();
-        store.dispatched().wait(end).await.expect("it dispatches");
+        store.dispatched().wait(end).await.expect("dispatch succeeds");
         let there: BTreeMap<Location, StoredMessage> =
             read_everything(&store).await.into_iter().collect();
         let start = store.min_offset().0;
         assert!(
             self.starts.contains(&start),
-            "{when}: it begins at {start}, not {:?}",
+            "{when}: the log starts at {start}, not in {:?}",
             self.starts
         );
         let known = self.history.lock().unwrap().taken.clone();
@@ -233,9 +234,12 @@ impl Window<'_> {
                 assert_eq!(found, None, "{when}: {location:?} is deleted");
                 continue;
             }
-            assert!(taken.end > expected || found == Some(taken), "{when}: {location:?} is owed");
+            assert!(
+                taken.end > expected || found == Some(taken),
+                "{when}: {location:?} must survive"
+            );
             assert_eq!(found.is_some(), taken.end <= end, "{when}: {location:?}, log to {end}");
-            assert!(found.is_none_or(|found| found == taken), "{when}: {location:?} is another");
+            assert!(found.is_none_or(|found| found == taken), "{when}: {location:?} changed");
         }
         if self.keys {
             for ((topic, ..), taken) in &there {
@@ -244,7 +248,7 @@ impl Window<'_> {
             }
         }
         let phantom = there.keys().find(|location| !known.contains_key(*location));
-        assert_eq!(phantom, None, "{when}: nobody appended it");
+        assert_eq!(phantom, None, "{when}: found a message that was never appended");
         let lost = known.iter().filter(|(_, (_, taken))| taken.end > end);
         let lost = lost.min_by_key(|(_, (_, taken))| taken.end);
         let successor = lost.map(|((topic, queue_id, _), (_, taken))| {
@@ -254,11 +258,11 @@ impl Window<'_> {
             // Append a record as long as the first lost one. If the tail was not zeroed, the stale
             // records after it would now look like valid successors.
             let queue = store.queue(&topic, queue_id);
-            let end = append(&store, &queue, &body).await.expect("it takes a message").end;
+            let end = append(&store, &queue, &body).await.expect("the append succeeds").end;
             if self.config.pool.is_some() {
-                store.visible().wait(end).await.expect("it commits");
+                store.visible().wait(end).await.expect("the commit succeeds");
             }
-            assert_eq!(self.end_of_killed(&node).await, end, "{when}: an old record came back");
+            assert_eq!(self.end_of_killed(&node).await, end, "{when}: a stale record reappeared");
         }
         self.world.kill(&node);
     }
@@ -267,7 +271,7 @@ impl Window<'_> {
     async fn end_of_killed(&self, node: &Node) -> u64 {
         self.world.kill(node);
         self.world.restart(node);
-        let opened = open(self.world, node, self.config.clone()).await.expect("it opens again");
+        let opened = open(self.world, node, self.config.clone()).await.expect("the store reopens");
         opened.appended().reached()
     }
 }
@@ -440,7 +444,7 @@ fn crash_during_shutdown() {
         window.begin();
         window.append(&store, 5, 700).await;
         let closed = window.world.on(&window.node, async move { store.shutdown().await }).await;
-        closed.expect("nobody kills it").expect("a sound store shuts down");
+        closed.expect("the node is running").expect("the shutdown succeeds");
     });
 }
 
@@ -466,7 +470,7 @@ fn crash_during_recovery() {
             window.world.restart_on(&window.node, &wreck);
             window.begin();
             let store = window.open().await;
-            store.dispatched().wait(survivors).await.expect("it dispatches");
+            store.dispatched().wait(survivors).await.expect("dispatch succeeds");
             window.append(&store, 3, 300).await;
             window.world.sleep(Duration::from_secs(3)).await;
         });

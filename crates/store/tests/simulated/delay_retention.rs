@@ -38,11 +38,13 @@ async fn put(store: &Store, topic: &str, body: &[u8], properties: &str) {
         let properties = [properties.as_bytes()];
         let appended = store.appender().append(&message(&queue, body, &properties));
         match appended {
-            Err(AppendError::SegmentNotReady) => store.segment_ready().await.expect("it is made"),
-            appended => break appended.expect("it is taken").end,
+            Err(AppendError::SegmentNotReady) => {
+                store.segment_ready().await.expect("the segment is created")
+            }
+            appended => break appended.expect("the append succeeds").end,
         }
     };
-    store.promised().wait(end).await.expect("it is flushed");
+    store.promised().wait(end).await.expect("the flush succeeds");
 }
 
 /// Appends a delayed message for topic `Real` that is due at `due_ms` and has `number` as its body.
@@ -83,22 +85,24 @@ fn segment_is_kept_until_its_pending_messages_are_known() {
     let world = World::new(1);
     let node = world.node("store");
     world.block_on(async {
-        let store = open(&world, &node, config()).await.expect("it opens");
+        let store = open(&world, &node, config()).await.expect("the store opens");
         for number in 0..20_u32 {
             let properties = "DELAY\x0118\x02REAL_TOPIC\x01Real\x02REAL_QID\x010";
             let body = number.to_string();
             put(&store, "SCHEDULE_TOPIC_XXXX", body.as_bytes(), properties).await;
         }
         append_other_messages(&world, &store, 20).await;
-        store.shutdown().await.expect("it ends well");
+        store.shutdown().await.expect("the shutdown succeeds");
         world.restart(&node);
         let disk = world.runtime(&node).disk;
-        for file in disk.list("store/delay").await.expect("it can be listed") {
-            disk.remove_file(&format!("store/delay/{}", file.name)).await.expect("it is removed");
+        for file in disk.list("store/delay").await.expect("the directory exists") {
+            disk.remove_file(&format!("store/delay/{}", file.name))
+                .await
+                .expect("the file is removed");
         }
         world.sleep(Duration::from_secs(100)).await;
 
-        let store = open(&world, &node, config()).await.expect("it opens");
+        let store = open(&world, &node, config()).await.expect("the store opens");
         world.sleep(Duration::from_secs(10)).await;
         deliver(&world, &node, &store);
         world.sleep(Duration::from_secs(2 * 3_600)).await;
@@ -114,7 +118,7 @@ fn segment_is_kept_while_its_pending_messages_are_unreadable() {
     let world = World::new(2);
     let node = world.node("store");
     world.block_on(async {
-        let store = open(&world, &node, config()).await.expect("it opens");
+        let store = open(&world, &node, config()).await.expect("the store opens");
         deliver(&world, &node, &store);
         let due_ms = world.runtime(&node).clock.now_ms() + 3_600_000;
         for number in 0..20 {
@@ -125,7 +129,7 @@ fn segment_is_kept_while_its_pending_messages_are_unreadable() {
         append_other_messages(&world, &store, 100).await;
         fault::bad_sector::mend(&world, &node);
         append_other_messages(&world, &store, 10).await;
-        assert!(store.min_offset().0 > 0, "it has gone since");
+        assert!(store.min_offset().0 > 0, "the segment was deleted after the disk recovered");
         world.sleep(Duration::from_secs(3_600)).await;
         let mut seen = BTreeMap::new();
         note_delivered(&store, &mut seen).await;
@@ -140,7 +144,7 @@ fn message_due_during_segment_deletion_is_delivered_once() {
         let world = World::new(seed);
         let node = world.node("store");
         world.block_on(async {
-            let store = open(&world, &node, config()).await.expect("it opens");
+            let store = open(&world, &node, config()).await.expect("the store opens");
             deliver(&world, &node, &store);
             let due_ms = world.runtime(&node).clock.now_ms() + 60_000;
             for number in 0..200 {
@@ -151,7 +155,7 @@ fn message_due_during_segment_deletion_is_delivered_once() {
                 append_other_messages(&world, &store, 10).await;
                 note_delivered(&store, &mut seen).await;
             }
-            assert!(store.min_offset().0 > 0, "segments went");
+            assert!(store.min_offset().0 > 0, "segments were deleted");
             let mut seen: Vec<u32> = seen.into_values().collect();
             seen.sort_unstable();
             assert_eq!(seen, (0..200).collect::<Vec<_>>(), "seed {seed}");

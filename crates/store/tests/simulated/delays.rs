@@ -23,7 +23,7 @@ fn config() -> StoreConfig {
 
 /// Opens the store and starts its delivery task.
 async fn start(world: &World, node: &Node, config: StoreConfig) -> Store {
-    let store = open(world, node, config).await.expect("it opens");
+    let store = open(world, node, config).await.expect("the store opens");
     let delivering = store.clone();
     world.spawn_on(node, async move {
         delivering.keep_delivering(&DelayProgress::default(), &Stop::new()).await;
@@ -42,10 +42,12 @@ async fn park(store: &Store, number: u32, due_ms: u64) -> PhysicalOffset {
         let properties = [properties.as_bytes()];
         let appended = store.appender().append(&message(&queue, body.as_bytes(), &properties));
         match appended {
-            Err(AppendError::SegmentNotReady) => store.segment_ready().await.expect("it is made"),
+            Err(AppendError::SegmentNotReady) => {
+                store.segment_ready().await.expect("the segment is created")
+            }
             appended => {
-                let appended = appended.expect("it is taken");
-                store.promised().wait(appended.end).await.expect("it is flushed");
+                let appended = appended.expect("the append succeeds");
+                store.promised().wait(appended.end).await.expect("the flush succeeds");
                 return appended.physical;
             }
         }
@@ -103,7 +105,7 @@ fn each_message_is_delivered_once_across_crashes_and_shutdowns() {
                     0 => {
                         let ending = store.clone();
                         let ended = world.on(&node, async move { ending.shutdown().await }).await;
-                        ended.expect("the node lives").expect("it ends well");
+                        ended.expect("the node is running").expect("the shutdown succeeds");
                         world.kill(&node);
                     }
                     1 => world.kill(&node),
@@ -153,7 +155,7 @@ fn messages_that_survive_power_losses_are_all_delivered() {
             world.control().sleep(Duration::from_secs(70)).await;
             let mut left = Vec::new();
             for (parked, at) in parked {
-                let record = store.message_at(at).await.expect("the disk is well");
+                let record = store.message_at(at).await.expect("no disk fault is injected");
                 let is_it =
                     |record: &Bytes| View::parse(record).is_ok() && number(record) == parked;
                 left.extend(record.as_ref().is_some_and(is_it).then_some(parked));
@@ -190,12 +192,12 @@ fn pending_message_survives_the_deletion_of_its_segment() {
                     let appended = store.appender().append(&message(&other, &body, &[b"A\x01b"]));
                     match appended {
                         Err(AppendError::SegmentNotReady) => {
-                            store.segment_ready().await.expect("it is made");
+                            store.segment_ready().await.expect("the segment is created");
                         }
-                        appended => break appended.expect("it is taken"),
+                        appended => break appended.expect("the append succeeds"),
                     }
                 };
-                store.promised().wait(appended.end).await.expect("it is flushed");
+                store.promised().wait(appended.end).await.expect("the flush succeeds");
                 world.control().sleep(HOUR / 2).await;
                 if round == 12 {
                     world.power_fail(&node);
@@ -204,7 +206,7 @@ fn pending_message_survives_the_deletion_of_its_segment() {
                 }
             }
             assert!(store.min_offset() > PhysicalOffset(128 << 10), "their segments are gone");
-            assert_eq!(delivered(&store).await.len(), 0, "nothing came before its time");
+            assert_eq!(delivered(&store).await.len(), 0, "nothing was delivered early");
             world.control().sleep(48 * HOUR).await;
             let numbers: Vec<u32> = delivered(&store).await.iter().map(number).collect();
             assert_eq!(numbers, (0..50).collect::<Vec<_>>(), "seed {seed}");
@@ -221,11 +223,11 @@ fn undeliverable_message_does_not_block_others() {
         let now_ms = world.runtime(&node).clock.now_ms();
         let queue = store.queue("SCHEDULE_TOPIC_XXXX", 0);
         let appended = store.appender().append(&message(&queue, b"lost", &[b"DELAY\x011"]));
-        appended.expect("it is taken");
+        appended.expect("the append succeeds");
         park(&store, 1, now_ms + 2_000).await;
         world.control().sleep(Duration::from_secs(3)).await;
         assert_eq!(delivered(&store).await.len(), 1);
-        assert_eq!(store.delays_set_aside(), 0, "it is still tried");
+        assert_eq!(store.delays_set_aside(), 0, "delivery is still being retried");
         world.control().sleep(Duration::from_secs(600)).await;
         assert_eq!(store.delays_set_aside(), 1);
     });

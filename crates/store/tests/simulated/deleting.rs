@@ -14,16 +14,16 @@ use crate::harness::{append, open, read_all, small};
 /// Appends one message and waits until it is visible.
 async fn put(store: &Store, topic: &str, body: &str) -> u64 {
     let queue = store.queue(topic, 0);
-    let appended = append(store, &queue, body.as_bytes()).await.expect("there is room");
-    store.promised().wait(appended.end).await.expect("the disk works");
-    store.dispatched().wait(appended.end).await.expect("the disk works");
+    let appended = append(store, &queue, body.as_bytes()).await.expect("the disk has space");
+    store.promised().wait(appended.end).await.expect("no disk fault is injected");
+    store.dispatched().wait(appended.end).await.expect("no disk fault is injected");
     appended.queue_offset.0
 }
 
 async fn delete(world: &World, node: &Node, store: &Store, topic: &'static str) {
     let store = store.clone();
     let deleted = world.on(node, async move { store.delete_topic(topic).await });
-    deleted.await.expect("the node lives").expect("the disk works");
+    deleted.await.expect("the node is running").expect("no disk fault is injected");
 }
 
 fn files(world: &World, node: &Node, topic: &str) -> usize {
@@ -44,12 +44,12 @@ async fn errors(world: &World, node: &Node) -> Vec<String> {
         let survey = Survey::of(&disk, "store").await.expect("a store");
         let done = AtomicU64::new(0);
         let options = CheckOptions { index_slots: Some(16) };
-        let report = check(&disk, &survey, options, &done).await.expect("it reads");
+        let report = check(&disk, &survey, options, &done).await.expect("the check runs");
         let found = report.findings.groups();
         let wrong = found.filter(|(severity, ..)| *severity >= Severity::Warning);
         wrong.map(|(severity, kind, _)| format!("{severity:?} {kind:?}")).collect::<Vec<_>>()
     });
-    found.await.expect("the node lives")
+    found.await.expect("the node is running")
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn deleted_topic_stays_empty_and_keeps_its_offsets_across_restarts() {
                 "clean" => {
                     let ending = store.clone();
                     let ended = world.on(&node, async move { ending.shutdown().await });
-                    ended.await.expect("the node lives").expect("the disk works");
+                    ended.await.expect("the node is running").expect("no disk fault is injected");
                     assert_eq!(errors(&world, &node).await, [""; 0]);
                 }
                 "kill" => {

@@ -99,7 +99,7 @@ fn queue_without_files_recovers_its_offsets_from_the_log() {
             assert_eq!((queue.min_offset().0, queue.max_offset().0), (min, max), "{is_clean}");
             assert_eq!(read_all(&store, &queue).await.len(), count);
             let appended = append(&store, &queue, b"the next").await.unwrap();
-            assert_eq!(appended.queue_offset.0, max, "no place is given again");
+            assert_eq!(appended.queue_offset.0, max, "no queue offset is reused");
         });
     }
 }

@@ -34,7 +34,7 @@ fn stalled_append_rejects_others_only_while_it_holds_the_lock() {
         let long = vec![0; 70_000];
         assert!(matches!(append(&store, &queue, &long).await, Err(AppendError::TooLarge { .. })));
         world.sleep(Duration::from_secs(60)).await;
-        assert!(store.admit().is_ok(), "nor does one that was refused");
+        assert!(store.admit().is_ok(), "a rejected append also resets the stopwatch");
     });
 }
 

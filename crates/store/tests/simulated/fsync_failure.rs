@@ -30,7 +30,7 @@ fn a_sync_fails(seed: u64) {
         fault::sync_error::next(&world, &node, 1);
         let failed = append(&store, &queue, b"never acknowledged").await.unwrap();
         let closed = store.promised().wait(failed.end).await.unwrap_err();
-        assert!(closed.reason.contains("sync failed"), "seed {seed}: {closed}");
+        assert!(closed.reason.contains("failed to fsync"), "seed {seed}: {closed}");
         assert_eq!(store.poisoned(), Some(closed.clone()));
         assert_eq!(store.failed().await, closed);
 
@@ -39,7 +39,7 @@ fn a_sync_fails(seed: u64) {
         let refused = append(&store, &queue, b"refused").await;
         assert!(matches!(refused, Err(AppendError::Poisoned(_))), "seed {seed}");
         assert_eq!(store.flushed().reached(), sound, "seed {seed}: flushed passed a failed sync");
-        assert_eq!(queue.max_offset(), visible, "seed {seed}: shown though it was never owed");
+        assert_eq!(queue.max_offset(), visible, "seed {seed}: visible but never durable");
         let from = visible;
         let request =
             GetRequest { queue: &queue, from, count_max: 9, bytes_max: 9, filter: &|_| true };

@@ -33,7 +33,7 @@ fn full_disk_rejects_appends_that_need_a_segment_until_space_is_freed() {
         };
         assert!(matches!(refused, AppendError::Busy { cause: Busy::Disk, .. }), "{refused:?}");
         assert!(taken > 10, "the segment that was there is used up first");
-        assert_eq!(store.poisoned(), None, "a full disk is no lost sync");
+        assert_eq!(store.poisoned(), None, "a full disk does not fail the store");
 
         fault::full_disk::capacity(&world, &node, 1 << 30);
         world.sleep(Duration::from_secs(5)).await;

@@ -74,6 +74,6 @@ fn rocketmq_log_opens_and_produces_the_same_queue_entries() {
             written.extend(disk.read(&path).await.unwrap());
         }
         assert_eq!(written[..QUEUE.len()], *QUEUE);
-        assert!(written[QUEUE.len()..].iter().all(|byte| *byte == 0), "zeros behind the entries");
+        assert!(written[QUEUE.len()..].iter().all(|byte| *byte == 0), "zeros follow the entries");
     });
 }

@@ -51,7 +51,7 @@ pub(crate) async fn open(
     let store = open_without_catch_up(world, node, config).await?;
     let opened = store.clone();
     let caught_up = world.on(node, async move { opened.caught_up().await }).await;
-    let caught_up = caught_up.expect("the node lives while its store catches up");
+    let caught_up = caught_up.expect("the node is running during catch-up");
     caught_up.map_err(OpenError::Failed)?;
     Ok(store)
 }
@@ -66,7 +66,7 @@ pub(crate) async fn open_without_catch_up(
     let runtime = world.runtime(node);
     let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let opened = world.on(node, Store::open(handles, config)).await;
-    opened.expect("the node lives while its store opens")
+    opened.expect("the node is running while the store opens")
 }
 
 /// Builds a message to append, with fixed flags and hosts.
@@ -212,7 +212,7 @@ impl Oracle {
                     let limit = store.visible().reached();
                     assert!(
                         seen.end <= limit,
-                        "{location:?} is visible at {limit}, before it is owed"
+                        "{location:?} is visible beyond the watermark {limit}"
                     );
                     *from = QueueOffset(location.2 + 1);
                     self.state().seen.insert(location, seen.body);
@@ -262,9 +262,9 @@ impl Oracle {
         let promised = self.state().promised.clone();
         for (location, expected) in &promised {
             let found = there.get(location);
-            assert_eq!(found, Some(expected), "{when}: {location:?} is owed");
+            assert_eq!(found, Some(expected), "{when}: {location:?} must survive");
             let record = store.message_at(PhysicalOffset(expected.physical)).await.unwrap();
-            let record = record.expect("what is in a queue is in the log");
+            let record = record.expect("every queued message is in the log");
             assert_eq!(View::parse(&record).unwrap().body, expected.body);
         }
         check_keys(store, &there, when).await;
@@ -356,7 +356,7 @@ pub(crate) async fn read_from(
                 let (view, bytes) = record.expect("a slice is made of records");
                 assert!(view.crc_holds());
                 assert_eq!((view.topic, view.queue_id), (queue.topic(), queue.queue_id()));
-                assert_eq!(view.queue_offset.0, from.0 + count, "places follow each other");
+                assert_eq!(view.queue_offset.0, from.0 + count, "queue offsets are consecutive");
                 let physical = view.physical_offset.0;
                 let end = physical + bytes.len() as u64;
                 let taken =

@@ -16,8 +16,8 @@ async fn put(store: &Store, topic: &str, body: &[u8], properties: &str) -> u64 {
     let appended = store
         .appender()
         .append(&message(&queue, body, &[properties.as_bytes()]))
-        .expect("there is room");
-    store.dispatched().wait(appended.end).await.expect("the store is sound");
+        .expect("the disk has space");
+    store.dispatched().wait(appended.end).await.expect("the store has not failed");
     appended.store_timestamp
 }
 
@@ -172,7 +172,7 @@ fn a_clock_that_steps_back_hides_nothing() {
         let files = index_files(&world, &node);
         assert!(files.len() >= 6, "{} files", files.len());
         let begins = |bytes: &Bytes| u64::from_be_bytes(bytes[16..24].try_into().unwrap());
-        assert!(files.is_sorted_by_key(|(_, bytes)| begins(bytes)), "names rise with the log");
+        assert!(files.is_sorted_by_key(|(_, bytes)| begins(bytes)), "file names are in log order");
         let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
         for number in 0..30u8 {
             let expected: Vec<_> = (0..4u8).map(|round| vec![round, number]).collect();
@@ -366,7 +366,7 @@ fn messages_with_thousands_of_keys_are_found_and_do_not_fill_the_memory() {
                     for number in 0..60_u8 {
                         let (body, properties) = ([number], [properties.as_bytes()]);
                         let appended = appender.append(&message(&queue, &body, &properties));
-                        appended.expect("there is room");
+                        appended.expect("the disk has space");
                     }
                     break;
                 }

@@ -37,7 +37,7 @@ fn kill_loses_only_uncommitted_messages_which_were_never_visible() {
         assert!(store.visible().reached() < appended.end, "it is acknowledged, not committed");
         assert_eq!(store.message_at(appended.physical).await.unwrap(), None);
         world.sleep(Duration::from_millis(150)).await;
-        assert_eq!(queue.max_offset().0, 1, "shown though the end of the process takes it");
+        assert_eq!(queue.max_offset().0, 1, "an uncommitted message must not be visible");
         world.kill(&node);
         assert_eq!(left(&world, &node, pooled()).await, 1);
     });
@@ -99,7 +99,7 @@ fn exhausted_pool_rejects_appends_until_the_next_commit() {
         assert!(matches!(again, Err(AppendError::Busy { cause: Busy::Memory, .. })));
         world.sleep(Duration::from_secs(10)).await;
         let appended = append(&store, &queue, b"room again").await.unwrap();
-        assert_eq!(appended.queue_offset.0, taken, "a refusal uses no place");
+        assert_eq!(appended.queue_offset.0, taken, "a rejection consumes no queue offset");
         assert_eq!(store.poisoned(), None);
         store.shutdown().await.unwrap();
     });
@@ -137,7 +137,11 @@ fn batch_that_does_not_fit_the_pool_is_rejected_before_any_write() {
                 Err(AppendError::SegmentNotReady) => store.segment_ready().await.unwrap(),
                 Err(AppendError::Busy { cause: Busy::Memory, .. }) => {
                     refused += 1;
-                    assert_eq!(store.appended().reached(), before, "not one byte of it");
+                    assert_eq!(
+                        store.appended().reached(),
+                        before,
+                        "no part of the batch was appended"
+                    );
                     world.sleep(Duration::from_millis(rng.below(5_000))).await;
                 }
                 Err(other) => panic!("{other:?}"),
@@ -147,7 +151,11 @@ fn batch_that_does_not_fit_the_pool_is_rejected_before_any_write() {
         assert!(refused > 50 && rolled > 50 && taken > 300, "{refused} {rolled} {taken}");
         world.sleep(Duration::from_secs(20)).await;
         let queue = store.queue("Orders", 0);
-        assert_eq!(read_all(&store, &queue).await.len(), taken, "no part of a refused one");
+        assert_eq!(
+            read_all(&store, &queue).await.len(),
+            taken,
+            "rejected batches left no messages"
+        );
     });
 }
 
@@ -187,7 +195,7 @@ fn a_shutdown_commits_and_flushes_everything() {
         append(&store, &queue, b"the last").await.unwrap();
         let closing = store.clone();
         let closed = world.on(&node, async move { closing.shutdown().await }).await;
-        closed.expect("nobody kills it").expect("a sound store shuts down");
+        closed.expect("the node is running").expect("the shutdown succeeds");
         world.power_fail(&node);
         assert_eq!(left(&world, &node, lazy()).await, 2);
     });
@@ -228,7 +236,7 @@ fn failed_commit_fails_the_store() {
         fault::io_error::writes(&world, &node, 1.0);
         append(&store, &queue, b"in a buffer").await.unwrap();
         let closed = store.failed().await;
-        assert!(closed.reason.contains("could not be written"), "{closed}");
+        assert!(closed.reason.contains("failed to write"), "{closed}");
         let refused = append(&store, &queue, b"refused").await;
         assert!(matches!(refused, Err(AppendError::Poisoned(_))));
         assert!(store.visible().closed().is_some() && store.promised().closed().is_some());

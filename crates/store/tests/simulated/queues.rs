@@ -49,7 +49,7 @@ async fn lives(world: &World, node: &Node, flush: FlushMode, end: impl Fn()) {
     check(&store, 28).await;
     store.shutdown().await.unwrap();
     let closed = world.disk_image(node);
-    assert_eq!(closed.cache, closed.durable, "a clean end leaves nothing unsynced");
+    assert_eq!(closed.cache, closed.durable, "a graceful shutdown syncs everything");
     world.restart(node);
     let store = open(world, node, small(flush)).await.unwrap();
     check(&store, 28).await;
@@ -90,7 +90,7 @@ fn full_disk_delays_queue_entries_without_losing_them() {
                 store.promised().wait(appended.end).await.unwrap();
             }
             world.sleep(Duration::from_secs(5)).await;
-            assert_eq!(store.poisoned(), None, "seed {seed}: a full disk is no lost sync");
+            assert_eq!(store.poisoned(), None, "seed {seed}: a full disk does not fail the store");
             if rng.chance(0.5) {
                 fault::full_disk::capacity(&world, &node, 1 << 30);
             } else if rng.chance(0.5) {
@@ -176,7 +176,7 @@ fn startup_after_graceful_shutdown_opens_no_queue_file_unless_saved_offsets_are_
         store.shutdown().await.unwrap();
         world.restart(&node);
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
-        assert_eq!(store.queue_files_open(), 0, "the list of ends is taken for true");
+        assert_eq!(store.queue_files_open(), 0, "the saved offsets are trusted");
         check(&store, 25).await;
         store.shutdown().await.unwrap();
         let list = world.disk_image(&node).cache["store/queues"].clone();

@@ -102,7 +102,7 @@ fn adjacent_records_share_a_slice_and_limits_apply() {
         assert_eq!(bounded(3, 1 << 20).await, 3);
         assert_eq!(bounded(99, 4 * each).await, 4);
         assert_eq!(bounded(99, 4 * each - 1).await, 3);
-        assert_eq!(bounded(99, 1).await, 1, "the first comes whatever its length");
+        assert_eq!(bounded(99, 1).await, 1, "the first message ignores the byte limit");
     });
 }
 

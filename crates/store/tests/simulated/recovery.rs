@@ -31,7 +31,7 @@ async fn interrupted(world: &World, node: &Node, patience: Duration, rng: &Rng) 
     world.spawn_on(node, async move {
         // If recovery finishes in time, keep the store open until the node dies.
         let opened = Store::open(handles, small(FlushMode::Sync)).await;
-        let _held = opened.expect("recovery finds nothing that it cannot put right");
+        let _held = opened.expect("recovery succeeds");
         std::future::pending::<()>().await;
     });
     world.sleep(patience).await;
@@ -92,7 +92,7 @@ fn graceful_shutdown_leaves_no_abort_file_and_nothing_to_rebuild() {
         assert_eq!(before.len(), 300);
         let closed = world.disk_image(&node);
         assert!(!closed.cache.contains_key("store/abort"));
-        assert_eq!(closed.cache, closed.durable, "a clean end leaves nothing unsynced");
+        assert_eq!(closed.cache, closed.durable, "a graceful shutdown syncs everything");
         world.restart(&node);
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         let opened = world.disk_image(&node);
@@ -149,6 +149,6 @@ fn a_second_process_is_refused_before_it_reads_anything() {
         assert_eq!(world.disk_image(&node), before);
         store.shutdown().await.unwrap();
         let third = open(&world, &node, small(FlushMode::Sync)).await;
-        assert!(third.is_ok(), "a shutdown gives the lock back");
+        assert!(third.is_ok(), "a shutdown releases the lock");
     });
 }

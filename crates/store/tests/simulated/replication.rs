@@ -121,7 +121,10 @@ fn nothing_is_acknowledged_or_visible_before_the_commit_point() {
             let third = append(&store, &queue, b"third").await.unwrap();
             store.agree(u64::MAX);
             let held = store.held().reached();
-            assert!(store.promised().reached() <= held, "not beyond what this copy holds");
+            assert!(
+                store.promised().reached() <= held,
+                "the commit point is capped by the local log"
+            );
             store.held().wait(third.end).await.unwrap();
             store.shutdown().await.unwrap();
         });
@@ -196,7 +199,7 @@ fn empty_replica_can_start_at_a_segment_of_the_master() {
         let expected: Vec<_> = expected.filter(|(_, taken)| taken.physical >= begin).collect();
         assert_eq!(there, expected);
         let refused = copy.begin_at_next_open(0).await;
-        assert!(refused.is_err(), "it holds messages");
+        assert!(refused.is_err(), "the log is not empty");
     });
 }
 

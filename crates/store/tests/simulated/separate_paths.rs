@@ -71,7 +71,7 @@ fn a_store_without_its_log_is_refused_and_left_as_it_is() {
         for part in ["store/checkpoint", "store/consumequeue", "store/index"] {
             assert!(left.contains(part), "{left}");
         }
-        assert!(hint.contains("store/commitlog"), "it says where one is: {hint}");
+        assert!(hint.contains("store/commitlog"), "the hint names the existing log: {hint}");
         assert_eq!(world.disk_image(&node).cache, before, "nothing was changed");
         world.restart(&node);
         let store = open(&world, &node, config()).await.unwrap();
