@@ -75,7 +75,8 @@ impl Epochs {
         }
     }
 
-    /// Returns true if the last epoch of `other` has the number of an epoch here, but another writer.
+    /// Returns true if the last epoch of `other` has the number of an epoch here, but another
+    /// writer.
     pub(crate) fn conflicts_with(&self, other: &Epochs) -> bool {
         other.last().is_some_and(|last| {
             self.0.iter().any(|own| own.number == last.number && own.writer != last.writer)
@@ -201,11 +202,15 @@ mod tests {
         let master = epochs(&[(7, 0), (8, 100), (9, 200)]);
         let common = |slave: &Epochs, end| master.common(300, slave, end);
         assert_eq!(common(&master, 250), Some(250));
-        assert_eq!(common(&epochs(&[(7, 0), (8, 100)]), 250), Some(200), "lost with the power");
-        assert_eq!(common(&epochs(&[(7, 0), (5, 150)]), 170), Some(100), "another master's");
+        assert_eq!(common(&epochs(&[(7, 0), (8, 100)]), 250), Some(200), "lost in a power failure");
+        assert_eq!(
+            common(&epochs(&[(7, 0), (5, 150)]), 170),
+            Some(100),
+            "written by another master"
+        );
         assert_eq!(common(&epochs(&[(7, 0)]), 60), Some(60));
-        assert_eq!(common(&epochs(&[(6, 0)]), 60), None, "another history");
-        assert_eq!(common(&Epochs::default(), 60), None, "nobody knows");
+        assert_eq!(common(&epochs(&[(6, 0)]), 60), None, "unrelated history");
+        assert_eq!(common(&Epochs::default(), 60), None, "unknown history");
     }
 
     #[test]
@@ -227,11 +232,15 @@ mod tests {
         let mut emptied = self::epochs(&[(7, 0)]);
         let slave = emptied.clone();
         emptied.begin(8, (0, 0), false);
-        assert_eq!(emptied.common(0, &slave, 90), Some(0), "the slave is cut, and not a stranger");
+        assert_eq!(emptied.common(0, &slave, 90), Some(0), "the slave is truncated, not rejected");
         emptied.begin(9, (0, 0), false);
         emptied.begin(10, (0, 500), false);
         assert_eq!(emptied.common(500, &slave, 90), Some(0));
         let mut first = Epochs::default();
-        assert_eq!(first.begin(3, (0, 90), false).start, 0, "all that was there before is its own");
+        assert_eq!(
+            first.begin(3, (0, 90), false).start,
+            0,
+            "existing data belongs to the first epoch"
+        );
     }
 }

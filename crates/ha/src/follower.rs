@@ -38,18 +38,18 @@ struct Following {
 /// The reason why replication from a master stopped or could not start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FollowError {
-    #[error("the connection to the master ended: {0}")]
+    #[error("lost the connection to the master: {0}")]
     Broken(#[from] io::Error),
-    #[error("the master refuses this slave: {0}")]
+    #[error("replication was refused: {0}")]
     Refused(String),
     #[error("{0}")]
     Copy(#[from] CopyError),
     #[error("{0}")]
     Foreign(String),
-    #[error("a table of the master is not taken over: {0}")]
+    #[error("failed to apply a metadata table from the master: {0}")]
     Table(String),
     /// The role or the log has changed, and the broker must restart.
-    #[error("the log begins anew")]
+    #[error("the role or the log has changed; the broker must restart")]
     Changed,
 }
 
@@ -87,7 +87,11 @@ impl Ha {
                 let mut known = self.master();
                 // Log each error once, not on every retry.
                 if known.trouble.as_ref() != Some(&trouble) {
-                    tracing::warn!(master, trouble, "not following; trying again");
+                    tracing::warn!(
+                        master,
+                        trouble,
+                        "failed to replicate from the master; retrying"
+                    );
                     known.trouble = Some(trouble);
                 }
             };
@@ -137,8 +141,8 @@ impl Ha {
                         found = Some((rank, candidate.clone()));
                     }
                 }
-                Ok(_) => trouble = format!("{candidate} is no master"),
-                Err(error) => trouble = format!("{candidate} does not answer: {error}"),
+                Ok(_) => trouble = format!("{candidate} is not a master"),
+                Err(error) => trouble = format!("failed to reach {candidate}: {error}"),
             }
         }
         match found {
@@ -182,12 +186,15 @@ impl Ha {
         let is_older =
             welcome.epochs.last().map(|it| it.rank()) < hello.epochs.last().map(|it| it.rank());
         if is_older {
-            let cause = "its log is older than this one; promote a slave, or start the last master";
+            let cause = "the master's log is older than this slave's; promote a slave, or start \
+                         the most recent master";
             return Err(FollowError::Refused(cause.into()));
         }
         let number = welcome.epochs.last().map_or(0, |epoch| epoch.number);
         if term.is_some_and(|term| number != Epochs::of_term(term)) {
-            return Err(FollowError::Refused("it has not begun to lead".into()));
+            return Err(FollowError::Refused(
+                "the elected leader has not started its term yet".into(),
+            ));
         }
         self.check_writer(&hello, &welcome.epochs)?;
         let saved = self.update_state(|state| {
@@ -219,7 +226,8 @@ impl Ha {
     /// Rejects an elected leader that reuses the number of an epoch that another process wrote.
     fn check_writer(&self, own: &Hello, leader: &Epochs) -> Result<(), FollowError> {
         if self.0.election.is_some() && own.epochs.conflicts_with(leader) {
-            let cause = "its epoch already has another writer; its store may be an old backup";
+            let cause =
+                "the leader's epoch already has another writer; its store may be an old backup";
             return Err(FollowError::Refused(cause.into()));
         }
         Ok(())
@@ -237,7 +245,8 @@ impl Ha {
             return Err(FollowError::Refused(refused.cause));
         };
         if epochs.last().map(|it| it.rank()) < hello.epochs.last().map(|it| it.rank()) {
-            let cause = "its log is older than this one; promote a slave, or start the last master";
+            let cause = "the master's log is older than this slave's; promote a slave, or start \
+                         the most recent master";
             return Err(FollowError::Refused(cause.into()));
         }
         self.check_writer(hello, &epochs)?;
@@ -248,8 +257,8 @@ impl Ha {
         tracing::warn!(
             from = common,
             to = hello.end,
-            "the log went another way than the master's; it \
-             is cut, and what is cut off is kept below cut/"
+            "the log diverged from the master's; truncating it and saving the removed data under \
+             cut/"
         );
         runtime::sometimes!("ha: a slave's log was cut");
         store.cut_at_next_open(common).await?;
@@ -307,7 +316,7 @@ impl Ha {
         loop {
             match store.append_copied(&part).await {
                 Err(CopyError::Append(AppendError::Busy { why, .. })) => {
-                    tracing::warn!(why, "the copy waits");
+                    tracing::warn!(why, "the store is busy; replication is paused");
                     self.0.handles.clock.sleep(BACKOFF_WHILE_BUSY).await;
                     part = part.behind(store.copied_to());
                 }
@@ -356,7 +365,10 @@ impl Ha {
                     election.mark_complete();
                 }
             }
-            runtime::always!(held <= appended, "a slave confirms {held} but appended {appended}");
+            runtime::always!(
+                held <= appended,
+                "a slave acknowledged {held} but appended only {appended}"
+            );
             frame::write(to, &Frame::Ack { appended, held }).await?;
             if let Some(commits) = shared.tables.commits(std::mem::take(&mut again)) {
                 frame::write(to, &Frame::Commits(commits)).await?;
@@ -378,8 +390,8 @@ impl Ha {
         let peers = self.state().peers.clone();
         let clock = &shared.handles.clock;
         let mut end = clock.monotonic() + TAIL_RECOVERY_TIMEOUT;
-        // An asynchronous master does not wait for unreachable slaves. Neither does a promoted slave,
-        // which was chosen because its log is the longest.
+        // An asynchronous master does not wait for unreachable slaves. Neither does a promoted
+        // slave, which was chosen because its log is the longest.
         let waits = shared.config.copies.is_some() && !self.state().promoting;
         let mut left = peers;
         while !left.is_empty() && clock.monotonic() < end && !shared.changed.is_stopped() {
@@ -436,7 +448,9 @@ impl Ha {
             self.step_down_if_replaced(&info).await;
             return match self.0.changed.is_stopped() {
                 true => Err(FollowError::Changed),
-                false => Err(FollowError::Refused("it leads, too, and is older".into())),
+                false => Err(FollowError::Refused(
+                    "the peer is also a master, with an older epoch".into(),
+                )),
             };
         }
         let (stream, response) = self.handshake(peer, self.hello(true)).await?;

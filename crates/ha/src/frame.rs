@@ -191,9 +191,11 @@ impl Frame {
                 let (from, next) = (number(&mut payload)?, number(&mut payload)?);
                 let commit_point = number(&mut payload)?;
                 let crc =
-                    payload.try_get_u32().map_err(|_| invalid_data("a frame is too short"))?;
+                    payload.try_get_u32().map_err(|_| invalid_data("the frame is too short"))?;
                 if crc != crc32fast::hash(&payload) {
-                    return Err(invalid_data("records were damaged on their way"));
+                    return Err(invalid_data(
+                        "checksum mismatch: records were corrupted in transit",
+                    ));
                 }
                 Self::Data { from, next, commit_point, bytes: payload }
             }
@@ -203,14 +205,14 @@ impl Frame {
             }
             8 => {
                 let table =
-                    payload.try_get_u8().map_err(|_| invalid_data("a frame is too short"))?;
+                    payload.try_get_u8().map_err(|_| invalid_data("the frame is too short"))?;
                 Self::Table { table, text: payload }
             }
             9 => Self::Ack { appended: number(&mut payload)?, held: number(&mut payload)? },
             10 => Self::Commits(payload),
             11 => Self::Election(payload),
             12 => Self::Fetch(serde_json::from_slice(&payload)?),
-            _ => return Err(invalid_data("no frame of this protocol")),
+            _ => return Err(invalid_data("not a replication protocol frame")),
         })
     }
 }
@@ -219,7 +221,7 @@ impl Frame {
 pub(crate) async fn write(to: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> io::Result<()> {
     let (head, rest) = frame.payload()?;
     let len = u32::try_from(head.len() + rest.len()).ok().filter(|len| *len <= LEN_MAX);
-    let Some(len) = len else { return Err(invalid_data("a frame is too long")) };
+    let Some(len) = len else { return Err(invalid_data("the frame is too long")) };
     let mut first = Vec::with_capacity(5 + head.len());
     first.push(frame.kind());
     first.extend(len.to_be_bytes());
@@ -234,7 +236,7 @@ pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Fram
     let len = from.read_u32().await?;
     // Validate the header before using the length, to reject other protocols early.
     if !(1..=12).contains(&kind) || len > LEN_MAX {
-        return Err(invalid_data("no frame of this protocol"));
+        return Err(invalid_data("not a replication protocol frame"));
     }
     // Beyond `RESERVED_MAX`, the buffer grows with the bytes received, not with the declared
     // length.
@@ -249,7 +251,7 @@ pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Fram
 }
 
 fn number(from: &mut Bytes) -> io::Result<u64> {
-    from.try_get_u64().map_err(|_| invalid_data("a frame is too short"))
+    from.try_get_u64().map_err(|_| invalid_data("the frame is too short"))
 }
 
 fn invalid_data(cause: &'static str) -> io::Error {
@@ -266,7 +268,7 @@ mod tests {
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         match future.as_mut().poll(&mut context) {
             std::task::Poll::Ready(output) => output,
-            std::task::Poll::Pending => panic!("memory never waits"),
+            std::task::Poll::Pending => panic!("in-memory I/O never blocks"),
         }
     }
 

@@ -50,7 +50,7 @@ impl Ha {
                     });
                 }
                 Either::Right(Err(error)) => {
-                    tracing::warn!(%error, "no connection of another member can be taken");
+                    tracing::warn!(%error, "failed to accept a peer connection");
                     shared.handles.clock.sleep(BACKOFF_AFTER_FAILURE).await;
                 }
             }
@@ -63,7 +63,7 @@ impl Ha {
         let from = peer_addr(&stream);
         let served = race(self.0.ended.stopped(), self.serve(first, stream)).await;
         if let Either::Right(Err(error)) = served {
-            tracing::info!(from, %error, "a connection of another member ended");
+            tracing::info!(from, %error, "a replication connection ended");
         }
     }
 
@@ -90,19 +90,22 @@ impl Ha {
                     // Log at debug level in a replica group, because followers retry until the
                     // elected leader has started.
                     match self.0.election {
-                        Some(_) => tracing::debug!(slave = hello.address, refused.cause, "not yet"),
+                        Some(_) => tracing::debug!(
+                            slave = hello.address,
+                            refused.cause,
+                            "refused a follower; it will retry"
+                        ),
                         None => {
-                            tracing::warn!(
-                                slave = hello.address,
-                                refused.cause,
-                                "a slave is refused"
-                            );
+                            tracing::warn!(slave = hello.address, refused.cause, "refused a slave");
                         }
                     }
                     frame::write(&mut stream, &Frame::Refused(refused)).await
                 }
             },
-            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "it says neither hello nor who")),
+            _ => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the connection did not start with a valid handshake",
+            )),
         }
     }
 
@@ -111,34 +114,42 @@ impl Ha {
         let config = &self.0.config;
         let refuse = |cause: String| Ok(Err(Refused { cause, cut: None, begin_at: None }));
         if hello.version != VERSION {
-            return refuse(format!("it speaks version {}, and this one {VERSION}", hello.version));
+            return refuse(format!(
+                "the slave uses replication protocol version {}, but the master uses {VERSION}",
+                hello.version
+            ));
         }
         if (&hello.cluster, &hello.name) != (&config.cluster, &config.name) {
             return refuse(format!(
-                "this is {} of cluster {}, and not {} of {}; correct brokerName, \
+                "the master is {} of cluster {}, and not {} of {}; correct brokerName, \
                  brokerClusterName or haMasterAddress",
                 config.name, config.cluster, hello.name, hello.cluster
             ));
         }
         if hello.segment_size != config.segment_size {
             return refuse(format!(
-                "the files of its CommitLog have {} bytes, and here {}; set mappedFileSizeCommitLog \
-                 to the same, and begin with an empty store",
+                "the slave's CommitLog segment size is {} bytes, but the master's is {}; set \
+                 mappedFileSizeCommitLog to the master's value and start the slave with an empty \
+                 store",
                 hello.segment_size, config.segment_size
             ));
         }
         if config.leads == hello.recovers_tail || self.0.changed.is_stopped() {
-            return refuse("this broker is not the master".into());
+            return refuse("the contacted broker is not the master".into());
         }
         if !hello.recovers_tail && !self.0.begun.is_stopped() {
-            return refuse("this broker is starting".into());
+            return refuse("the master is still starting".into());
         }
         let is_known = |election: &Election| election.knows(hello.id as u64);
         if !self.0.election.as_ref().is_none_or(is_known) {
-            return refuse("it is no member; `hotfire group add` takes it in".into());
+            return refuse(
+                "the follower is not a member of the replica group; add it with \
+                 `hotfire replica add`"
+                    .into(),
+            );
         }
         if config.leads && self.0.replicas.is_deposed() {
-            return refuse("this broker leads no more".into());
+            return refuse("the contacted broker is no longer the leader".into());
         }
         if config.leads && self.state().epochs.is_empty() {
             self.begin_epoch().await.map_err(io::Error::other)?;
@@ -155,22 +166,25 @@ impl Ha {
             if hello.end == first {
                 return Ok(Ok(self.welcome(epochs)));
             }
-            let cause = format!("its empty log must begin at {first}, as this one does");
+            let cause =
+                format!("the slave's empty log must start at the master's start offset, {first}");
             return Ok(Err(Refused { cause, cut: None, begin_at: Some(first) }));
         }
         match epochs.common(end, &hello.epochs, hello.end) {
             Some(common) if common < first || common < hello.first => refuse(format!(
-                "its log ends at {common}, and this one begins at {first}: what is between was \
-                 cleaned away. Move its store aside and start it again with an empty one"
+                "the slave's log ends at {common}, but the master's starts at {first}, because \
+                 retention deleted the data in between; move the slave's store aside and restart \
+                 it with an empty store"
             )),
             Some(common) if common < hello.end => {
-                let cause = format!("its log is another one from {common} on");
+                let cause =
+                    format!("the slave's log diverges from the master's at offset {common}");
                 Ok(Err(Refused { cause, cut: Some((epochs, end)), begin_at: None }))
             }
             Some(_) => Ok(Ok(self.welcome(epochs))),
             None => refuse(
-                "it holds messages of another history. Move its store aside and start it again with \
-                 an empty one"
+                "the slave's log has another history than the master's; move the slave's store \
+                 aside and restart it with an empty store"
                     .into(),
             ),
         }
@@ -194,7 +208,7 @@ impl Ha {
         let acked = Watermark::new(hello.end);
         if !hello.recovers_tail {
             replicas.join(connection, hello.id, &hello.address, hello.end);
-            tracing::info!(slave = hello.address, from = hello.end, "a slave follows");
+            tracing::info!(slave = hello.address, from = hello.end, "a slave connected");
         }
         let receiving = async {
             loop {
@@ -205,8 +219,8 @@ impl Ha {
                     Frame::Ack { appended, held } => {
                         acked.raise_to(appended);
                         if !hello.recovers_tail && !replicas.ack(connection, (appended, held)) {
-                            let cause =
-                                "it says that it holds what it was not sent, or has come again";
+                            let cause = "the slave acknowledged data that was never sent, or has \
+                                         reconnected";
                             return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
                         }
                     }
@@ -221,7 +235,7 @@ impl Ha {
             };
         if !hello.recovers_tail {
             replicas.leave(connection);
-            tracing::warn!(slave = hello.address, "a slave is gone");
+            tracing::warn!(slave = hello.address, "a slave disconnected");
         }
         ended
     }
@@ -258,7 +272,7 @@ impl Ha {
             // slave must learn before it receives the records.
             let is_stale = |election: &Election| Epochs::of_term(election.leader().0) != epoch;
             if shared.election.as_ref().is_some_and(is_stale) {
-                return Err(io::Error::other("another round has begun"));
+                return Err(io::Error::other("a new term has started"));
             }
             let is_last = part.is_none();
             // Check the tables after the read, because a topic is created before its first message

@@ -226,7 +226,7 @@ impl Ha {
         self.update_state(|state| state.epochs.begin_term(term, writer, log)).await?;
         runtime::sometimes!("ha: a leader began its epoch");
         self.0.replicas.lead(term, log.1);
-        tracing::info!(term, start = log.1, "this member leads");
+        tracing::info!(term, start = log.1, "this member is now the leader");
         Ok(true)
     }
 
@@ -273,7 +273,10 @@ impl Ha {
                 match self.lead_term(&election).await {
                     Ok(_) => election.set_candidate(Some(Arc::new(self.clone()))),
                     Err(error) => {
-                        tracing::error!(%error, "this member cannot go on leading");
+                        tracing::error!(
+                            %error,
+                            "failed to start the new term; restarting the broker"
+                        );
                         self.0.changed.stop();
                         return;
                     }
@@ -294,11 +297,14 @@ impl Ha {
             return None;
         }
         let silent = |member: &crate::Member| match member.silent_ms {
-            None => format!("{} was not heard since this one started", member.address),
-            Some(ms) => format!("{} was heard {} s ago", member.address, ms / 1_000),
+            None => format!("{} has not been seen since this broker started", member.address),
+            Some(ms) => format!("{} was last seen {} s ago", member.address, ms / 1_000),
         };
         let members: Vec<String> = election.members().iter().map(silent).collect();
-        Some(format!("a majority of this broker's members is missing: {}", members.join("; ")))
+        Some(format!(
+            "no quorum: a majority of the replica group is unreachable: {}",
+            members.join("; ")
+        ))
     }
 
     /// Returns the master's address for clients, if this broker is a connected slave.
@@ -447,11 +453,7 @@ impl Ha {
             // numbers.
             let promoted = std::mem::take(&mut state.promoting);
             let epoch = state.epochs.begin(writer, log, promoted);
-            tracing::info!(
-                number = epoch.number,
-                start = epoch.start,
-                "an epoch of the log begins"
-            );
+            tracing::info!(number = epoch.number, start = epoch.start, "started a new log epoch");
         })
         .await
     }
@@ -545,11 +547,14 @@ impl Ha {
         if !(config.leads && other.leads && is_ours && rank(other.epoch) > mine) {
             return;
         }
-        tracing::warn!(master = other.ha_address, "another broker leads now; this one follows it");
+        tracing::warn!(
+            master = other.ha_address,
+            "found a newer master; this broker becomes its slave"
+        );
         let role = slave_role(other, config.configured_id);
         match self.update_state(|state| state.seat = Some(role)).await {
             Ok(()) => self.0.changed.stop(),
-            Err(error) => tracing::error!(%error, "this broker cannot step down; trying again"),
+            Err(error) => tracing::error!(%error, "failed to step down as master; retrying"),
         }
     }
 }
@@ -607,7 +612,10 @@ pub(crate) async fn probe(
         frame::write(&mut stream, &Frame::NodeInfo(info)).await?;
         match frame::read(&mut stream).await? {
             Frame::NodeInfo(info) => Ok(info),
-            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "no answer to who it is")),
+            _ => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "unexpected response to a role probe",
+            )),
         }
     };
     let response = handles.clock.timeout(HANDSHAKE_TIMEOUT, exchange).await;

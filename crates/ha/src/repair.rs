@@ -39,7 +39,7 @@ impl Ha {
             match self.0.store.repair_quarantined().await {
                 Ok(true) => self.0.changed.stop(),
                 Ok(false) => {}
-                Err(error) => tracing::error!(%error, "quarantined ranges cannot be repaired"),
+                Err(error) => tracing::error!(%error, "failed to repair quarantined ranges"),
             }
             self.0.handles.clock.sleep(backoff).await;
             backoff = BACKOFF_MAX.min(backoff * 2);
@@ -57,7 +57,11 @@ impl Ha {
                 let Err(still) = damage.repair(bytes) else { return };
                 damage = still;
             }
-            tracing::warn!(other, range = ?damage.range(), "no sound copy came from this member");
+            tracing::warn!(
+                other,
+                range = ?damage.range(),
+                "failed to fetch a valid copy of a corrupt range from this replica"
+            );
         }
     }
 
@@ -75,7 +79,10 @@ impl Ha {
     pub(crate) async fn send_range(&self, stream: &mut Stream, fetch: Fetch) -> io::Result<()> {
         let (Fetch { from, to, epochs }, end) = (fetch, self.0.store.copied_to());
         if self.state().epochs.common(end, &epochs, to) != Some(to) {
-            return Err(io::Error::other(format!("it asks for a log up to {to} that is not here")));
+            return Err(io::Error::other(format!(
+                "cannot serve a repair request: the local log does not match the requester's up \
+                 to offset {to}"
+            )));
         }
         let bytes = self.0.store.unchecked(from..to).await?;
         frame::write(stream, &Frame::Data { from, next: to, commit_point: 0, bytes }).await

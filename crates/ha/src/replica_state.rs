@@ -54,8 +54,9 @@ pub enum ReplicaStateError {
     },
     /// The file is corrupt or has an unknown format.
     #[error(
-        "{path} cannot be read ({cause}); restore it from a copy. Without it this log is of unknown \
-         history: a slave has to begin with an empty store, and so have the slaves of a master"
+        "failed to parse {path}: {cause}; restore it from a backup. Without this file the log's \
+         history is unknown, so a slave must start with an empty store, as must the slaves of a \
+         master"
     )]
     Damaged {
         /// The path of the file.

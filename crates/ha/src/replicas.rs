@@ -77,7 +77,8 @@ impl Status {
     pub fn read(body: &[u8]) -> Result<Self, String> {
         let body: serde_json::Value =
             serde_json::from_slice(body).map_err(|error| error.to_string())?;
-        let status = body.get("hotfire").cloned().ok_or("it is no hotfire broker")?;
+        let status =
+            body.get("hotfire").cloned().ok_or("the response is not from a hotfire broker")?;
         serde_json::from_value(status).map_err(|error| error.to_string())
     }
 }
@@ -338,7 +339,7 @@ mod tests {
     fn a_status_without_an_epoch_start_is_parsed() {
         let older = r#"{"id":0,"address":"10.0.0.1:10911","leads":true,"sync":true,"epoch":3,
             "end":4096,"master":null,"trouble":null,"replicas":[]}"#;
-        let status: Status = serde_json::from_str(older).expect("it is a status");
+        let status: Status = serde_json::from_str(older).expect("the status is valid");
         assert_eq!((status.epoch, status.epoch_start, status.end), (3, 0, 4096));
     }
 }

@@ -54,15 +54,16 @@ impl Ha {
         }
         if end > range.end || !self.state().epochs.is_empty() {
             return Err(format!(
-                "this log ends at {end} and the master's at {}: it is no copy of that. Move the store aside \
-                 and start with an empty one",
+                "the slave's log is not a replica of the master's: it ends at {end} and the \
+                 master's at {}; move the slave's store aside and restart it with an empty store",
                 range.end
             ));
         }
         if end < first {
             return Err(format!(
-                "the master has deleted what this slave needs next: its log begins at {first}, and this \
-                 one's ends at {end}. Move the store aside and start with an empty one"
+                "the master has deleted data that this slave needs: the master's log starts at \
+                 {first} and the slave's ends at {end}; move the slave's store aside and restart \
+                 it with an empty store"
             ));
         }
         self.0.tables.fetch().await?;
@@ -79,7 +80,7 @@ impl Ha {
             loop {
                 self.0.handles.clock.sleep(TABLES_INTERVAL).await;
                 if let Err(cause) = self.0.tables.fetch().await {
-                    tracing::warn!(cause, "the tables of the master are not taken over");
+                    tracing::warn!(cause, "failed to fetch the master's metadata tables");
                 }
             }
         };
@@ -118,7 +119,7 @@ impl Ha {
         from: &mut ReadHalf<runtime::Stream>,
         end: u64,
     ) -> Result<(), String> {
-        let failed = |error: io::Error| format!("the connection to the master ended: {error}");
+        let failed = |error: io::Error| format!("lost the connection to the master: {error}");
         let clock = &self.0.handles.clock;
         // Received bytes that do not form a complete record yet. They start at log offset `at`.
         let (mut buffered, mut at) = (BytesMut::new(), end);
@@ -140,7 +141,7 @@ impl Ha {
             let expected = at + buffered.len() as u64;
             if offset != expected {
                 return Err(format!(
-                    "the master sends from {offset} on, and {expected} comes next"
+                    "the master sent offset {offset}, but offset {expected} was expected"
                 ));
             }
             let before = buffered.len();
@@ -182,8 +183,8 @@ fn whole_records(
         if !(BLANK_HEAD_LEN..=RECORD_LEN_MAX.min(left)).contains(&len) {
             let offset = at + end as u64;
             return Err(format!(
-                "what the master sent for offset {offset} is no record; is its mappedFileSizeCommitLog \
-                 {segment_size}, too?"
+                "the master sent an invalid record at offset {offset}; check that its \
+                 mappedFileSizeCommitLog is also {segment_size}"
             ));
         }
         if buffered.len() < end + len {
@@ -212,10 +213,13 @@ mod tests {
         let cut = |len: usize| whole_records(&stream[..len], 1024, 256).unwrap();
         assert_eq!(cut(99), None);
         assert_eq!(cut(159), Some((100, 0)));
-        assert_eq!(cut(255), Some((160, 0)), "the blank has not come whole");
+        assert_eq!(cut(255), Some((160, 0)), "the padding is incomplete");
         assert_eq!(cut(306), Some((168, 88)));
         assert_eq!(whole_records(&stream[160..200], 1024 + 160, 256).unwrap(), None);
         assert_eq!(whole_records(&stream[256..], 1280, 256).unwrap(), Some((50, 0)));
-        assert!(whole_records(&record(100, 1), 1024, 64).is_err(), "files are shorter here");
+        assert!(
+            whole_records(&record(100, 1), 1024, 64).is_err(),
+            "the record exceeds the segment size"
+        );
     }
 }

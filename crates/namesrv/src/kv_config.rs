@@ -13,7 +13,7 @@ pub struct KvConfig {
 
 /// The contents of `kvConfig.json` are invalid.
 #[derive(Debug, thiserror::Error)]
-#[error("it must be {{\"configTable\":{{namespace:{{key:value}}}}}}, but {0}")]
+#[error("expected {{\"configTable\":{{namespace:{{key:value}}}}}}: {0}")]
 pub struct KvConfigError(String);
 
 impl KvConfig {

@@ -11,7 +11,7 @@ use crate::kv_config::{KvConfig, KvConfigError};
 #[derive(Debug, thiserror::Error)]
 pub enum KvLoadError {
     /// The file cannot be read.
-    #[error("cannot read {path}: {source}")]
+    #[error("failed to read {path}: {source}")]
     Read {
         /// The path of the file.
         path: String,
@@ -19,7 +19,7 @@ pub enum KvLoadError {
         source: io::Error,
     },
     /// The file's contents are invalid.
-    #[error("{path} is damaged: {source}; repair it, or remove it to start without keys")]
+    #[error("{path} is corrupt: {source}; repair it, or remove it to start without keys")]
     Content {
         /// The path of the file.
         path: String,

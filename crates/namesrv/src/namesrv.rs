@@ -17,7 +17,7 @@ use crate::state::State;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The key-value configuration cannot be loaded.
-    #[error("the key-value configuration cannot be loaded: {0}")]
+    #[error("failed to load the key-value configuration: {0}")]
     KvConfig(#[from] KvLoadError),
     /// The listen address cannot be bound.
     #[error("cannot listen on {address}: {source}; is another process using the port?")]
@@ -86,10 +86,14 @@ async fn expire(state: Arc<State>, silence_max: Duration, scan_interval: Duratio
         let expired = state.table().expired(state.clock.monotonic(), silence_max);
         state.table().remove_expired(&expired);
         for gone in expired {
-            tracing::warn!(broker = gone.broker_addr, ?silence_max, "broker lost: it is silent");
+            tracing::warn!(
+                broker = gone.broker_addr,
+                ?silence_max,
+                "broker lost: its registration expired"
+            );
             let registrant = state.registrants().remove(&gone.connection);
             if let Some(connection) = registrant {
-                connection.close_because("the broker registered over it has expired");
+                connection.close_because("the broker's registration expired");
             }
         }
     }

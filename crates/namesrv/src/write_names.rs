@@ -10,12 +10,13 @@ use protocol::body::{BrokerData, QueueData, TopicRouteData};
 use crate::table::{MASTER_ID, RouteTable};
 
 impl RouteTable {
-    /// Returns the route of `topic` with write names added, or `None` if no broker serves the topic.
+    /// Returns the route of `topic` with write names added, or `None` if no broker serves the
+    /// topic.
     ///
     /// Each write name repeats all of the leader's queues as write-only queues, and queue `n` of a
-    /// write name is queue `n` of the leader. Round-robin and hash-based selection therefore load the
-    /// real queues evenly. The number of write names stays constant while a replica is down, so a key
-    /// keeps its queue.
+    /// write name is queue `n` of the leader. Round-robin and hash-based selection therefore load
+    /// the real queues evenly. The number of write names stays constant while a replica is down, so
+    /// a key keeps its queue.
     ///
     /// If `topic` is itself a write name, returns a route with the address of that name. RocketMQ's
     /// proxy resolves a broker name this way, for example to commit a transaction.
@@ -40,8 +41,8 @@ impl RouteTable {
         Some(route)
     }
 
-    /// Returns the route of a write name. Permissions are ignored, because a drained broker must still
-    /// receive the commits of its pending transactions.
+    /// Returns the route of a write name. Permissions are ignored, because a drained broker must
+    /// still receive the commits of its pending transactions.
     fn write_name_route(&self, write_name: &str) -> Option<TopicRouteData> {
         let (real_name, _) = write_name.rsplit_once('#')?;
         let mut brokers = self.write_name_brokers(real_name).into_iter();
@@ -60,8 +61,8 @@ impl RouteTable {
         })
     }
 
-    /// Returns one entry for each write name of `broker_name`. The names are spread over the reachable
-    /// followers, and point to the leader if no follower is reachable.
+    /// Returns one entry for each write name of `broker_name`. The names are spread over the
+    /// reachable followers, and point to the leader if no follower is reachable.
     fn write_name_brokers(&self, broker_name: &str) -> Vec<BrokerData> {
         let Some(broker) = self.brokers.get(broker_name) else { return Vec::new() };
         let count = self.write_names.get(broker_name).copied().unwrap_or(0);

@@ -250,7 +250,7 @@ fn name_conflicts_are_reported_at_a_limited_rate() {
     assert_eq!(register(&mut table, "one", 1, 0), None);
     assert_eq!(register(&mut table, "one", 1, 30), None);
     assert_eq!(register(&mut table, "two", 2, 31), Some("one".to_owned()));
-    assert_eq!(register(&mut table, "one", 1, 60), None, "it was said a moment ago");
+    assert_eq!(register(&mut table, "one", 1, 60), None, "the conflict was reported recently");
     assert_eq!(register(&mut table, "two", 2, 631), Some("one".to_owned()));
     // A broker that moves to a new address after disconnecting from the old one causes no conflict.
     let mut table = RouteTable::new();
@@ -268,10 +268,14 @@ fn a_deleted_topic_comes_back_with_the_next_registration_and_nothing_else_change
     table.change_write_permission("a", WritePermission::Wipe);
     table.delete_topic("TopicA", None);
     assert_eq!(table.route("TopicA"), None);
-    assert!(table.data_version("one", &version(1), at(1)).0, "it should register again");
+    assert!(table.data_version("one", &version(1), at(1)).0, "the broker must register again");
     table.register(master.clone(), at(30));
     assert!(table.route("TopicA").is_some());
-    assert_eq!(table.route("TopicB").unwrap().queue_datas[0].perm, 4, "an operator took it");
+    assert_eq!(
+        table.route("TopicB").unwrap().queue_datas[0].perm,
+        4,
+        "the write permission stays revoked"
+    );
     // A topic that the broker no longer has stays deleted.
     table.delete_topic("TopicA", None);
     master.topics = topics(&["TopicB"]);
@@ -300,7 +304,11 @@ fn write_names_point_to_reachable_followers() {
     };
     let named = |name: &str, address: &str| (name.to_owned(), address.to_owned());
     assert_eq!(written(&table), [named("g#1", "one"), named("g#2", "three")]);
-    assert_eq!(table.route("TopicA").unwrap().broker_datas.len(), 1, "tools see what there is");
+    assert_eq!(
+        table.route("TopicA").unwrap().broker_datas.len(),
+        1,
+        "the plain route has no write names"
+    );
     table.note_silent("g", vec![1]);
     assert_eq!(written(&table), [named("g#1", "three"), named("g#2", "three")]);
     table.note_silent("g", vec![1, 3]);

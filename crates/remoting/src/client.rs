@@ -89,7 +89,7 @@ impl Client {
         };
         attempt.over.stopped().await;
         let outcome = attempt.outcome.get().cloned().unwrap_or_else(|| {
-            Err(Arc::new(io::Error::other("the attempt was abandoned; try again")))
+            Err(Arc::new(io::Error::other("the connection attempt was abandoned; try again")))
         });
         outcome.map_err(|source| RemotingError::Connect { address: address.to_owned(), source })
     }
@@ -101,7 +101,8 @@ impl Client {
     /// request was sent. The peer may have vanished, so the next request uses a new connection.
     ///
     /// # Errors
-    /// Returns the errors of [`Connection::request`], or `Connect` if connecting fails or times out.
+    /// Returns the errors of [`Connection::request`], or `Connect` if connecting fails or times
+    /// out.
     pub async fn request(
         &self,
         address: &str,
@@ -115,7 +116,7 @@ impl Client {
         let connection = match clock.timeout_at(deadline, self.connection(address)).await {
             Ok(connection) => connection?,
             Err(_) => {
-                let slow = io::Error::new(io::ErrorKind::TimedOut, "no connection in time");
+                let slow = io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting");
                 let (address, source) = (address.to_owned(), Arc::new(slow));
                 return Err(RemotingError::Connect { address, source });
             }
@@ -126,7 +127,8 @@ impl Client {
         match response {
             Err(RemotingError::Timeout { .. }) => {
                 if connection.shared().read_at() < sent {
-                    connection.close_because("nothing came from the peer while it owed an answer");
+                    connection
+                        .close_because("received nothing from the peer before a request timed out");
                 }
                 Err(RemotingError::Timeout { peer: address.to_owned(), timeout })
             }
@@ -225,7 +227,7 @@ impl Inner {
                 match with.clock.timeout(connect_max, net.connect(&address, connect_max)).await {
                     Ok(connected) => connected,
                     Err(_) => {
-                        Err(io::Error::new(io::ErrorKind::TimedOut, "the connect took too long"))
+                        Err(io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting"))
                     }
                 };
             let outcome = connected.map(|stream| {

@@ -65,7 +65,7 @@ impl Connection {
 
     /// Closes the connection immediately. Queued data is discarded and pending requests fail.
     pub fn close(&self) {
-        self.0.close("this side closed it");
+        self.0.close("closed locally");
     }
 
     /// Closes the connection like [`Connection::close`], with a reason for errors and logs.

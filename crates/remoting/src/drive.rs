@@ -51,15 +51,15 @@ enum End {
 impl std::fmt::Display for End {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Peer { partial_bytes: 0 } => to.write_str("the peer closed it"),
+            Self::Peer { partial_bytes: 0 } => to.write_str("closed by the peer"),
             Self::Peer { partial_bytes } => {
-                write!(to, "the peer closed it {partial_bytes} bytes into a frame")
+                write!(to, "closed by the peer {partial_bytes} bytes into a frame")
             }
-            Self::Io(error) => write!(to, "the net broke it: {error}"),
-            Self::InvalidData(cause) => write!(to, "the peer sent garbage: {cause}"),
-            Self::Idle => to.write_str("it was idle for too long"),
+            Self::Io(error) => write!(to, "network error: {error}"),
+            Self::InvalidData(cause) => write!(to, "the peer sent invalid data: {cause}"),
+            Self::Idle => to.write_str("the idle timeout expired"),
             Self::Requested(cause) => to.write_str(cause),
-            Self::Drained => to.write_str("it was drained for shutdown"),
+            Self::Drained => to.write_str("drained for shutdown"),
         }
     }
 }
@@ -111,7 +111,7 @@ impl Drop for Driver {
     /// Fails the pending requests even if the task is dropped, as when its node dies, so that no
     /// caller hangs.
     fn drop(&mut self) {
-        self.shared.fail("its task is gone");
+        self.shared.fail("the connection task was dropped");
         self.frame_budget.release(self.shared.id);
     }
 }
@@ -338,7 +338,11 @@ impl Driver {
     fn resolve(&self, response: RemotingCommand) {
         let opaque = response.opaque;
         if !self.shared.resolve(response) {
-            tracing::debug!(peer = %self.shared.peer, opaque, "an answer that nobody awaits");
+            tracing::debug!(
+                peer = %self.shared.peer,
+                opaque,
+                "ignored a late or unsolicited response"
+            );
         }
     }
 

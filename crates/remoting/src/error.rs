@@ -22,8 +22,8 @@ pub enum RemotingError {
     },
     /// A local limit was reached, so nothing was sent. Retry later.
     #[error(
-        "too many requests to {peer}: {awaited} await an answer (at most {awaited_max}) and \
-         {queued_bytes} bytes wait to leave (at most {queued_bytes_max}); slow down or retry later"
+        "too many requests to {peer}: {awaited} await a response (limit {awaited_max}) and \
+         {queued_bytes} bytes are queued (limit {queued_bytes_max}); slow down or retry later"
     )]
     TooManyRequests {
         /// The peer's address.
@@ -38,7 +38,7 @@ pub enum RemotingError {
         queued_bytes_max: usize,
     },
     /// No response arrived in time. The peer may have processed the request, or may still do so.
-    #[error("no answer from {peer} within {timeout:?}; whether it acted is unknown")]
+    #[error("no response from {peer} within {timeout:?}; the outcome of the request is unknown")]
     Timeout {
         /// The peer's address.
         peer: String,
@@ -56,7 +56,7 @@ pub enum RemotingError {
         sent: bool,
     },
     /// The command exceeds the frame size limit, so nothing was sent.
-    #[error("the request cannot be sent to {peer}: {source}")]
+    #[error("failed to send the request to {peer}: {source}")]
     Protocol {
         /// The peer's address.
         peer: SocketAddr,

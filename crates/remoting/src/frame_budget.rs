@@ -105,11 +105,12 @@ impl State {
                     peer = %reservation.shared.peer,
                     frame_bytes = reservation.bytes,
                     ?took,
-                    "connection closed: its frame is not whole, and others wait for the room"
+                    "connection closed: its partial frame stalled while other connections waited \
+                     for buffer space"
                 );
-                reservation
-                    .shared
-                    .close("its frame took too long while others waited for the room");
+                reservation.shared.close(
+                    "a partial frame stalled while other connections waited for buffer space",
+                );
             }
         }
     }

@@ -84,14 +84,15 @@ impl Ordinary {
         let shared = self.connection.shared();
         shared.enter().map_err(|taken| {
             format!(
-                "[OVERLOAD]{taken} requests of this connection are being served, which is the \
-                 bound; send fewer at a time or retry later"
+                "[OVERLOAD]{taken} requests of this connection are in flight, which is the limit; \
+                 send fewer at a time or retry later"
             )
         })?;
         if let Err(taken) = self.limiter.enter() {
             shared.leave();
             return Err(format!(
-                "[OVERLOAD]{taken} requests are being served here, which is the bound; retry later"
+                "[OVERLOAD]{taken} requests are in flight on this server, which is the limit; \
+                 retry later"
             ));
         }
         Ok(Permit { shared: shared.clone(), limiter: self.limiter.clone() })
@@ -106,8 +107,8 @@ fn queue_timeout_response(
 ) -> Reply {
     runtime::sometimes!("remoting: a request waited too long to be served");
     let remark = format!(
-        "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while: the request waited \
-         {} ms for its turn, and {} ms are allowed",
+        "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while: the request was queued \
+         for {} ms, and the limit is {} ms",
         waited.as_millis(),
         patience.as_millis()
     );
@@ -161,7 +162,7 @@ impl Permit {
         info.apply_to(&mut reply.command);
         let Err(too_large) = send(reply) else { return };
         tracing::warn!(peer = %self.shared.peer, code = info.code, "{too_large}");
-        let remark = format!("the answer cannot be sent: {too_large}");
+        let remark = format!("failed to send the response: {too_large}");
         let request = RemotingCommand::request_without_header(RequestCode(info.code));
         let mut failure = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_ERROR);
         info.apply_to(&mut failure);

@@ -161,7 +161,7 @@ async fn accept(inner: Arc<Inner>, listener: Listener) {
             Err(error) => {
                 // The listener is still usable after errors such as too many open files, so back
                 // off and retry.
-                tracing::warn!(%local, "accept failed, trying again: {error}");
+                tracing::warn!(%local, "failed to accept a connection: {error}; retrying");
                 let pause = inner.handles.clock.sleep(inner.config.accept_pause);
                 race(inner.stop.stopped(), pause).await;
             }

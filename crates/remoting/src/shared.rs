@@ -260,7 +260,7 @@ impl Shared {
     pub(crate) fn closed_error(&self, sent: bool) -> RemotingError {
         let cause = match &self.state().phase {
             Phase::Closing(cause) | Phase::Ended(cause) => cause.clone(),
-            Phase::Open | Phase::Draining => "it is shutting down".into(),
+            Phase::Open | Phase::Draining => "the connection is shutting down".into(),
         };
         RemotingError::Closed { peer: self.peer, cause, sent }
     }
@@ -270,7 +270,7 @@ impl Shared {
         match &state.phase {
             Phase::Open => {}
             Phase::Draining => {
-                let cause = "it is shutting down".into();
+                let cause = "the connection is shutting down".into();
                 return Err(RemotingError::Closed { peer: self.peer, cause, sent: false });
             }
             Phase::Closing(cause) | Phase::Ended(cause) => {

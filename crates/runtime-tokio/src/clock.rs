@@ -18,7 +18,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 /// Returns an error if the `adjtimex` system call fails.
 pub fn clock_is_synchronised() -> io::Result<bool> {
     let mut state = MaybeUninit::<libc::timex>::zeroed();
-    #[expect(unsafe_code, reason = "std knows no time service")]
+    #[expect(unsafe_code, reason = "std has no wrapper for adjtimex")]
     // SAFETY: all zeroes is a valid `timex`, and with `modes` 0 the call only writes to it.
     let (result, state) = unsafe { (libc::adjtimex(state.as_mut_ptr()), state.assume_init()) };
     if result == -1 {
@@ -50,7 +50,7 @@ impl ClockBackend for OsClock {
     fn utc_offset_ms(&self, at_ms: u64) -> i64 {
         let seconds = libc::time_t::try_from(at_ms / 1000).unwrap_or(libc::time_t::MAX);
         let mut local = MaybeUninit::<libc::tm>::zeroed();
-        #[expect(unsafe_code, reason = "std knows no local time")]
+        #[expect(unsafe_code, reason = "std has no local time API")]
         // SAFETY: both pointers refer to live values, and all zeroes is a valid `tm`.
         let local = unsafe {
             if libc::localtime_r(&seconds, local.as_mut_ptr()).is_null() {
@@ -92,7 +92,7 @@ impl ClockBackend for OsClock {
 /// Creates a timerfd that becomes readable when the wall clock reaches `at_ms` or is set.
 fn alarm(at_ms: u64) -> io::Result<AsyncFd<OwnedFd>> {
     let flags = libc::TFD_NONBLOCK | libc::TFD_CLOEXEC;
-    #[expect(unsafe_code, reason = "std and tokio know no such timer")]
+    #[expect(unsafe_code, reason = "std and tokio have no timerfd API")]
     // SAFETY: the call takes no pointers, and the returned descriptor has no other owner.
     let timer = unsafe {
         match libc::timerfd_create(libc::CLOCK_REALTIME, flags) {
@@ -105,14 +105,14 @@ fn alarm(at_ms: u64) -> io::Result<AsyncFd<OwnedFd>> {
     let it_value = libc::timespec { tv_sec: seconds, tv_nsec: (at_ms % 1000 * 1_000_000) as _ };
     let when = libc::itimerspec { it_interval: once, it_value };
     let flags = libc::TFD_TIMER_ABSTIME | libc::TFD_TIMER_CANCEL_ON_SET;
-    #[expect(unsafe_code, reason = "as above")]
+    #[expect(unsafe_code, reason = "std and tokio have no timerfd API")]
     // SAFETY: the descriptor is open, `when` is live, and the old-value pointer may be null.
     let result =
         unsafe { libc::timerfd_settime(timer.as_raw_fd(), flags, &when, std::ptr::null_mut()) };
     if result == -1 {
         return Err(io::Error::last_os_error());
     }
-    #[expect(unsafe_code, reason = "tokio cannot know how long a file stays open")]
+    #[expect(unsafe_code, reason = "tokio cannot verify that the descriptor stays open")]
     // SAFETY: `timer` owns the descriptor, which stays open until `timer` is dropped.
     let timer = unsafe { AsyncFd::register_with_interest(timer, Interest::READABLE) };
     Ok(timer?)

@@ -81,7 +81,7 @@ pub(crate) fn walk(path: &Path) -> io::Result<Vec<Entry>> {
 
 /// Flushes the whole file system that contains `directory`.
 pub(crate) fn sync_all(directory: &File) -> io::Result<()> {
-    #[expect(unsafe_code, reason = "std has no form of it")]
+    #[expect(unsafe_code, reason = "std has no wrapper for syncfs")]
     // SAFETY: the call takes no pointers, and the descriptor is open while `directory` is borrowed.
     match unsafe { libc::syncfs(directory.as_raw_fd()) } {
         0 => Ok(()),
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn reserved_blocks_do_not_count_as_used() {
         // SAFETY: all fields of `statvfs` are integers, so all zeroes is a valid value.
-        #[expect(unsafe_code, reason = "libc offers no other value of it")]
+        #[expect(unsafe_code, reason = "libc has no safe constructor for statvfs")]
         let mut stats = unsafe { MaybeUninit::<libc::statvfs>::zeroed().assume_init() };
         (stats.f_frsize, stats.f_blocks) = (4096, 1_000);
         // 210 blocks are used, and 640 of the 790 free blocks are reserved.

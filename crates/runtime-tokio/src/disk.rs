@@ -82,8 +82,9 @@ impl OsDisk {
                     tracing::warn!(
                         path = %path.display(),
                         %error,
-                        "cannot {verb} it for the moment, waiting until a file or connection is \
-                         closed; raise the limit of open files (ulimit -n, LimitNOFILE)"
+                        "failed to {verb} this path: too many open files; retrying until a file \
+                         or connection is closed. Raise the limit of open files (ulimit -n, \
+                         LimitNOFILE)"
                     );
                     Ok(None)
                 }
@@ -163,7 +164,11 @@ impl DiskBackend for OsDisk {
                 ring::replay(path, &directory)?;
                 let open = match (len > 0).then(|| OpenRing::create(path, len)).transpose() {
                     Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                        tracing::warn!(%error, "no room for the ring; going on without direct I/O");
+                        tracing::warn!(
+                            %error,
+                            "failed to create the direct I/O ring: the disk is full; continuing \
+                             without direct I/O"
+                        );
                         None
                     }
                     open => open?,
@@ -260,12 +265,12 @@ impl DiskBackend for OsDisk {
     }
 
     fn lock_holder<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<Option<String>>> {
-        self.blocking("ask for the lock of", path, lock::held_by)
+        self.blocking("query the lock of", path, lock::held_by)
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
         directory::space(&self.root)
-            .map_err(|error| with_context("ask the space of", &self.root, error))
+            .map_err(|error| with_context("query the free space of", &self.root, error))
     }
 
     fn boot_id(&self) -> Option<String> {
@@ -276,7 +281,8 @@ impl DiskBackend for OsDisk {
     fn space_at(&self, path: &str) -> io::Result<DiskSpace> {
         let path = self.resolve(path)?;
         let there = directory::existing(&path);
-        directory::space(there).map_err(|error| with_context("ask the space of", there, error))
+        directory::space(there)
+            .map_err(|error| with_context("query the free space of", there, error))
     }
 }
 

@@ -52,7 +52,7 @@ fn write_gathered(file: &File, offset: u64, parts: &[&[u8]]) -> io::Result<u64> 
     let mut slices = [IoSlice::new(&[]); PARTS_AT_ONCE];
     slices.iter_mut().zip(parts).for_each(|(slice, part)| *slice = IoSlice::new(part));
     let offset = libc::off_t::try_from(offset).map_err(io::Error::other)?;
-    #[expect(unsafe_code, reason = "std writes several parts at the file's own position only")]
+    #[expect(unsafe_code, reason = "std has no positional vectored write")]
     // SAFETY: `IoSlice` has the layout of `iovec`, and the first `parts.len()` slices borrow live
     // parts.
     let written = unsafe {
@@ -70,7 +70,9 @@ fn write_gathered(file: &File, offset: u64, parts: &[&[u8]]) -> io::Result<u64> 
 /// Allocates disk blocks for `range` without changing its contents.
 pub(crate) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
     let number = |number| {
-        let too_long = |_| io::Error::new(io::ErrorKind::InvalidInput, "longer than a file can be");
+        let too_long = |_| {
+            io::Error::new(io::ErrorKind::InvalidInput, "the offset exceeds the maximum file size")
+        };
         libc::off_t::try_from(number).map_err(too_long)
     };
     let (from, len) = (number(range.start)?, number(range.end.saturating_sub(range.start))?);
@@ -78,7 +80,7 @@ pub(crate) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
         return Ok(());
     }
     loop {
-        #[expect(unsafe_code, reason = "std has no form of it")]
+        #[expect(unsafe_code, reason = "std has no wrapper for posix_fallocate")]
         // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
         let code = unsafe { libc::posix_fallocate(file.as_raw_fd(), from, len) };
         match code {

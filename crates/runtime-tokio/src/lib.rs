@@ -6,7 +6,7 @@
 //! the traits in `runtime` and checked by `runtime::testing::suite`, which the simulator also
 //! passes.
 
-#![expect(clippy::disallowed_methods, reason = "these are the doors that the others go through")]
+#![expect(clippy::disallowed_methods, reason = "this crate implements the runtime traits")]
 
 mod blocking;
 mod clock;

@@ -10,7 +10,7 @@ use std::mem::MaybeUninit;
 /// Returns the system call's error. The limit is unchanged in that case.
 pub fn raise_open_files() -> io::Result<u64> {
     let mut limit = MaybeUninit::<libc::rlimit>::uninit();
-    #[expect(unsafe_code, reason = "std knows no limits")]
+    #[expect(unsafe_code, reason = "std has no resource limit API")]
     // SAFETY: `getrlimit` initializes the structure when it returns 0.
     let mut limit = unsafe {
         if libc::getrlimit(libc::RLIMIT_NOFILE, limit.as_mut_ptr()) != 0 {
@@ -20,7 +20,7 @@ pub fn raise_open_files() -> io::Result<u64> {
     };
     if limit.rlim_cur < limit.rlim_max {
         limit.rlim_cur = limit.rlim_max;
-        #[expect(unsafe_code, reason = "std knows no limits")]
+        #[expect(unsafe_code, reason = "std has no resource limit API")]
         // SAFETY: the call only reads `limit`, which is fully initialized.
         if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) } != 0 {
             return Err(io::Error::last_os_error());

@@ -42,8 +42,11 @@ fn take_directory(path: &Path) -> io::Result<File> {
         }
         // Some network file systems cannot lock directories.
         Err(TryLockError::Error(error)) => {
-            tracing::warn!(path = %path.display(), %error, "the directory cannot be locked: see to \
-                it that no second broker uses it");
+            tracing::warn!(
+                path = %path.display(),
+                %error,
+                "failed to lock the directory; make sure that no other broker uses it"
+            );
             Ok(directory)
         }
     }
@@ -94,7 +97,10 @@ fn whole_file() -> libc::flock {
 }
 
 fn control(file: &File, command: libc::c_int, lock: &mut libc::flock) -> io::Result<()> {
-    #[expect(unsafe_code, reason = "std knows flock(2) only, which a Java broker does not see")]
+    #[expect(
+        unsafe_code,
+        reason = "std only offers flock(2), which a Java broker does not observe"
+    )]
     // SAFETY: the descriptor is open while `file` is borrowed, and both commands used here access
     // only the `flock` that `lock` points to.
     let result = unsafe { libc::fcntl(file.as_raw_fd(), command, std::ptr::from_mut(lock)) };

@@ -42,7 +42,7 @@ pub(crate) fn advise(mapping: &MmapRaw, file: &File, advice: Advice, range: Rang
     // the data is cached in 2 MiB pages that an fsync writes in full for a single message.
     let ours = start / CHUNK * CHUNK;
     let ours_len = (range.end.div_ceil(CHUNK) * CHUNK).min(mapping.len()) - ours;
-    #[expect(unsafe_code, reason = "memmap2 does not offer these")]
+    #[expect(unsafe_code, reason = "memmap2 does not offer these calls")]
     // SAFETY: the ranges are whole pages of a live shared file mapping, or end at its end. None of
     // these calls changes the contents. Populating faults pages in, and RANDOM and WILLNEED only
     // affect read-ahead. DONTNEED on a shared file mapping only drops this process's page table
@@ -100,7 +100,7 @@ impl HugePages {
     pub(crate) fn load(&self, range: Range<usize>) {
         assert!(range.end <= self.0.len(), "the range is within the file");
         for code in [POPULATE_READ, libc::MADV_DONTNEED] {
-            #[expect(unsafe_code, reason = "memmap2 has no safe form of the second")]
+            #[expect(unsafe_code, reason = "memmap2 has no safe form of MADV_DONTNEED")]
             // SAFETY: the range is within a live shared file mapping that is never read.
             let _ = unsafe {
                 libc::madvise(self.0.as_mut_ptr().add(range.start).cast(), range.len(), code)
@@ -157,7 +157,7 @@ pub(crate) fn data_end(file: &File, len: u64) -> io::Result<u64> {
 /// position is harmless, because all I/O on the descriptor is positional.
 fn seek(file: &File, from: u64, whence: libc::c_int, len: u64) -> io::Result<Option<u64>> {
     let from = libc::off_t::try_from(from).map_err(io::Error::other)?;
-    #[expect(unsafe_code, reason = "std cannot ask for holes")]
+    #[expect(unsafe_code, reason = "std cannot seek to holes")]
     // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
     let found = unsafe { libc::lseek(file.as_raw_fd(), from, whence) };
     if let Ok(found) = u64::try_from(found) {

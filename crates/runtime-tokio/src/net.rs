@@ -98,7 +98,7 @@ async fn before<T>(
     future: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
     timeout_at(deadline, future).await.unwrap_or_else(|_| {
-        Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {allowed:?}")))
+        Err(io::Error::new(io::ErrorKind::TimedOut, format!("no response within {allowed:?}")))
     })
 }
 

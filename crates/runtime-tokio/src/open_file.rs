@@ -43,7 +43,7 @@ impl Deref for OpenFile {
     type Target = File;
 
     fn deref(&self) -> &File {
-        self.0.as_ref().expect("only the drop takes it")
+        self.0.as_ref().expect("the file is only taken on drop")
     }
 }
 
@@ -79,7 +79,7 @@ fn shrink(file: &File) {
 /// Returns true if no other descriptor has the file open. The kernel grants a write lease only in
 /// that case.
 fn is_sole_opener(file: &File) -> bool {
-    #[expect(unsafe_code, reason = "std knows no leases")]
+    #[expect(unsafe_code, reason = "std has no file lease API")]
     // SAFETY: these commands take no pointers, and the descriptor is open while `file` is borrowed.
     let set =
         |command, value: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, value) == 0 };
@@ -106,7 +106,7 @@ mod tests {
         };
         std::fs::hard_link(&path, &link).unwrap();
         std::fs::remove_file(&path).unwrap();
-        assert_eq!(len_left(), 3 * STEP + 1, "it has another name");
+        assert_eq!(len_left(), 3 * STEP + 1, "the file has another link");
         let reader = File::open(&link).unwrap();
         std::fs::remove_file(&link).unwrap();
         assert_eq!(len_left(), 3 * STEP + 1, "it is open elsewhere");

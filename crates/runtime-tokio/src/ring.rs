@@ -135,7 +135,11 @@ impl Drop for OpenRing {
             .all(|block| block.is_written.load(Ordering::Acquire))
             && let Err(error) = remove(&self.path)
         {
-            tracing::warn!(path = %self.path.display(), %error, "the next start removes the ring");
+            tracing::warn!(
+                path = %self.path.display(),
+                %error,
+                "failed to remove the direct I/O ring; the next startup removes it"
+            );
         }
     }
 }
@@ -227,7 +231,12 @@ impl Ring {
         label.get_mut(8..8 + name.len())?.copy_from_slice(name);
         let file = OpenOptions::new().write(true).custom_flags(libc::O_DIRECT).open(segment);
         let warn = |error: &io::Error| {
-            self.warned.call_once(|| tracing::warn!(%error, "no direct I/O; the CommitLog goes through the page cache"));
+            self.warned.call_once(|| {
+                tracing::warn!(
+                    %error,
+                    "direct I/O is unavailable; the CommitLog uses the page cache"
+                );
+            });
         };
         let file = file.inspect_err(warn).ok()?;
         let block = Arc::new(Block {
@@ -235,7 +244,7 @@ impl Ring {
             number: state.take_free(self.shared.memory.len() / BLOCK_LEN)?,
             slot: locked(&self.shared.free_slots)
                 .pop()
-                .expect("a free block has given its slot back"),
+                .expect("a free block has released its slot"),
             segment: segment.to_owned(),
             start,
             len: AtomicUsize::new(0),
@@ -528,7 +537,11 @@ pub(crate) fn replay(path: &Path, directory: &Path) -> io::Result<()> {
     })?;
     if !fits {
         let kept = path.with_extension("unused");
-        tracing::error!(kept = %kept.display(), "the CommitLog went on without the end that was in its ring; those messages are not in it");
+        tracing::error!(
+            kept = %kept.display(),
+            "failed to replay the direct I/O ring: the CommitLog was continued without it; the \
+             ring's messages are missing from the log"
+        );
         std::fs::rename(path, kept)?;
         return directory::sync(path.parent().unwrap_or(path));
     }
@@ -596,7 +609,7 @@ fn crc_onto(before: u32, bytes: &[u8]) -> u32 {
 }
 
 fn appended_before() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, "what was appended cannot be written again")
+    io::Error::new(io::ErrorKind::InvalidInput, "appended data cannot be overwritten")
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -647,7 +660,7 @@ mod tests {
             let (open, segment, file) = open(directory.path());
             segment.append(&file, 0, b"message").unwrap();
             std::mem::forget(open);
-            assert_eq!(start_of(&file), [0; 8], "only the ring has it");
+            assert_eq!(start_of(&file), [0; 8], "the data is only in the ring");
             let path = |name| directory.path().join(name);
             OpenOptions::new()
                 .write(true)
@@ -690,7 +703,7 @@ mod tests {
         assert!(used <= 2, "{used} blocks");
         let read =
             |number| segment.slice(&Bytes::new(), number * BLOCK_LEN..number * BLOCK_LEN + 1)[0];
-        assert!((0..8).map(read).eq(1..=8), "readers have all of them");
+        assert!((0..8).map(read).eq(1..=8), "all blocks are readable");
     }
 
     #[test]
@@ -720,11 +733,15 @@ mod tests {
         let loaded = |mapping| [0, 1, 2, 3].map(|number| memory::is_loaded(mapping, block(number)));
         assert_eq!(loaded(&open.ring.shared.memory), [false, true, false, true]);
         let mapped = MmapOptions::new().map_raw_read_only(&file).unwrap();
-        assert_eq!(loaded(&mapped)[..3], [true; 3], "the page cache has them");
+        assert_eq!(loaded(&mapped)[..3], [true; 3], "the blocks are in the page cache");
         assert!(segment.outside(0..block(3).end).eq([block(0), block(2)]));
         (4..8).for_each(fill);
         assert!(held.iter().all(|byte| *byte == 2));
-        assert_eq!(segment.outside(block(5).start..block(7).end).count(), 0, "it grows again");
+        assert_eq!(
+            segment.outside(block(5).start..block(7).end).count(),
+            0,
+            "the ring grows again"
+        );
         drop(open);
         let written = std::fs::read(directory.path().join("0")).unwrap();
         assert!(written.chunks(BLOCK_LEN).zip(1..).all(|(block, n)| block == vec![n; BLOCK_LEN]));

@@ -118,7 +118,8 @@ impl Segment {
         let len = parts.iter().map(|part| part.len()).sum();
         let range = self.check_range(offset, len)?;
         if range.end as u64 > self.allocated() {
-            let what = format!("{len} bytes at {offset} pass the blocks that the segment has");
+            let what =
+                format!("{len} bytes at {offset} extend past the segment's allocated blocks");
             return Err(io::Error::new(io::ErrorKind::StorageFull, what));
         }
         Ok(range)
@@ -131,7 +132,7 @@ impl Segment {
             Some(end) if end <= self.shared.mapping.len() => Ok(start..end),
             _ => Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                format!("{len} bytes at {offset} pass the segment's end at {}", self.len()),
+                format!("{len} bytes at {offset} extend past the segment's end at {}", self.len()),
             )),
         }
     }
@@ -289,7 +290,7 @@ impl AsRef<[u8]> for View {
 /// Starts write-back of one chunk. With [`WRITE_AND_WAIT`], also waits until the device has
 /// received it, which does not make it durable.
 fn write_back(file: &File, from: usize, how: libc::c_uint) -> io::Result<()> {
-    #[expect(unsafe_code, reason = "std has no form of it")]
+    #[expect(unsafe_code, reason = "std has no wrapper for sync_file_range")]
     // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
     let code =
         unsafe { libc::sync_file_range(file.as_raw_fd(), from as i64, WRITE_BACK_LEN as i64, how) };
@@ -344,7 +345,7 @@ mod tests {
         let path = dir.path().join("segment");
         let segment = Segment::create(&path, 1 << 30, 1 << 20).unwrap();
         let metadata = std::fs::metadata(&path).unwrap();
-        assert_eq!(metadata.len(), 1 << 30, "as long as ever");
+        assert_eq!(metadata.len(), 1 << 30, "the file has its full length");
         assert!(metadata.blocks() * STAT_BLOCK < 64 << 20);
         let refused = segment.write_at((1 << 20) - 1, &[b"ab"]).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
@@ -406,7 +407,7 @@ mod tests {
         let without_ranges = File::open("/dev/null").unwrap();
         assert!(
             write_back(&without_ranges, 0, WRITE_AND_WAIT).is_ok(),
-            "left to the sync that follows"
+            "unsupported range write-back is not an error"
         );
         assert_eq!(segment.slice(2 * WRITE_BACK_LEN as u64 - 1, 4).unwrap(), "\u{7}end");
     }

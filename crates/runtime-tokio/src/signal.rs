@@ -75,7 +75,7 @@ async fn next(signal: &mut Option<Signal>) {
 
 /// Returns true if the process was started with this signal ignored.
 fn is_ignored(signal: libc::c_int) -> bool {
-    #[expect(unsafe_code, reason = "the standard library does not offer it")]
+    #[expect(unsafe_code, reason = "std has no wrapper for sigaction")]
     // SAFETY: a null new action changes nothing, and the old action is written to `now`, for which
     // all zeroes is a valid value.
     unsafe {

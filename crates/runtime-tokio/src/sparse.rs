@@ -53,7 +53,7 @@ impl Sparse {
             Some(end) if end <= self.len => Ok(()),
             _ => Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                format!("{len} bytes at {offset} pass the segment's end at {}", self.len),
+                format!("{len} bytes at {offset} extend past the segment's end at {}", self.len),
             )),
         }
     }

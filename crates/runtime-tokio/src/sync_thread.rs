@@ -99,7 +99,7 @@ impl Drop for ShortSlices {
 /// Sets this thread's time slice, in nanoseconds, and returns the previous value. The nice value is
 /// unchanged.
 fn replace_slice(slice: u64) -> Option<u64> {
-    #[expect(unsafe_code, reason = "std cannot ask the scheduler")]
+    #[expect(unsafe_code, reason = "std has no scheduler API")]
     // SAFETY: the structure contains only integers, and its size is passed to the kernel.
     unsafe {
         let mut own: libc::sched_attr = std::mem::zeroed();
@@ -148,7 +148,7 @@ mod tests {
         );
         assert!(
             !runtime.block_on(runtime.spawn(move_to(ThreadKind::OwnThread))).unwrap(),
-            "others stay"
+            "ordinary tasks cannot move"
         );
     }
 

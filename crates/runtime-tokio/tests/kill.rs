@@ -66,7 +66,7 @@ fn run_and_kill(root: &Path, ring_len: u64, kill_after: u64) -> u64 {
         }
     }
     assert!(!child.wait().unwrap().success(), "the child ended before it was killed");
-    last.expect("the child told of nothing")
+    last.expect("the child reported no records")
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn every_reported_append_survives_a_sigkill() {
         let segment = disk.open_segment("log/0").await.unwrap();
         for number in 0..=last {
             let stored = segment.slice(number * RECORD_LEN, RECORD_LEN).unwrap();
-            assert!(stored == record(number), "record {number} of {last} is not there");
+            assert!(stored == record(number), "record {number} of {last} is missing");
         }
     }
 }

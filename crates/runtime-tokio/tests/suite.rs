@@ -32,7 +32,7 @@ async fn a_task_that_has_synced_can_be_cancelled_and_can_panic() {
             assert!(!panics, "on purpose");
             std::future::pending().await
         });
-        assert_eq!(receiver.await, Ok(true), "it has left the worker");
+        assert_eq!(receiver.await, Ok(true), "the task has left the worker");
         task.cancel();
         task.join().await;
     }
@@ -64,7 +64,7 @@ async fn absolute_paths_are_accepted_only_in_the_listed_directories() {
     let other = tempfile::tempdir().unwrap();
     let directory = other.path().join("log");
     let disk = TokioRuntime::open_with(root.path(), std::slice::from_ref(&directory)).unwrap().disk;
-    assert!(!directory.exists(), "to open the disk creates nothing there");
+    assert!(!directory.exists(), "opening the disk must not create the directory");
     let name = |name: &str| format!("{}/{name}", directory.display());
     disk.create_dir(&name("a")).await.unwrap();
     disk.replace(&name("a/file"), b"there").await.unwrap();

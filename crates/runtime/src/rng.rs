@@ -41,7 +41,7 @@ impl Rng {
     /// # Panics
     /// Panics if `bound` is 0.
     pub fn below(&self, bound: u64) -> u64 {
-        assert!(bound > 0, "nothing is below 0");
+        assert!(bound > 0, "the bound must be positive");
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 

@@ -4,7 +4,7 @@
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// The PEM input does not contain the expected item.
-    #[error("there is no {what} in it; {remedy}")]
+    #[error("the file contains no {what}; {remedy}")]
     Missing {
         /// The kind of item that is missing.
         what: &'static str,
@@ -12,7 +12,7 @@ pub enum TlsError {
         remedy: &'static str,
     },
     /// An item cannot be parsed.
-    #[error("{what} cannot be read: {why}")]
+    #[error("failed to parse {what}: {why}")]
     Unreadable {
         /// The item that cannot be parsed.
         what: &'static str,
@@ -20,12 +20,12 @@ pub enum TlsError {
         why: String,
     },
     /// A private key was given without its certificate, or a certificate without its key.
-    #[error("a private key and its certificate go together, and only one of them is given")]
+    #[error("a private key and its certificate must be given together")]
     Half,
     /// The private key is encrypted, and the password is missing or wrong.
     #[error(
-        "the private key is not opened by its password ({0}); give the right one, or write the key without: \
-         openssl pkcs8 -topk8 -nocrypt -in KEY -out NEW"
+        "failed to decrypt the private key: {0}; supply the correct password, or convert the key \
+         to an unencrypted file: openssl pkcs8 -topk8 -nocrypt -in KEY -out NEW"
     )]
     Locked(String),
     /// rustls rejected the keys or certificates.

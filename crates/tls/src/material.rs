@@ -98,7 +98,7 @@ impl Prepared {
 
 /// Returns the ring crypto provider, which is deprecated because it lacks post-quantum key
 /// exchange.
-#[expect(deprecated, reason = "the other one takes a minute to build, in C")]
+#[expect(deprecated, reason = "the alternative, aws-lc, is C code that takes a minute to build")]
 fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
@@ -147,7 +147,7 @@ fn connector(tls: &ClientTls, provider: &Arc<CryptoProvider>) -> Result<TlsConne
 /// Generates a self-signed certificate.
 fn self_signed(provider: &Arc<CryptoProvider>) -> Result<CertifiedKey, TlsError> {
     let unreadable = |error: rcgen::Error| TlsError::Unreadable {
-        what: "a certificate that was just made",
+        what: "the generated self-signed certificate",
         why: error.to_string(),
     };
     let made = rcgen::generate_simple_self_signed(["hotfire".to_owned()]).map_err(unreadable)?;
@@ -177,11 +177,13 @@ impl Identity {
         let from = text.find("-----BEGIN ENCRYPTED PRIVATE KEY-----");
         let Some(encrypted) = from.and_then(|from| section(&text[from..])) else {
             if text.contains("Proc-Type: 4,ENCRYPTED") {
-                return Err(TlsError::Locked("it is encrypted in OpenSSL's old way".into()));
+                return Err(TlsError::Locked(
+                    "the key uses OpenSSL's legacy encryption format".into(),
+                ));
             }
             return PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| TlsError::Missing {
                 what: "private key",
-                remedy: "it is a text with a line -----BEGIN PRIVATE KEY-----",
+                remedy: "expected PEM with the line -----BEGIN PRIVATE KEY-----",
             });
         };
         let locked = |error: String| TlsError::Locked(error);
@@ -215,8 +217,8 @@ fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     if found.is_empty() {
         return Err(TlsError::Missing {
             what: "certificate",
-            remedy: "it is a text with a line -----BEGIN CERTIFICATE-----; from a binary file: \
-                     openssl x509 -inform der -in FILE -out NEW",
+            remedy: "expected PEM with the line -----BEGIN CERTIFICATE-----; to convert a DER \
+                     file: openssl x509 -inform der -in FILE -out NEW",
         });
     }
     Ok(found)
@@ -236,7 +238,8 @@ mod tests {
 
     /// Generates a key and its certificate in PEM format.
     fn identity() -> Identity {
-        let made = rcgen::generate_simple_self_signed(["broker".to_owned()]).expect("it is made");
+        let made = rcgen::generate_simple_self_signed(["broker".to_owned()])
+            .expect("generate a certificate");
         let (certificates, key) = (made.cert.pem(), made.signing_key.serialize_pem());
         Identity { certificates, key, password: String::new() }
     }
@@ -255,7 +258,7 @@ mod tests {
             ("old Mac's line ends", |text| text.replace('\n', "\r")),
             ("a byte-order mark", |text| format!("\u{feff}{text}")),
             ("blanks and empty lines", |text| text.replace('\n', "  \n\n  ")),
-            ("a text before it", |text| format!("subject=CN = broker\n{text}")),
+            ("leading text", |text| format!("subject=CN = broker\n{text}")),
         ];
         for (how, change) in changes {
             let (certificates, key) = (change(&plain.certificates), change(&plain.key));
@@ -272,9 +275,9 @@ mod tests {
             key: good.certificates.clone(),
             ..good.clone()
         };
-        assert!(read(&swapped).unwrap_err().to_string().contains("no certificate in it"));
+        assert!(read(&swapped).unwrap_err().to_string().contains("contains no certificate"));
         let keyless = Identity { key: good.certificates.clone(), ..good.clone() };
-        assert!(read(&keyless).unwrap_err().to_string().contains("no private key in it"));
+        assert!(read(&keyless).unwrap_err().to_string().contains("contains no private key"));
         let others = Identity { key: identity().key, ..good.clone() };
         assert!(matches!(read(&others), Err(TlsError::Refused(_))));
         let old = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAAAA\n";

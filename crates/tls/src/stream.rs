@@ -62,10 +62,11 @@ impl MaybeTlsStream {
             let result = handshake.await.map(TlsStream::from);
             result.map_err(|error| match error.kind() {
                 io::ErrorKind::UnexpectedEof => {
-                    let why = "the other end closed the connection; does it take those with TLS?";
+                    let why = "the peer closed the connection during the TLS handshake; check \
+                               that it accepts TLS";
                     io::Error::new(io::ErrorKind::ConnectionReset, why)
                 }
-                kind => io::Error::new(kind, format!("no TLS connection: {error}")),
+                kind => io::Error::new(kind, format!("TLS handshake failed: {error}")),
             })
         };
         Self { state: State::Handshaking(Box::pin(handshake)), local, peer, waiting: Vec::new() }
@@ -85,7 +86,7 @@ impl MaybeTlsStream {
         let State::New { stream, ready, is_open } =
             std::mem::replace(&mut self.state, State::Ended)
         else {
-            unreachable!("it was new a moment ago")
+            unreachable!("the state was checked above")
         };
         if first == HANDSHAKE {
             let read = into.filled()[before..].to_vec();
@@ -95,7 +96,7 @@ impl MaybeTlsStream {
             self.state = State::Handshaking(Box::pin(handshake));
         } else if ready.mode == Mode::Enforcing && !is_open {
             into.set_filled(before);
-            let why = "a plain connection, and this server takes only those with TLS";
+            let why = "rejected a plaintext connection: this server requires TLS";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
         } else {
             self.state = State::Plain(stream);
@@ -129,9 +130,9 @@ impl MaybeTlsStream {
     ) -> Poll<io::Result<Pin<&mut (dyn AsyncWrite + Send + Unpin)>>> {
         ready!(self.poll_handshake(context))?;
         Poll::Ready(match &mut self.state {
-            State::New { ready, is_open, .. } if ready.mode == Mode::Enforcing && !*is_open => {
-                Err(io::Error::new(io::ErrorKind::NotConnected, "TLS has not begun"))
-            }
+            State::New { ready, is_open, .. } if ready.mode == Mode::Enforcing && !*is_open => Err(
+                io::Error::new(io::ErrorKind::NotConnected, "the TLS handshake has not started"),
+            ),
             State::New { stream, .. } | State::Plain(stream) => Ok(Pin::new(stream)),
             State::Secure(stream) => Ok(Pin::new(stream.as_mut())),
             State::Handshaking(_) | State::Ended => Err(io::ErrorKind::NotConnected.into()),

@@ -57,7 +57,7 @@ impl ClientVerifier {
         if let Some(trusted) = trusted {
             configured = trusted.configured;
             let of = |error: rustls::server::VerifierBuilderError| TlsError::Unreadable {
-                what: "a certificate of the clients' authority",
+                what: "a client CA certificate",
                 why: error.to_string(),
             };
             let roots = Arc::new(trusted.roots);
@@ -189,12 +189,12 @@ impl fmt::Debug for AnyServer {
 
 impl fmt::Debug for ServerVerifier {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        to.write_str("Servers")
+        to.write_str("ServerVerifier")
     }
 }
 
 impl fmt::Debug for ClientVerifier {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        to.write_str("Clients")
+        to.write_str("ClientVerifier")
     }
 }

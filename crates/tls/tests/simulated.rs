@@ -17,7 +17,8 @@ fn server(mode: Mode) -> ServerTls {
 
 /// Generates a key and a self-signed certificate.
 fn identity(name: &str) -> Identity {
-    let made = rcgen::generate_simple_self_signed([name.to_owned()]).expect("it is made");
+    let made =
+        rcgen::generate_simple_self_signed([name.to_owned()]).expect("generate a certificate");
     let (certificates, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     Identity { certificates, key, password: String::new() }
 }
@@ -35,7 +36,7 @@ where
         shape.loopback = Latency::between(Duration::from_micros(100), Duration::from_millis(5));
     });
     let running = scenario(world.runtime(&node));
-    world.block_on(async { world.on(&node, running).await.expect("nobody killed the node") });
+    world.block_on(async { world.on(&node, running).await.expect("the node is alive") });
 }
 
 /// Sends `sent` from a client on `ours` to an echo server on `theirs`, and returns the response.
@@ -43,7 +44,7 @@ async fn echo(runtime: &Runtime, ours: &Net, theirs: &Net, sent: &[u8]) -> io::R
     let listener = theirs.listen("127.0.0.1:0").await?;
     let address = listener.local_addr().to_string();
     let server_task = runtime.tasks.spawn("echo", async move {
-        let mut stream: Stream = listener.accept().await.expect("somebody connects");
+        let mut stream: Stream = listener.accept().await.expect("a client connects");
         let mut received = Vec::new();
         // The client detects a rejection through its own read.
         if stream.read_to_end(&mut received).await.is_ok() {
@@ -74,7 +75,8 @@ async fn is_served(runtime: &Runtime, ours: &Net, theirs: &Net) -> io::Result<bo
 fn plaintext_connections_pass_the_conformance_suite() {
     for seed in 0..3 {
         run(seed, |runtime| async move {
-            let tls = Tls::new(&server(Mode::Permissive), None).expect("nothing is given");
+            let tls =
+                Tls::new(&server(Mode::Permissive), None).expect("the default settings are valid");
             let net = tls.over(runtime.net.clone(), Vec::new());
             runtime::testing::suite(&Runtime { net, ..runtime }).await;
         });
@@ -86,11 +88,13 @@ fn a_mebibyte_is_echoed_unchanged() {
     for seed in 0..2 {
         run(seed, |runtime| async move {
             let client = ClientTls { identity: None, trusted: None };
-            let tls = Tls::new(&server(Mode::Enforcing), Some(&client)).expect("nothing is given");
+            let tls = Tls::new(&server(Mode::Enforcing), Some(&client))
+                .expect("the default settings are valid");
             let net = tls.over(runtime.net.clone(), Vec::new());
             let mut sent = vec![0; 1 << 20];
             runtime.rng.stream("echo").fill(&mut sent);
-            let response = echo(&runtime, &net, &net, &sent).await.expect("it is served");
+            let response =
+                echo(&runtime, &net, &net, &sent).await.expect("the connection is accepted");
             assert!(response == sent, "{} of {} bytes", response.len(), sent.len());
         });
     }
@@ -101,7 +105,7 @@ fn the_mode_determines_which_connections_are_accepted() {
     run(1, |runtime| async move {
         let client = ClientTls { identity: None, trusted: None };
         let net = |mode, client| {
-            let tls = Tls::new(&server(mode), client).expect("nothing is given");
+            let tls = Tls::new(&server(mode), client).expect("the default settings are valid");
             tls.over(runtime.net.clone(), Vec::new())
         };
         let (plain, secure) = (&runtime.net, net(Mode::Disabled, Some(&client)));
@@ -122,9 +126,11 @@ fn the_mode_determines_which_connections_are_accepted() {
 #[test]
 fn an_open_address_accepts_plaintext_in_any_mode() {
     run(2, |runtime| async move {
-        let tls = Tls::new(&server(Mode::Enforcing), None).expect("nothing is given");
+        let tls = Tls::new(&server(Mode::Enforcing), None).expect("the default settings are valid");
         let theirs = tls.over(runtime.net.clone(), vec!["127.0.0.1:0".to_owned()]);
-        assert!(is_served(&runtime, &runtime.net, &theirs).await.expect("it is served"));
+        assert!(
+            is_served(&runtime, &runtime.net, &theirs).await.expect("the connection is accepted")
+        );
     });
 }
 
@@ -133,10 +139,13 @@ fn a_server_is_trusted_by_its_certificate_and_not_by_its_name() {
     run(3, |runtime| async move {
         let (own, other) = (identity("broker"), identity("broker"));
         let theirs = ServerTls { identity: Some(own.clone()), ..server(Mode::Enforcing) };
-        let theirs = Tls::new(&theirs, None).expect("they fit").over(runtime.net.clone(), vec![]);
+        let theirs = Tls::new(&theirs, None)
+            .expect("the settings are valid")
+            .over(runtime.net.clone(), vec![]);
         for (trusted, is_trusted) in [(own, true), (other, false)] {
             let client = ClientTls { identity: None, trusted: Some(trusted.certificates) };
-            let ours = Tls::new(&server(Mode::Disabled), Some(&client)).expect("it is one");
+            let ours = Tls::new(&server(Mode::Disabled), Some(&client))
+                .expect("the client settings are valid");
             let served =
                 is_served(&runtime, &ours.over(runtime.net.clone(), vec![]), &theirs).await;
             assert_eq!(served.is_ok_and(|it| it), is_trusted);
@@ -156,12 +165,14 @@ fn client_certificates_are_checked_as_configured() {
             (ClientAuth::None, None, [true, true, true]),
         ] {
             let theirs = ServerTls { client_auth, trusted, ..server(Mode::Enforcing) };
-            let theirs =
-                Tls::new(&theirs, None).expect("they fit").over(runtime.net.clone(), vec![]);
+            let theirs = Tls::new(&theirs, None)
+                .expect("the settings are valid")
+                .over(runtime.net.clone(), vec![]);
             let clients = [None, Some(known.clone()), Some(unknown.clone())];
             for (identity, is_expected) in clients.into_iter().zip(expected) {
                 let client = ClientTls { identity, trusted: None };
-                let ours = Tls::new(&server(Mode::Disabled), Some(&client)).expect("it is one");
+                let ours = Tls::new(&server(Mode::Disabled), Some(&client))
+                    .expect("the client settings are valid");
                 let ours = ours.over(runtime.net.clone(), vec![]);
                 let served = is_served(&runtime, &ours, &theirs).await;
                 assert_eq!(served.is_ok_and(|it| it), is_expected, "{client_auth:?}");
@@ -178,17 +189,22 @@ fn a_renewed_certificate_applies_to_new_connections() {
             identity: Some(identity.clone()),
             ..server(Mode::Enforcing)
         };
-        let served = Tls::new(&with(&old), None).expect("they fit");
+        let served = Tls::new(&with(&old), None).expect("the settings are valid");
         let theirs = served.over(runtime.net.clone(), vec![]);
         let client = ClientTls { identity: None, trusted: Some(new.certificates.clone()) };
-        let ours = Tls::new(&server(Mode::Disabled), Some(&client)).expect("it is one");
+        let ours = Tls::new(&server(Mode::Disabled), Some(&client))
+            .expect("the client settings are valid");
         let ours = ours.over(runtime.net.clone(), vec![]);
         assert!(is_served(&runtime, &ours, &theirs).await.is_err());
-        served.renew(&with(&new), None).expect("they fit");
-        assert!(is_served(&runtime, &ours, &theirs).await.expect("it is believed"));
+        served.renew(&with(&new), None).expect("the settings are valid");
+        assert!(is_served(&runtime, &ours, &theirs).await.expect("the new certificate is trusted"));
         let half = Identity { key: String::new(), ..new };
         assert!(served.renew(&with(&half), None).is_err());
-        assert!(is_served(&runtime, &ours, &theirs).await.expect("the last good one stays"));
+        assert!(
+            is_served(&runtime, &ours, &theirs)
+                .await
+                .expect("the last valid certificate stays in use")
+        );
     });
 }
 
@@ -215,10 +231,12 @@ fn version_1_certificates_are_verified() {
                 trusted: trusted.clone(),
                 ..server(Mode::Enforcing)
             };
-            let theirs =
-                Tls::new(&theirs, None).expect("they fit").over(runtime.net.clone(), vec![]);
+            let theirs = Tls::new(&theirs, None)
+                .expect("the settings are valid")
+                .over(runtime.net.clone(), vec![]);
             let client = ClientTls { identity: Some(old.clone()), trusted };
-            let ours = Tls::new(&server(Mode::Disabled), Some(&client)).expect("they fit");
+            let ours =
+                Tls::new(&server(Mode::Disabled), Some(&client)).expect("the settings are valid");
             let ours = ours.over(runtime.net.clone(), vec![]);
             let served = is_served(&runtime, &ours, &theirs).await;
             assert_eq!(served.is_ok_and(|it| it), is_trusted);

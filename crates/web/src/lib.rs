@@ -65,7 +65,7 @@ pub async fn serve<A, F, B>(
                 });
             }
             Err(error) => {
-                tracing::debug!(%error, "an HTTP client could not connect");
+                tracing::debug!(%error, "failed to accept an HTTP connection");
                 runtime.clock.sleep(ACCEPT_BACKOFF).await;
             }
         }

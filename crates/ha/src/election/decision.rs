@@ -136,8 +136,8 @@ pub(crate) struct Report {
     /// backup.
     #[serde(default)]
     pub(crate) last_index: Option<u64>,
-    /// True until the process has led or caught up with a leader. Until then `is_complete` comes from its
-    /// disk, which may be an old backup.
+    /// True until the process has led or caught up with a leader. Until then `is_complete` comes
+    /// from its disk, which may be an old backup.
     #[serde(default)]
     pub(crate) is_unverified: bool,
     /// True if the member recently lost its quorum as the leader, so another member should lead.
@@ -226,16 +226,20 @@ mod tests {
     fn a_preferred_member_wins_if_it_is_as_up_to_date_as_a_quorum() {
         let reports =
             [(1, report(3, 900, true)), (2, report(3, 800, true)), (3, report(3, 7, true))];
-        assert_eq!(chosen(3, &reports, &[2]), Some(2), "the third holds no more");
-        assert_eq!(chosen(3, &reports, &[3]), Some(1), "it lacks what two hold");
-        assert_eq!(chosen(3, &reports[..2], &[2]), Some(1), "only one is known to hold no more");
+        assert_eq!(chosen(3, &reports, &[2]), Some(2), "the third member's log is shorter");
+        assert_eq!(chosen(3, &reports, &[3]), Some(1), "the preferred member lags behind a quorum");
+        assert_eq!(
+            chosen(3, &reports[..2], &[2]),
+            Some(1),
+            "the preferred member is not known to match a quorum"
+        );
     }
 
     #[test]
     fn incomplete_members_can_elect_only_when_all_members_report() {
         let reports =
             [(1, report(3, 500, true)), (2, report(0, 0, false)), (3, report(3, 900, false))];
-        assert_eq!(chosen(3, &reports[..2], &[]), None, "the third may hold more");
+        assert_eq!(chosen(3, &reports[..2], &[]), None, "the third member may have a longer log");
         assert_eq!(chosen(3, &reports, &[1]), Some(3));
     }
 
@@ -286,7 +290,7 @@ mod tests {
             Decision { term: 6, leader: None, process: 0, transfer_to: Some(2), members }
         );
         decision.apply(7, Step::ElectLeader { term: 4, member: 1, process: 0 });
-        assert_eq!(decision.leader, None, "chosen by others");
+        assert_eq!(decision.leader, None, "the result belongs to the old membership");
         decision.apply(8, Step::StartTerm { transfer_to: None });
         assert_eq!(decision.members.since, 6);
     }

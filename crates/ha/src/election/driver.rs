@@ -70,8 +70,8 @@ pub(super) struct Driver {
     declined_through: u64,
     /// True if the disk was empty at startup and no committed [`Decision`] has arrived since.
     is_new: bool,
-    /// True once this member may vote. A new member may vote only if all other members are new as
-    /// well.
+    /// True once this member may vote. A new member must wait for a decision, unless all other
+    /// members are new as well.
     may_vote: bool,
     peers: BTreeMap<u64, PeerStatus>,
     /// The address and the outbound queue of each peer.
@@ -265,8 +265,8 @@ impl Driver {
         self.check_health(now);
     }
 
-    /// Records whether this member has lost its quorum, whether its recovery makes progress, and which
-    /// members an election waits for.
+    /// Records whether this member has lost its quorum, whether its recovery makes progress, and
+    /// which members an election waits for.
     fn check_health(&mut self, now: Monotonic) {
         let (candidate, bytes_read) = {
             let state = self.election.state();
@@ -355,7 +355,7 @@ impl Driver {
             Event::Refused { by, cause } => {
                 let refused = self.election.state().refusals.insert(by, cause.clone());
                 if refused.as_ref() != Some(&cause) {
-                    tracing::warn!(by, cause, "another member does not know this one");
+                    tracing::warn!(by, cause, "a peer rejected this member");
                     // Wake the waiters, so that a leader that was removed steps down.
                     self.election.0.decisions.raise_to(self.election.decisions() + 1);
                 }
@@ -381,23 +381,20 @@ impl Driver {
     /// loss of the other members.
     async fn accept_loss(&mut self) -> Result<(), String> {
         if self.is_new {
-            return Err("this member's disk is new; choose one that holds messages".into());
+            return Err("this member's disk is new; choose a member that has messages".into());
         }
         let leader = self.raft.raft.leader_id;
         // A quorum can be running and still elect no leader, because too few members are complete.
         let is_blocked = self.raft.store().persistent.decision.leader.is_none()
             && self.election.waiting_for().is_some();
         if leader != INVALID_ID && !is_blocked {
-            return Err(format!(
-                "n{} is there, and a majority follows it",
-                leader.saturating_sub(1)
-            ));
+            return Err(format!("n{} is reachable and has a quorum", leader.saturating_sub(1)));
         }
         let mut storage = self.raft.store().clone();
         storage.accept_loss(self.election.0.config.id);
         storage.save().await.map_err(|error| error.to_string())?;
         tracing::warn!(
-            "an operator has given up a majority of the members; this one goes on alone"
+            "an operator accepted the loss of the quorum; this member continues as the only voter"
         );
         self.raft =
             new_raft_node(&self.election.0.config, storage).map_err(|error| error.to_string())?;
@@ -542,7 +539,12 @@ impl Driver {
     async fn save(&mut self) {
         while let Err(error) = self.raft.mut_store().save().await {
             let path = &self.election.0.config.path;
-            tracing::error!(path, %error, "this member takes no part in elections until it can write");
+            tracing::error!(
+                path,
+                %error,
+                "failed to write the election file; this member cannot take part in elections \
+                 until the write succeeds"
+            );
             self.election.0.handles.clock.sleep(BACKOFF_AFTER_FAILURE).await;
         }
     }
@@ -582,7 +584,7 @@ impl Driver {
             before.members.joins(own) || !persistent.decision.members.joins(own);
         let after = &self.raft.store().persistent.decision;
         if *after != before {
-            tracing::info!(term = after.term, leader = after.leader, "the members have decided");
+            tracing::info!(term = after.term, leader = after.leader, "the election state changed");
             self.decline_unless_reported();
             // The order matters: apply the decision locally, persist it, and only then report it.
             self.publish_decision();
@@ -637,7 +639,7 @@ impl Driver {
                 members.next_change(&self.raft.raft.prs().conf().to_conf_state())
             {
                 if let Err(error) = self.raft.apply_conf_change(&change) {
-                    tracing::error!(%error, "the members cannot be those that were decided");
+                    tracing::error!(%error, "failed to apply a membership change to Raft");
                     break;
                 }
             }
@@ -684,7 +686,7 @@ impl Driver {
                     Some(it) if leads(it) && it.is_stuck && has_other && may_replace => {
                         tracing::warn!(
                             leader,
-                            "the leader's disk stands still; another one is looked for"
+                            "the leader's disk is stalled; starting an election"
                         );
                         self.replaced_at = Some(now);
                         Some(Step::StartTerm { transfer_to: None })

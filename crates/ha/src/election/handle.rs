@@ -199,7 +199,8 @@ impl Election {
         self.state().waiting_for.clone()
     }
 
-    /// Sets the recovery to observe. An elected member is not replaced while its recovery makes progress.
+    /// Sets the recovery to observe. An elected member is not replaced while its recovery makes
+    /// progress.
     pub fn watch_recovery(&self, recovery: RecoveryWatch) {
         self.state().recovery = recovery;
     }
@@ -224,7 +225,7 @@ impl Election {
     /// Returns a message for the operator if a quorum is available or this member's disk is new.
     pub async fn accept_loss(&self) -> Result<(), String> {
         let (done, result) = oneshot::channel();
-        let ends = |_| "the broker ends".to_owned();
+        let ends = |_| "the broker is shutting down".to_owned();
         self.0.events.send(Event::AcceptLoss { done }).map_err(|_| ends(()))?;
         result.await.map_err(|_| ends(()))?
     }

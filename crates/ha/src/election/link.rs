@@ -24,7 +24,8 @@ const BACKOFF: Duration = Duration::from_millis(100);
 const BACKOFF_AFTER_REFUSAL: Duration = Duration::from_secs(1);
 /// The minimum interval between two keepalives on a link, in ticks.
 const KEEPALIVE_TICKS: u32 = 3;
-/// The writer reconnects after this many ticks without a keepalive. Members write at least every ten ticks.
+/// The writer reconnects after this many ticks without a keepalive. Members write at least every
+/// ten ticks.
 const RECONNECT_TICKS: u32 = 20;
 /// The reader closes a link after this many ticks without a message.
 const IDLE_TICKS: u32 = 60;
@@ -60,7 +61,11 @@ impl Election {
                 Ok(LinkEnd::Refused) => BACKOFF_AFTER_REFUSAL,
                 Ok(LinkEnd::Closed) | Err(_) => BACKOFF,
             };
-            tracing::debug!(address, error = ?ended.err(), "no connection to another member");
+            tracing::debug!(
+                address,
+                error = ?ended.err(),
+                "no election connection to a peer; retrying"
+            );
             let _ = self.0.events.send(Event::Disconnected { member: to });
             while queue.try_recv().is_ok() {}
             clock.sleep(pause).await;
@@ -91,8 +96,8 @@ impl Election {
                     handles.clock.timeout(IO_TIMEOUT, frame::write(&mut to, &frame)).await;
                 written.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
             }
-            // The peer writes only keepalives and refusals. An idle link needs no timer, because the
-            // deadline is checked whenever there is a message to send.
+            // The peer writes only keepalives and refusals. An idle link needs no timer, because
+            // the deadline is checked whenever there is a message to send.
             match race(from.read_u8(), queue.recv()).await {
                 Either::Left(Ok(KEEPALIVE)) => {
                     deadline = handles.clock.monotonic() + keepalive_timeout
@@ -143,7 +148,7 @@ impl Election {
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "no connection of another member can be taken");
+                    tracing::warn!(%error, "failed to accept a peer connection");
                     self.0.handles.clock.sleep(BACKOFF).await;
                 }
             }
@@ -198,7 +203,11 @@ impl Election {
         };
         // Log each reason once, not on every reconnect.
         if std::mem::replace(&mut self.state().refused, refused.clone()) != refused {
-            tracing::warn!(%from, cause = refused, "a broker that is no member here was refused");
+            tracing::warn!(
+                %from,
+                cause = refused,
+                "rejected a broker that is not a member of this replica group"
+            );
         }
         let refused = Frame::Refused(Refused { cause: refused, cut: None, begin_at: None });
         // The write is best effort. A peer that misses the rejection reconnects and receives it
@@ -213,11 +222,12 @@ impl Election {
         let Ok(PeerMessage::Handshake { cluster, name, id, members, since, address, .. }) =
             serde_json::from_slice(text)
         else {
-            return Err("it does not say who it is".into());
+            return Err("the connection did not start with a valid handshake".into());
         };
         if (&cluster, &name) != (&config.cluster, &config.name) {
             return Err(format!(
-                "it is {name} of cluster {cluster}, and this is {} of {}; correct dLegerPeers",
+                "the connecting broker is {name} of cluster {cluster}, but its peer is {} of \
+                 cluster {}; correct dLegerPeers",
                 config.name, config.cluster
             ));
         }
@@ -225,8 +235,9 @@ impl Election {
         let known: Vec<u64> = ours.all.keys().copied().collect();
         if ours.since == 0 && since == 0 && members != known || id == config.id {
             return Err(format!(
-                "its dLegerPeers has members {members:?}, and this one's {known:?}; give all members \
-                 the same, or take a new one in with `hotfire group add`"
+                "the connecting broker's dLegerPeers lists members {members:?}, but its peer has \
+                 {known:?}; use the same dLegerPeers on all members, or add a new member with \
+                 `hotfire replica add`"
             ));
         }
         // A sender with a newer membership may have been added by a change that this member has
@@ -236,15 +247,15 @@ impl Election {
                 Ok(id)
             } else {
                 Err(format!(
-                    "n{} is no member of {name}; `hotfire group add` takes it in",
+                    "n{} is not a member of {name}; add it with `hotfire replica add`",
                     id.saturating_sub(1)
                 ))
             };
         };
         if since <= ours.since && peer.is_given && !address.is_empty() && address != peer.address {
             return Err(format!(
-                "n{} is at {} by now, and not at {address}; correct its dLegerPeers, or stop it if it \
-                 was replaced",
+                "n{} has moved to {} and is no longer at {address}; correct its dLegerPeers, or \
+                 stop the old broker if it was replaced",
                 id.saturating_sub(1),
                 peer.address
             ));

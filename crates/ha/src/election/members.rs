@@ -146,12 +146,15 @@ impl Members {
                 let taken =
                     all.iter().find(|(other, peer)| *other != id && peer.address == *address);
                 if let Some((other, _)) = taken {
-                    return Err(format!("{address} is the address of n{}", other - 1));
+                    return Err(format!("{address} is already the address of n{}", other - 1));
                 }
                 let known = all.get(id).map(|peer| peer.standing);
                 let standing = match (known, learner) {
                     (Some(Standing::Member), true) => {
-                        return Err(format!("n{} is a member; remove it first", id - 1));
+                        return Err(format!(
+                            "n{} is a voter; remove it before adding it as a learner",
+                            id - 1
+                        ));
                     }
                     (Some(Standing::Member), false) => Standing::Member,
                     (_, true) => Standing::Learner,
@@ -164,8 +167,9 @@ impl Members {
             Change::Remove { id } => {
                 if self.votes(*id) && self.voters() <= MEMBERS_MIN {
                     return Err(format!(
-                        "{} members would be left, and none may be missing then: add the one that takes \
-                         its place first, or give n{} another address with `add`",
+                        "only {} members would be left to vote, which cannot tolerate a failure; \
+                         add a replacement first, or move n{} to a new address with `hotfire \
+                         replica add`",
                         self.voters() - 1,
                         id - 1
                     ));
@@ -207,7 +211,11 @@ mod tests {
         assert_eq!(members.conf().learners, [4]);
         members.all = members.with_member(4);
         assert_eq!((members.voters(), members.votes(4)), (4, true));
-        assert_eq!(members.with(&add(4, "10.0.0.4:1", false)), Ok(None), "it is one already");
+        assert_eq!(
+            members.with(&add(4, "10.0.0.4:1", false)),
+            Ok(None),
+            "the member is already a voter"
+        );
         let learner = three().with(&add(4, "10.0.0.4:1", true)).unwrap().unwrap();
         assert_eq!(learner[&4].standing, Standing::Learner);
     }
@@ -232,7 +240,10 @@ mod tests {
         assert!(three().with(&Change::Remove { id: 1 }).unwrap_err().contains("2 members"));
         let mut four = three();
         four.all.extend(three().with(&add(4, "10.0.0.4:1", false)).unwrap().unwrap());
-        assert!(four.with(&Change::Remove { id: 1 }).is_err(), "the fourth does not count yet");
+        assert!(
+            four.with(&Change::Remove { id: 1 }).is_err(),
+            "the fourth member is not a voter yet"
+        );
         let three_left = four.with(&Change::Remove { id: 4 }).unwrap().unwrap();
         assert_eq!(three_left, three().all);
         four.all = four.with_member(4);

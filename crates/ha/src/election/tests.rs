@@ -146,7 +146,7 @@ async fn start_led_by_second(world: &World, nodes: &[Node]) -> (Vec<Member>, u64
     }
     let (term, leader) = members[0].leader_after(world, 0).await;
     // Any two members that report first form a quorum.
-    assert!(leader > 1, "the first one's log is the shortest");
+    assert!(leader > 1, "the first member's log is the shortest");
     if leader != 2 {
         members[0].election.transfer_to(2);
         let (term, leader) = members[0].leader_after(world, term).await;
@@ -178,11 +178,11 @@ fn the_longest_remaining_log_wins_when_the_leader_dies() {
         let (members, term) = start_led_by_second(&world, &nodes).await;
         world.sleep(Duration::from_millis(200)).await;
         assert_eq!(members[1].lead().await, Some(term));
-        assert_eq!(members[1].lead().await, None, "no round twice");
+        assert_eq!(members[1].lead().await, None, "a term cannot be led twice");
         // Mark the followers as caught up. Until then, an election needs all three members.
         members.iter().for_each(|member| member.election.mark_complete());
         world.sleep(Duration::from_secs(20)).await;
-        assert_eq!(members[0].election.leader().0, term, "nobody looks for another one");
+        assert_eq!(members[0].election.leader().0, term, "no election starts");
         world.control().kill(&nodes[1]);
         let (next, leader) = members[0].leader_after(&world, term).await;
         assert_eq!((next > term, leader), (true, 3));
@@ -231,7 +231,7 @@ fn an_elected_member_is_replaced_only_when_its_recovery_stops_making_progress() 
             world.sleep(Duration::from_secs(1)).await;
         }
         assert_eq!(members[0].election.leader().0, term, "it was replaced during its recovery");
-        until(&world, "another round begins", || members[0].election.leader().0 > term).await;
+        until(&world, "a new term starts", || members[0].election.leader().0 > term).await;
     });
 }
 
@@ -255,10 +255,10 @@ fn a_leader_with_a_stalled_disk_is_replaced() {
     run(|world, nodes| async move {
         let (members, _) = start_caught_up(&world, &nodes).await;
         let leader = || members[0].election.leader().1.map(|(id, _)| id);
-        let first = leader().expect("somebody leads");
+        let first = leader().expect("a leader is elected");
         let broker = &members[first as usize - 1].broker;
         broker.is_stuck.store(true, Ordering::Relaxed);
-        until(&world, "another one leads", || leader().is_some_and(|id| id != first)).await;
+        until(&world, "another member leads", || leader().is_some_and(|id| id != first)).await;
         // When all disks stall, no member is a better leader, so no election starts.
         members.iter().for_each(|it| it.broker.is_stuck.store(true, Ordering::Relaxed));
         world.sleep(Duration::from_secs(1)).await;
@@ -286,26 +286,28 @@ fn members_are_added_and_removed_online() {
         members.push(Member::start(&world, &nodes[3], 30).await);
         members[3].keep_up(&world, &nodes[3]);
         world.sleep(Duration::from_secs(3)).await;
-        assert!(members[3].election.refusal().unwrap().contains("hotfire group add"));
+        assert!(members[3].election.refusal().unwrap().contains("hotfire replica add"));
         assert_eq!(members[3].standing(&members[0]), None);
         let add = Change::Add { id: 4, address: "four:10912".into(), learner: false };
         members[0].election.change(add.clone()).unwrap();
-        until(&world, "it joins", || members[3].standing(&members[0]) == Some(Standing::Member))
-            .await;
+        until(&world, "the new member becomes a voter", || {
+            members[3].standing(&members[0]) == Some(Standing::Member)
+        })
+        .await;
         assert_eq!((members[3].election.refusal(), members[0].election.majority()), (None, 3));
-        assert_eq!(members[0].election.change(add), Ok(()), "again is harmless");
+        assert_eq!(members[0].election.change(add), Ok(()), "adding is idempotent");
 
         // Remove the leader. One of the other members takes over.
         let leads = || members[0].election.leader().1.map(|(id, _)| id);
-        until(&world, "somebody leads", || leads().is_some()).await;
+        until(&world, "a leader is elected", || leads().is_some()).await;
         let gone = leads().unwrap();
         let other = members.iter().find(|it| it.election.id() != gone).unwrap();
         other.election.change(Change::Remove { id: gone }).unwrap();
-        until(&world, "it is removed", || !other.election.knows(gone)).await;
+        until(&world, "the leader is removed", || !other.election.knows(gone)).await;
         let next = || other.election.leader().1.is_some_and(|(id, _)| id != gone);
-        until(&world, "another one leads", next).await;
+        until(&world, "another member leads", next).await;
         let removed = &members[gone as usize - 1];
-        until(&world, "it hears of that", || {
+        until(&world, "the removed member learns of its removal", || {
             removed.election.refusal().is_some() || !removed.election.knows(gone)
         })
         .await;
@@ -317,7 +319,7 @@ fn members_are_added_and_removed_online() {
 fn one_member_leads_alone_only_after_accept_loss() {
     run(|world, nodes| async move {
         let (members, term) = start_caught_up(&world, &nodes).await;
-        assert!(members[0].election.accept_loss().await.unwrap_err().contains("follows it"));
+        assert!(members[0].election.accept_loss().await.unwrap_err().contains("has a quorum"));
         // Two machines are lost.
         for node in &nodes[1..3] {
             world.control().kill(node);
@@ -326,7 +328,7 @@ fn one_member_leads_alone_only_after_accept_loss() {
         assert!(members[0].election.leader().0 >= term);
         members[0].election.accept_loss().await.unwrap();
         let leads = || members[0].election.leader().1.is_some_and(|(id, _)| id == 1);
-        until(&world, "it leads", leads).await;
+        until(&world, "the surviving member leads", leads).await;
         assert_eq!(members[0].election.majority(), 1);
         // Both members return, one with its old disk, and become voters again.
         let mut again = Vec::new();
@@ -338,10 +340,17 @@ fn one_member_leads_alone_only_after_accept_loss() {
             again.push(Member::start(&world, node, 10).await);
         }
         world.sleep(Duration::from_secs(5)).await;
-        assert_eq!(members[0].election.majority(), 1, "they have copied nothing yet");
+        assert_eq!(
+            members[0].election.majority(),
+            1,
+            "the returning members have not caught up yet"
+        );
         again.iter().zip(&nodes[1..]).for_each(|(member, node)| member.keep_up(&world, node));
-        until(&world, "three count", || members[0].election.majority() == 2).await;
-        until(&world, "all know", || again.iter().all(|it| it.election.majority() == 2)).await;
+        until(&world, "all three members vote", || members[0].election.majority() == 2).await;
+        until(&world, "all members know the new membership", || {
+            again.iter().all(|it| it.election.majority() == 2)
+        })
+        .await;
     });
 }
 
@@ -420,21 +429,22 @@ fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
             world.sleep(Duration::from_secs(40)).await;
             assert!(leader() != Some(1) && other.election.leader() == before, "{why}");
         };
-        until(&world, "somebody leads", || leader().is_some()).await;
-        stays("it is behind").await;
+        until(&world, "a leader is elected", || leader().is_some()).await;
+        stays("the preferred member lags").await;
 
         world.restart(&nodes[0]);
         let preferred = start(&nodes[0], 30).await;
-        until(&world, "it leads", || leader() == Some(1)).await;
+        until(&world, "the surviving member leads", || leader() == Some(1)).await;
         other.election.transfer_to(2);
-        stays("an operator wants another one").await;
+        stays("an operator chose another leader").await;
 
         other.election.transfer_to(1);
-        until(&world, "it leads again", || leader() == Some(1)).await;
+        until(&world, "the preferred member leads again", || leader() == Some(1)).await;
         preferred.broker.is_stuck.store(true, Ordering::Relaxed);
-        until(&world, "it hands over", || leader().is_some_and(|id| id != 1)).await;
+        until(&world, "the preferred member is replaced", || leader().is_some_and(|id| id != 1))
+            .await;
         preferred.broker.is_stuck.store(false, Ordering::Relaxed);
-        stays("its disk stood still").await;
+        stays("the preferred member's disk stalled").await;
     });
 }
 

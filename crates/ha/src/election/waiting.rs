@@ -48,7 +48,7 @@ mod tests {
             })
         };
         assert_eq!(waiting(true), None);
-        let text = waiting(false).expect("one complete member is no quorum");
+        let text = waiting(false).expect("one complete member is not a quorum");
         assert!(
             text.starts_with("waiting for n2 (host3:1, unreachable), because n1 may"),
             "{text}"

@@ -48,7 +48,7 @@ pub(crate) fn register(
     state.registrants().insert(connection.id(), connection.clone());
     let registered = state.table().register(registration, state.clock.monotonic());
     if let Some(leader) = registered.led_by {
-        let remark = format!("{leader} leads {claimed} by now, in a later epoch");
+        let remark = format!("registration rejected: {leader} leads {claimed} in a later epoch");
         return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     if header.broker_id == MASTER_ID {
@@ -66,8 +66,8 @@ pub(crate) fn register(
     let mut response = RemotingCommand::response_to(request, ResponseCode::SUCCESS);
     if let Some(other) = registered.conflict_with {
         let remark = format!(
-            "two brokers claim the name {claimed}: {address} and {other}. Clients are sent to the \
-             one that registered last; give each a brokerName of its own"
+            "two brokers claim the name {claimed}: {address} and {other}. Clients are routed to \
+             whichever registered last; give each broker a unique brokerName"
         );
         tracing::warn!("{remark}");
         response = response.with_remark(remark);
@@ -88,8 +88,10 @@ fn topics_of(
 ) -> Result<TopicConfigSerializeWrapper, RequestError> {
     let crc32 = RegisterBrokerBody::crc32(&request.body);
     if header.body_crc32 != 0 && header.body_crc32 != crc32 {
-        let remark =
-            format!("crc32 not match: the header says {}, the body {crc32}", header.body_crc32);
+        let remark = format!(
+            "crc32 not match: the header has {}, but the body has {crc32}",
+            header.body_crc32
+        );
         return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     if request.body.is_empty() {

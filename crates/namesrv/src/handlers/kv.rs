@@ -16,7 +16,7 @@ fn success(request: &RemotingCommand) -> RemotingCommand {
 }
 
 fn disk_error(error: io::Error) -> RequestError {
-    let remark = format!("the key could not be made durable: {error}; repair the disk and retry");
+    let remark = format!("failed to persist the key: {error}; repair the disk and retry");
     RequestError::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 

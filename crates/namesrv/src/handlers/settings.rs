@@ -42,13 +42,16 @@ pub(crate) async fn update(
     for line in
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
     {
-        let (name, value) =
-            line.split_once('=').ok_or_else(|| error("send lines of name=value".to_owned()))?;
+        let (name, value) = line.split_once('=').ok_or_else(|| {
+            error("invalid request body: expected lines of name=value".to_owned())
+        })?;
         let (name, value) = (name.trim(), value.trim());
         match (name, value) {
             (ORDER_MESSAGE_ENABLE, "true" | "false") => wanted = Some(value.to_owned()),
             (ORDER_MESSAGE_ENABLE, _) => {
-                return Err(error(format!("{name}={value}: send true or false")));
+                return Err(error(format!(
+                    "invalid value in {name}={value}: expected true or false"
+                )));
             }
             _ if FORBIDDEN.contains(&name) => {
                 let remark = "Can not update config in black list.";
@@ -56,17 +59,18 @@ pub(crate) async fn update(
             }
             _ if state.properties.iter().any(|(known, _)| known == name) => {
                 return Err(error(format!(
-                    "{name} takes effect at a start: set it in the configuration file and restart"
+                    "{name} cannot be changed at runtime; set it in the configuration file and \
+                     restart"
                 )));
             }
-            _ => return Err(error(format!("there is no setting {name}"))),
+            _ => return Err(error(format!("unknown setting {name}"))),
         }
     }
     if let Some(value) = wanted {
         let put = state.kv.change(|kv| {
             kv.put(NAMESPACE.to_owned(), ORDER_MESSAGE_ENABLE.to_owned(), value);
         });
-        put.await.map_err(|cause| error(format!("the setting was not written: {cause}")))?;
+        put.await.map_err(|cause| error(format!("failed to persist the setting: {cause}")))?;
     }
     Ok(RemotingCommand::response_to(request, ResponseCode::SUCCESS))
 }

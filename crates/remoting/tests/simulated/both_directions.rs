@@ -42,7 +42,11 @@ fn responses_match_their_requests_under_any_fragmentation() {
                 assert_eq!(response.ext_fields.get("number"), Some(&*number.to_string()));
                 assert_eq!(response.serialize_type == SerializeType::RocketMq, number % 3 == 0);
             }
-            assert_eq!(fixture.service.connections.lock().unwrap().len(), 1, "one is shared");
+            assert_eq!(
+                fixture.service.connections.lock().unwrap().len(),
+                1,
+                "all requests share one connection"
+            );
         });
     }
 }

@@ -158,12 +158,12 @@ fn too_many_pending_responses_pause_reading() {
         let written = clock.timeout(Duration::from_secs(60), stream.write_all(&bytes)).await;
         assert!(written.is_err(), "the windows never filled");
         let appended = log.appended.load(Ordering::Relaxed);
-        assert!(appended > 100 && appended < 200, "{appended} were taken in");
+        assert!(appended > 100 && appended < 200, "{appended} requests were accepted");
         log.flushed.raise_to(u64::MAX);
         let answered = replies(&mut stream, appended).await;
         assert_eq!(answered.len(), appended);
         fixture.world.sleep(Duration::from_secs(5)).await;
-        assert!(log.appended.load(Ordering::Relaxed) > appended, "the reading went on");
+        assert!(log.appended.load(Ordering::Relaxed) > appended, "reading resumed");
     });
 }
 
@@ -186,7 +186,7 @@ fn shutdown_waits_for_pending_fast_path_responses() {
         let (stopping, tasks) = (server.clone(), fixture.server_runtime().tasks);
         let stopped = tasks.spawn("stop", async move { stopping.shutdown().await });
         fixture.world.sleep(Duration::from_secs(1)).await;
-        assert!(!stopped.is_done(), "it still owes an answer");
+        assert!(!stopped.is_done(), "a response is still pending");
         log.flushed.raise_to(1);
         stopped.join().await;
         assert_eq!(answered.await.unwrap().unwrap().remark.as_deref(), Some("1"));

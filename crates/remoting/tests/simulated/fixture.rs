@@ -66,7 +66,8 @@ impl Service for TestService {
                 }
                 BACK => {
                     let back = self::request(ECHO, request.body.clone());
-                    let response = on.request(back, FOREVER).await.expect("the asker is there");
+                    let response =
+                        on.request(back, FOREVER).await.expect("the caller is connected");
                     return Some(response.into());
                 }
                 SLICES => {
@@ -149,7 +150,7 @@ impl Fixture {
             .collect();
         let mut outcomes = Vec::new();
         for receiver in receivers {
-            outcomes.push(receiver.await.expect("the asking task ends with an outcome"));
+            outcomes.push(receiver.await.expect("the request task returns an outcome"));
         }
         outcomes
     }

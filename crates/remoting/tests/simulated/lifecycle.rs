@@ -91,7 +91,7 @@ fn concurrent_callers_share_one_connection_attempt() {
                 .all(|outcome| { matches!(outcome, Err(RemotingError::Connect { .. })) })
         );
         let took = fixture.world.elapsed() - begun;
-        assert!(took < Duration::from_secs(4), "twenty attempts, one after the other? {took:?}");
+        assert!(took < Duration::from_secs(4), "the attempts were not shared: {took:?}");
         fault::partition::heal_all(&fixture.world);
         let server = fixture.server(ServerConfig::default()).await;
         let outcomes = fixture.all_at_once(&client, requests(20)).await;

@@ -92,7 +92,10 @@ fn a_peer_that_does_not_read_is_not_read_from() {
         let server_side = fixture.service.connections.lock().unwrap()[0].clone();
         let queued = server_side.queued_bytes();
         // One round can exceed the limit by the responses of all in-flight requests.
-        assert!(queued <= BOUND + 2 * IN_FLIGHT * 2 * SLICE + (64 << 10), "{queued} bytes wait");
+        assert!(
+            queued <= BOUND + 2 * IN_FLIGHT * 2 * SLICE + (64 << 10),
+            "{queued} bytes are queued"
+        );
         let served = fixture.service.served.load(Ordering::Relaxed);
         assert!(served < REQUESTS / 2, "{served} requests were served");
         // Once the client reads, all pending responses arrive.
@@ -121,7 +124,7 @@ fn a_request_fails_when_the_outbound_queue_is_full() {
         fixture.world.pause(&fixture.server_node);
         let error = (0..1_000)
             .find_map(|_| connection.oneway(request(ECHO, vec![1; 100 << 10])).err())
-            .expect("a megabyte is less than a hundred");
+            .expect("100 MB exceeds the 1 MiB limit");
         assert!(matches!(error, RemotingError::TooManyRequests { .. }), "{error}");
         assert!(connection.queued_bytes() < 2 << 20);
         fixture.world.resume(&fixture.server_node);
@@ -218,7 +221,7 @@ fn suspended_requests_free_their_permits_and_complete_on_shutdown() {
         // A graceful shutdown also waits for the responses to suspended requests.
         server.shutdown().await;
         for response in held {
-            let response = response.await.unwrap().expect("it is answered");
+            let response = response.await.unwrap().expect("the request gets a response");
             assert_eq!(response.response_code(), ResponseCode::SUCCESS);
         }
     });
@@ -267,7 +270,7 @@ fn partial_frames_share_a_budget_and_stalled_frames_are_evicted() {
         assert_eq!(response.body.len(), FRAME - 200);
         let took = fixture.world.elapsed() - begun;
         assert!(took >= Duration::from_secs(3) && took < Duration::from_secs(10), "{took:?}");
-        assert_eq!(server.connections(), 2, "one half gave way, which was enough");
+        assert_eq!(server.connections(), 2, "evicting one stalled frame is enough");
         // With budget available, a large request proceeds immediately.
         let begun = fixture.world.elapsed();
         client.request(ADDRESS, large, FOREVER).await.unwrap();
@@ -286,7 +289,7 @@ fn a_server_serves_a_second_address_until_shutdown() {
         client.request("server:10909", request(ECHO, "x"), FOREVER).await.unwrap();
         client.request(ADDRESS, request(ECHO, "x"), FOREVER).await.unwrap();
         assert_eq!(server.connections(), 2);
-        server.also_listen("0.0.0.0:10909").await.expect_err("it is taken");
+        server.also_listen("0.0.0.0:10909").await.expect_err("the port is in use");
         server.shutdown().await;
         client.request("server:10909", request(ECHO, "x"), FOREVER).await.unwrap_err();
     });

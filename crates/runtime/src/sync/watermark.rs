@@ -191,7 +191,7 @@ mod tests {
         let mut context = Context::from_waker(&waker);
         assert_eq!(Pin::new(&mut watermark.wait(5)).poll(&mut context), Poll::Ready(Ok(())));
         let Poll::Ready(Err(closed)) = Pin::new(&mut watermark.wait(6)).poll(&mut context) else {
-            panic!("a wait above a closed watermark ended well");
+            panic!("a wait beyond a closed watermark succeeded");
         };
         assert_eq!(&*closed.reason, "sync failed");
     }

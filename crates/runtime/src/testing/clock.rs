@@ -23,7 +23,7 @@ async fn monotonic_time_never_decreases(clock: &Clock) {
         assert!(now >= before, "the monotonic clock fell from {before:?} to {now:?}");
         before = now;
     }
-    assert!(clock.now_ms() > 0, "the wall clock stands at the epoch");
+    assert!(clock.now_ms() > 0, "the wall clock is at the Unix epoch");
 }
 
 async fn never_wakes_early(clock: &Clock) {

@@ -21,7 +21,7 @@ pub(super) async fn suite(disk: &Disk) {
 /// Returns the kind of the expected error, and panics if `result` is a success.
 pub(super) fn error_kind<T: Debug>(result: io::Result<T>, what: &str) -> ErrorKind {
     match result {
-        Ok(value) => panic!("{what}: went well with {value:?}"),
+        Ok(value) => panic!("{what}: unexpectedly succeeded with {value:?}"),
         Err(error) => error.kind(),
     }
 }
@@ -39,15 +39,19 @@ async fn small_files(disk: &Disk) {
     disk.write("small/a", b"a longer first text").await.expect("write");
     assert_eq!(disk.read("small/a").await.expect("read"), "a longer first text");
     disk.write("small/a", b"short").await.expect("write again");
-    assert_eq!(disk.read("small/a").await.expect("read"), "short", "a rest of the old text");
+    assert_eq!(
+        disk.read("small/a").await.expect("read"),
+        "short",
+        "the old contents were not truncated"
+    );
     disk.sync_file("small/a").await.expect("sync the file");
     disk.sync_dir("small").await.expect("sync the directory");
 
-    disk.replace("small/b", b"first").await.expect("replace what is not there");
-    disk.replace("small/b", b"").await.expect("replace by nothing");
+    disk.replace("small/b", b"first").await.expect("replace a missing file");
+    disk.replace("small/b", b"").await.expect("replace with empty contents");
     assert_eq!(disk.read("small/b").await.expect("read"), "");
     let listed = disk.list("small").await.expect("list");
-    assert_eq!(listed, [file("a", 5), file("b", 0)], "replace leaves its traces");
+    assert_eq!(listed, [file("a", 5), file("b", 0)], "replace left temporary files");
     disk.write("in-the-root", b"x").await.expect("write in the root");
     disk.sync_dir("").await.expect("sync the root");
     disk.remove_file("in-the-root").await.expect("remove from the root");
@@ -69,24 +73,24 @@ async fn names(disk: &Disk) {
     assert_eq!(disk.read("names/b").await.expect("read"), "names/a", "the old content stayed");
 
     disk.remove_file("names/b").await.expect("remove");
-    assert_eq!(error_kind(disk.read("names/b").await, "what was removed"), ErrorKind::NotFound);
+    assert_eq!(error_kind(disk.read("names/b").await, "read a removed file"), ErrorKind::NotFound);
     let again = disk.remove_file("names/b").await;
     assert_eq!(error_kind(again, "remove it again"), ErrorKind::NotFound);
 }
 
 async fn directories(disk: &Disk) {
-    disk.create_dir("deep/er/est").await.expect("create with those above");
-    disk.create_dir("deep/er/est").await.expect("create what is there");
+    disk.create_dir("deep/er/est").await.expect("create with missing parents");
+    disk.create_dir("deep/er/est").await.expect("create an existing directory");
     disk.write("deep/er/file", b"1234").await.expect("write");
     let listed = disk.list("deep/er").await.expect("list");
     assert_eq!(listed, [directory("est"), file("file", 4)]);
-    assert_eq!(disk.list("nowhere").await.expect("list what is not there"), []);
+    assert_eq!(disk.list("nowhere").await.expect("list a missing directory"), []);
 
     let full = disk.remove_dir("deep/er").await;
     assert_eq!(error_kind(full, "remove a full directory"), ErrorKind::DirectoryNotEmpty);
     disk.remove_file("deep/er/file").await.expect("remove");
     disk.remove_dir("deep/er/est").await.expect("remove an empty directory");
-    disk.remove_dir("deep/er").await.expect("remove the one above");
+    disk.remove_dir("deep/er").await.expect("remove the parent");
     assert_eq!(disk.list("deep").await.expect("list"), []);
 }
 
@@ -96,7 +100,7 @@ async fn missing_paths_return_not_found(disk: &Disk) {
     assert_eq!(error_kind(disk.rename("no", "nor").await, "rename"), ErrorKind::NotFound);
     assert_eq!(error_kind(disk.remove_dir("no").await, "remove_dir"), ErrorKind::NotFound);
     let nowhere = disk.write("no/file", b"x").await;
-    assert_eq!(error_kind(nowhere, "write into no directory"), ErrorKind::NotFound);
+    assert_eq!(error_kind(nowhere, "write into a missing directory"), ErrorKind::NotFound);
 }
 
 async fn only_paths_below_the_root(disk: &Disk) {
@@ -107,28 +111,28 @@ async fn only_paths_below_the_root(disk: &Disk) {
 }
 
 async fn one_lock_at_a_time(disk: &Disk) {
-    let none = disk.lock_holder("lock").await.expect("ask for a lock that is not there");
+    let none = disk.lock_holder("lock").await.expect("query a missing lock");
     assert_eq!(none, None);
     let held = disk.lock("lock").await.expect("take the lock");
-    let holder = disk.lock_holder("lock").await.expect("ask for a lock that is held");
+    let holder = disk.lock_holder("lock").await.expect("query a held lock");
     assert!(holder.is_some_and(|holder| !holder.is_empty()));
     let second = disk.lock("lock").await.map(|_| "a second lock");
     assert_eq!(error_kind(second, "lock it again"), ErrorKind::WouldBlock);
     drop(held);
-    drop(disk.lock("lock").await.expect("take the lock that was given back"));
+    drop(disk.lock("lock").await.expect("take the released lock"));
 
     disk.create_dir("locked").await.expect("create a directory");
     let held = disk.lock("locked").await.expect("take the lock of a directory");
     let second = disk.lock("locked").await.map(|_| "a second lock");
     assert_eq!(error_kind(second, "lock the directory again"), ErrorKind::WouldBlock);
     drop(held);
-    drop(disk.lock("locked").await.expect("take the directory's lock that was given back"));
+    drop(disk.lock("locked").await.expect("take the released directory lock"));
 }
 
 fn space(disk: &Disk) {
-    let space = disk.space().expect("ask for the space");
+    let space = disk.space().expect("query the space");
     assert!(space.total > 0 && space.available <= space.total, "{space:?}");
-    let below = disk.space_at("small/not/there").expect("ask for the space of what is not there");
+    let below = disk.space_at("small/not/there").expect("query the space of a missing path");
     assert_eq!(below.total, space.total, "one file system");
 }
 

@@ -28,9 +28,9 @@ pub(super) async fn suite(disk: &Disk) {
 
 async fn creation(disk: &Disk) {
     let nowhere = disk.create_segment("no/segment", LEN).await.map(|_| "a segment");
-    assert_eq!(error_kind(nowhere, "create in no directory"), ErrorKind::NotFound);
+    assert_eq!(error_kind(nowhere, "create in a missing directory"), ErrorKind::NotFound);
     let missing = disk.open_segment("segments/none").await.map(|_| "a segment");
-    assert_eq!(error_kind(missing, "open what is not there"), ErrorKind::NotFound);
+    assert_eq!(error_kind(missing, "open a missing segment"), ErrorKind::NotFound);
 
     let segment = disk.create_segment("segments/new", LEN).await.expect("create a segment");
     assert_eq!(segment.len(), LEN);
@@ -49,8 +49,8 @@ fn parts_are_written_contiguously(segment: &SegmentFile) {
     assert_eq!(segment.slice(99, 2).expect("read")[..], [0, b'o']);
     assert_eq!(segment.slice(112, 2).expect("read")[..], [b'e', 0]);
     let slice = segment.slice(104, 9).expect("read");
-    segment.write_at(113, &[b" four"]).expect("write behind it");
-    assert_eq!(slice, "two three", "a slice changed under a write behind it");
+    segment.write_at(113, &[b" four"]).expect("write after the slice");
+    assert_eq!(slice, "two three", "a later write changed an existing slice");
     segment.write_at(200, &[]).expect("write nothing");
 }
 
@@ -80,7 +80,7 @@ async fn a_second_handle_sees_the_same_data(disk: &Disk, segment: &SegmentFile) 
     assert_eq!(second.slice(100, 13).expect("read"), "one two three");
     segment.clone().write_at(300, &[b"shared"]).expect("write through a clone");
     assert_eq!(second.slice(300, 6).expect("read"), "shared");
-    disk.rename("segments/one", "segments/two").await.expect("rename what is open");
+    disk.rename("segments/one", "segments/two").await.expect("rename an open segment");
     segment.write_at(400, &[b"renamed"]).expect("write under the new name");
     let moved = disk.open_segment("segments/two").await.expect("open the new name");
     assert_eq!(moved.slice(400, 7).expect("read"), "renamed");
@@ -88,12 +88,12 @@ async fn a_second_handle_sees_the_same_data(disk: &Disk, segment: &SegmentFile) 
 
 async fn slices_outlive_the_file(disk: &Disk, segment: SegmentFile) {
     let slice = segment.slice(100, 13).expect("read");
-    disk.remove_file("segments/two").await.expect("remove what is open");
+    disk.remove_file("segments/two").await.expect("remove an open segment");
     drop(segment);
     assert_eq!(slice, "one two three");
     assert_eq!(disk.list("segments").await.expect("list"), []);
     let gone = disk.open_segment("segments/two").await.map(|_| "a segment");
-    assert_eq!(error_kind(gone, "open what was removed"), ErrorKind::NotFound);
+    assert_eq!(error_kind(gone, "open a removed segment"), ErrorKind::NotFound);
 }
 
 async fn advice_changes_nothing(disk: &Disk) {
@@ -108,28 +108,28 @@ async fn advice_changes_nothing(disk: &Disk) {
     let _ = segment.pin(true).and_then(|()| segment.pin(false));
     assert_eq!(segment.slice(5000, 7).expect("read"), "advised");
     assert_eq!(slice, "advised", "a held slice changed");
-    let end = segment.data_end().expect("where the data ends");
+    let end = segment.data_end().expect("query the end of the data");
     assert!((5007..=LEN).contains(&end), "data ends at {end}");
     disk.remove_file("segments/advised").await.expect("remove");
 }
 
 async fn a_growing_segment_is_writable_only_where_allocated(disk: &Disk) {
-    let before = disk.space().expect("ask for the space").available;
+    let before = disk.space().expect("query the space").available;
     let growing = disk.create_growing("segments/growing", 1 << 30, 1 << 20).await;
     let growing = growing.expect("create with few blocks");
-    let after = disk.space().expect("ask for the space").available;
-    assert!(before.saturating_sub(after) < 1 << 29, "what has no blocks takes room");
+    let after = disk.space().expect("query the space").available;
+    assert!(before.saturating_sub(after) < 1 << 29, "unallocated ranges use disk space");
     assert_eq!(growing.len(), 1 << 30);
     let from = growing.allocated();
     assert!(((1 << 20)..1 << 30).contains(&from), "blocks up to {from}");
     growing.write_at(from - 3, &[b"end"]).expect("write up to the last block");
     let over = growing.write_at(from - 1, &[b"no"]);
-    assert_eq!(error_kind(over, "write where there are no blocks"), ErrorKind::StorageFull);
+    assert_eq!(error_kind(over, "write to an unallocated range"), ErrorKind::StorageFull);
     assert_eq!(growing.slice(from - 3, 4).expect("read")[..], *b"end\0", "a part was written");
-    growing.allocate(from + 5).await.expect("give it blocks");
-    growing.allocate(10).await.expect("what it has");
+    growing.allocate(from + 5).await.expect("allocate more blocks");
+    growing.allocate(10).await.expect("allocate an already allocated range");
     assert!(growing.allocated() >= from + 5);
-    growing.write_at(from, &[b" more"]).expect("write there");
+    growing.write_at(from, &[b" more"]).expect("write to the newly allocated range");
     drop(growing);
     let again = disk.open_segment("segments/growing").await.expect("open it");
     assert!(again.allocated() >= from + 5, "its data has blocks");
@@ -138,20 +138,20 @@ async fn a_growing_segment_is_writable_only_where_allocated(disk: &Disk) {
 }
 
 async fn holes_stay_holes(disk: &Disk) {
-    let before = disk.space().expect("ask for the space").available;
+    let before = disk.space().expect("query the space").available;
     let sparse = disk.create_sparse("segments/sparse", 1 << 30).await.expect("create with holes");
-    let after = disk.space().expect("ask for the space").available;
+    let after = disk.space().expect("query the space").available;
     // Other processes may write to a real disk meanwhile, but hardly half a gibibyte.
-    assert!(before.saturating_sub(after) < 1 << 29, "a hole takes room");
+    assert!(before.saturating_sub(after) < 1 << 29, "a hole uses disk space");
     assert_eq!(sparse.len(), 1 << 30);
     parts_are_written_contiguously(&sparse);
-    sparse.write_at(100, &[b"again"]).expect("write the same place again");
+    sparse.write_at(100, &[b"again"]).expect("overwrite the same range");
     sparse.sync(0..4096).await.expect("sync");
     let second = disk.open_sparse("segments/sparse").await.expect("open");
     assert_eq!(second.slice(100, 5).expect("read"), "again");
     let over = second.write_at((1 << 30) - 1, &[b"no"]);
     assert_eq!(error_kind(over, "write past the end"), ErrorKind::InvalidInput);
-    let end = second.data_end().expect("where the data ends");
+    let end = second.data_end().expect("query the end of the data");
     assert!((200..1 << 29).contains(&end), "data ends at {end}");
     let twice = disk.create_sparse("segments/sparse", 1).await.map(|_| "a segment");
     assert_eq!(error_kind(twice, "create it again"), ErrorKind::AlreadyExists);
@@ -166,7 +166,7 @@ async fn everything_is_walked(disk: &Disk) {
     let found = disk.walk("walked").await.expect("walk");
     let names: Vec<_> = found.iter().map(|entry| (entry.name.as_str(), entry.len)).collect();
     assert_eq!(names, [("a", 20), ("b", 0), ("b/c", 0), ("b/c/file", 10)]);
-    assert_eq!(disk.walk("not-there").await.expect("walk what is not there"), []);
+    assert_eq!(disk.walk("not-there").await.expect("walk a missing directory"), []);
 }
 
 /// Wraps around the ring several times, with gaps, fsyncs in the middle of pages, and slices that

@@ -52,12 +52,12 @@ async fn addresses_agree(net: &Net) {
 
 async fn names_have_addresses(net: &Net) {
     for written in ["10.1.2.3:7", "[::1]:7"] {
-        let found = net.resolve(written).await.expect("it is written out");
+        let found = net.resolve(written).await.expect("a literal address resolves");
         assert_eq!(found, [written.parse().expect("an address")]);
     }
-    let found = net.resolve("localhost:7").await.expect("every machine knows it");
+    let found = net.resolve("localhost:7").await.expect("localhost resolves");
     assert!(!found.is_empty() && found.iter().all(|it| it.ip().is_loopback() && it.port() == 7));
-    net.resolve("no port").await.expect_err("it is no address");
+    net.resolve("no port").await.expect_err("the address is malformed");
 }
 
 async fn a_port_is_taken_once(net: &Net) {
@@ -67,7 +67,7 @@ async fn a_port_is_taken_once(net: &Net) {
     assert_eq!(second.kind(), ErrorKind::AddrInUse);
     assert!(second.to_string().contains(&address), "does not name {address}: {second}");
     drop(listener);
-    drop(net.listen(&address).await.expect("listen where nobody does any more"));
+    drop(net.listen(&address).await.expect("listen on the released port"));
     let nonsense = net.listen("no port").await.map(|_| "a listener");
     error_kind(nonsense, "listen on nonsense");
 }
@@ -84,7 +84,7 @@ async fn connecting_to_a_closed_port_is_refused(net: &Net) {
 async fn accept_can_be_cancelled(net: &Net, clock: &Clock) {
     let listener = listen(net).await;
     let cancelled = clock.timeout(Duration::from_millis(5), listener.accept()).await;
-    assert!(cancelled.is_err(), "somebody connected");
+    assert!(cancelled.is_err(), "accepted an unexpected connection");
     let address = listener.local_addr().to_string();
     let (connected, accepted) = tokio::join!(net.connect(&address, TIMEOUT), listener.accept());
     connected.expect("connect");
@@ -130,7 +130,7 @@ async fn vectored_parts_arrive_in_order(net: &Net) {
     let mut received = vec![0; all.len()];
     let (read, ()) = tokio::join!(far.read_exact(&mut received), write);
     read.expect("read");
-    assert!(received == all, "the parts arrived otherwise than they left");
+    assert!(received == all, "the received parts differ from the sent parts");
 }
 
 async fn a_peer_that_does_not_read_blocks_the_writer(net: &Net, clock: &Clock) {
@@ -141,10 +141,10 @@ async fn a_peer_that_does_not_read_blocks_the_writer(net: &Net, clock: &Clock) {
         written += count.expect("write");
         assert!(written < BUFFERED_MAX, "{written} bytes went to a peer that reads none");
     }
-    assert!(written > 0, "nothing was taken at all");
+    assert!(written > 0, "no bytes were accepted");
     // All accepted bytes arrive, and the writer resumes once the peer reads.
     let finish = async {
-        near.write_all(b"the end").await.expect("write when there is room");
+        near.write_all(b"the end").await.expect("write after the peer starts reading");
         near.shutdown().await.expect("shut down");
     };
     let (count, ()) = tokio::join!(count_to_the_end(&mut far), finish);

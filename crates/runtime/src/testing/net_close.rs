@@ -22,10 +22,10 @@ async fn a_half_closed_stream_can_still_read(net: &Net) {
     let mut question = Vec::new();
     far.read_to_end(&mut question).await.expect("read the rest, then the end");
     assert_eq!(question, b"question");
-    far.write_all(b"answer").await.expect("answer a half-closed peer");
+    far.write_all(b"answer").await.expect("respond to a half-closed peer");
     far.shutdown().await.expect("shut down");
     let mut answer = Vec::new();
-    near.read_to_end(&mut answer).await.expect("hear the answer");
+    near.read_to_end(&mut answer).await.expect("read the response");
     assert_eq!(answer, b"answer");
     assert!(near.write_all(b"more").await.is_err(), "wrote after shutting down");
 }
@@ -52,7 +52,7 @@ async fn writing_to_a_peer_that_is_gone_fails(net: &Net, clock: &Clock) {
             Ok(()) => clock.sleep(Duration::from_millis(10)).await,
         }
         tries += 1;
-        assert!(tries < 1000, "a peer that is gone takes everything");
+        assert!(tries < 1000, "writes to a closed peer never fail");
     };
     let kinds = [ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
     assert!(kinds.contains(&error.kind()), "{error}");

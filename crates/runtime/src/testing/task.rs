@@ -55,7 +55,7 @@ async fn a_cancelled_task_is_dropped(tasks: &Tasks, clock: &Clock) {
     assert_eq!(dropped.load(Ordering::SeqCst), 0, "a task was dropped without being cancelled");
     task.cancel();
     task.join().await;
-    assert_eq!(dropped.load(Ordering::SeqCst), 1, "a cancelled task still holds what it held");
+    assert_eq!(dropped.load(Ordering::SeqCst), 1, "a cancelled task was not dropped");
 }
 
 async fn dropping_a_task_handle_does_not_cancel_the_task(tasks: &Tasks) {
