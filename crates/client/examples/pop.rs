@@ -2,7 +2,10 @@
 //! assigned to workers, so a slow worker does not block the others.
 //!
 //! Start `hotfire standalone`, then run `cargo run -p hotfire-client --example pop`.
-#![expect(clippy::disallowed_methods, reason = "an application has the clock of its own runtime")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "applications use their async runtime's timer directly"
+)]
 
 use std::time::Duration;
 

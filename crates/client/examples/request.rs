@@ -11,7 +11,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::connect("127.0.0.1:9876")?;
     let asker = client.producer("askers").start()?;
     let replier = client.producer("repliers").start()?;
-    asker.send(Message::new("Questions", "the topic is there")).await?;
+    asker.send(Message::new("Questions", "a first message that creates the topic")).await?;
 
     let answer = move |delivery: Delivery| {
         let replier = replier.clone();

@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             println!("{} is stored at {} {}", sent.message_id, sent.queue, sent.queue_offset)
         }
         // The message may or may not be stored. Resending it can create a duplicate.
-        Err(SendError::Unknown { reason, .. }) => println!("perhaps stored: {reason}"),
+        Err(SendError::Unknown { reason, .. }) => println!("outcome unknown: {reason}"),
         Err(error) => return Err(error.into()),
     }
 
@@ -33,8 +33,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // Delay level 3 is 10 s.
     producer.send(Message::new("Orders", "remember the pencil").with_delay_level(3)).await?;
-    let queue = producer.send_oneway(Message::new("Orders", "nobody waits for this")).await?;
-    println!("sent to {queue}; whether it is stored is not known");
+    let queue = producer.send_oneway(Message::new("Orders", "a one-way message")).await?;
+    println!("sent to {queue} without waiting for an acknowledgement");
 
     producer.shutdown().await;
     client.shutdown().await;

@@ -48,7 +48,7 @@ impl Client {
 /// Configures and starts a consumer. Created by [`Client::consumer`].
 ///
 /// Options that are not set keep the defaults of [`PushConfig::new`].
-#[must_use = "it does nothing until it is started"]
+#[must_use = "a builder does nothing until it is started"]
 pub struct ConsumerBuilder {
     client: Client,
     config: PushConfig,
@@ -140,7 +140,7 @@ impl ConsumerBuilder {
 /// Configures and starts a producer. Created by [`Client::producer`].
 ///
 /// Options that are not set keep the defaults of [`ProducerConfig::default`].
-#[must_use = "it does nothing until it is started"]
+#[must_use = "a builder does nothing until it is started"]
 pub struct ProducerBuilder {
     client: Client,
     group: String,

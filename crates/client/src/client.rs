@@ -292,7 +292,7 @@ impl Client {
                 let (client, command) = (self.clone(), command.clone());
                 self.0.tasks.spawn("client tell", async move {
                     if let Err(error) = client.0.transport.request(&address, command).await {
-                        tracing::debug!(%address, %error, "a broker was not told about us");
+                        tracing::debug!(%address, %error, "failed to send a heartbeat or unregister request");
                     }
                 })
             })

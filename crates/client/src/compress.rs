@@ -45,7 +45,7 @@ mod tests {
     fn flags_identify_the_compression_algorithm() {
         let body = vec![b'a'; 5000];
         for compression in [Compression::Zlib, Compression::Lz4, Compression::Zstd] {
-            let (shorter, flag) = compress(&body, compression).expect("it gets shorter");
+            let (shorter, flag) = compress(&body, compression).expect("the body is compressible");
             assert!(shorter.len() < 1000, "{compression:?}: {}", shorter.len());
             assert_eq!(SysFlag(flag as u32).compression(), Some(compression));
         }

@@ -155,11 +155,11 @@ mod tests {
     #[test]
     fn dead_letter_is_restored_to_its_original_topic() {
         let mut dead = Message::new("%DLQ%g", "body").with_keys("k");
-        assert_eq!(restore_original(&dead), None, "nobody knows where to");
+        assert_eq!(restore_original(&dead), None, "the original topic is unknown");
         for (name, value) in [("RETRY_TOPIC", "T"), ("DELAY", "18"), ("REAL_TOPIC", "%RETRY%g")] {
             dead.properties.set(name, value);
         }
-        let message = restore_original(&dead).expect("it says where it comes from");
+        let message = restore_original(&dead).expect("the original topic is recorded");
         assert_eq!((message.topic.as_str(), message.keys()), ("T", Some("k")));
         assert_eq!(message.properties.len(), 1);
     }

@@ -23,7 +23,7 @@ pub(crate) fn decompress(messages: &mut [MessageExt]) {
             }
             Err(error) => {
                 let id = message.message_id();
-                tracing::warn!(%id, ?compression, %error, "a body is not decompressed");
+                tracing::warn!(%id, ?compression, %error, "failed to decompress a message body");
             }
         }
     }
@@ -38,7 +38,7 @@ fn body(compressed: &[u8], compression: Compression) -> io::Result<Vec<u8>> {
             read(frames.map_err(io::Error::other)?)
         }
         Compression::Unknown(kind) => {
-            let what = format!("compression {kind} is not known to this version");
+            let what = format!("unsupported compression type {kind}");
             Err(io::Error::new(io::ErrorKind::Unsupported, what))
         }
     }
@@ -48,7 +48,9 @@ fn read(from: impl Read) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
     from.take(BODY_SIZE_MAX + 1).read_to_end(&mut body)?;
     if body.len() as u64 > BODY_SIZE_MAX {
-        return Err(io::Error::other(format!("it has more than {BODY_SIZE_MAX} bytes")));
+        return Err(io::Error::other(format!(
+            "the decompressed body exceeds {BODY_SIZE_MAX} bytes"
+        )));
     }
     Ok(body)
 }

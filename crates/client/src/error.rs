@@ -12,7 +12,7 @@ pub enum ClientError {
     #[error("no name server is configured; set `namesrv` to at least one HOST:PORT")]
     NoNamesrv,
     /// The group name is invalid.
-    #[error("the group name {name:?} is not valid; use 1 to 255 of the characters %|a-zA-Z0-9_-")]
+    #[error("invalid group name {name:?}; use 1 to 255 characters from %|a-zA-Z0-9_-")]
     Group {
         /// The invalid group name.
         name: String,
@@ -24,26 +24,26 @@ pub enum ClientError {
         topic: String,
     },
     /// The send timeout expired while the topic's route was being fetched.
-    #[error("no name server told the route to topic {topic} in time")]
+    #[error("timed out fetching the route to topic {topic} from the name servers")]
     RouteTimeout {
         /// The topic name.
         topic: String,
     },
     /// This client already has a consumer, or a transactional producer, in the group.
-    #[error("group {name} has a consumer in this client; start another client for another one")]
+    #[error("group {name} is already in use in this client; create a separate client")]
     GroupTaken {
         /// The group name.
         name: String,
     },
     /// The brokers do not list this client as a member of the group yet. Another heartbeat has been
     /// scheduled.
-    #[error("the brokers do not list this client in group {group} yet; they have been told again")]
+    #[error("this client is not registered in group {group} yet; sending another heartbeat")]
     NotYetAMember {
         /// The group name.
         group: String,
     },
     /// The topic's route has no address for the broker.
-    #[error("no address of broker {broker_name} is known for topic {topic}; is it registered?")]
+    #[error("no address for broker {broker_name} in the route to {topic}; is it registered?")]
     BrokerUnknown {
         /// The broker name.
         broker_name: String,
@@ -51,7 +51,7 @@ pub enum ClientError {
         topic: String,
     },
     /// The server responded with an error code.
-    #[error("{address} answered {code}: {remark}")]
+    #[error("{address} returned {code}: {remark}")]
     Refused {
         /// The server that responded.
         address: String,
@@ -61,7 +61,7 @@ pub enum ClientError {
         remark: String,
     },
     /// The server's response, or an ID or handle passed by the caller, is malformed.
-    #[error("what {address} gave cannot be read: {reason}")]
+    #[error("failed to decode data from {address}: {reason}")]
     Answer {
         /// The source of the malformed data.
         address: String,
@@ -69,7 +69,7 @@ pub enum ClientError {
         reason: String,
     },
     /// A broadcast consumer's offsets file cannot be read, written or locked.
-    #[error("the offsets in {path} cannot be used: {reason}")]
+    #[error("failed to access the offsets in {path}: {reason}")]
     Offsets {
         /// The path of the file.
         path: String,
@@ -97,7 +97,7 @@ pub enum SendError {
     #[error(transparent)]
     Route(#[from] ClientError),
     /// Every attempt was rejected or could not be sent. The message is not stored.
-    #[error("refused with {code}: {remark}{}", tried(attempts))]
+    #[error("rejected with {code}: {remark}{}", tried(attempts))]
     Rejected {
         /// The last response code, or [`ResponseCode::SYSTEM_ERROR`] if no broker responded.
         code: ResponseCode,
@@ -108,7 +108,7 @@ pub enum SendError {
     },
     /// No attempt was confirmed, but at least one attempt may have stored the message. Resending
     /// the message can create a duplicate.
-    #[error("not known to be stored: {reason}{}", tried(attempts))]
+    #[error("the message may or may not be stored: {reason}{}", tried(attempts))]
     Unknown {
         /// The failure of the last attempt whose outcome is unknown.
         reason: String,
@@ -124,7 +124,7 @@ pub enum RequestError {
     #[error(transparent)]
     Send(#[from] SendError),
     /// No reply arrived within the timeout. The request may or may not have been consumed.
-    #[error("nobody replied to a message of topic {topic} within {timeout:?}")]
+    #[error("no reply to the request on topic {topic} within {timeout:?}")]
     NoReply {
         /// The topic to which the request was sent.
         topic: String,

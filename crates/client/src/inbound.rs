@@ -56,7 +56,7 @@ impl Service for Inbound {
         }
         let consumer = target_group(&request).map(|group| {
             let consumer = self.registry.admin_handler(group);
-            consumer.ok_or_else(|| format!("no consumer of the group {group:?} is here"))
+            consumer.ok_or_else(|| format!("this client has no consumer in group {group:?}"))
         });
         Box::pin(async move {
             let response = match consumer {
@@ -89,7 +89,7 @@ fn build_response(request: &RemotingCommand, served: Result<Bytes, String>) -> R
     match served {
         Ok(body) => RemotingCommand::response_to(request, ResponseCode::SUCCESS).with_body(body),
         Err(remark) => {
-            tracing::warn!(code = %request.request_code(), remark, "a broker's request fails");
+            tracing::warn!(code = %request.request_code(), remark, "failed to handle a broker request");
             RemotingCommand::response_to(request, ResponseCode::SYSTEM_ERROR).with_remark(remark)
         }
     }

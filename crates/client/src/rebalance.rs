@@ -197,7 +197,7 @@ mod tests {
                     members.iter().map(|me| averagely(&all, &members, me)).collect();
                 let sizes: Vec<usize> = shares.iter().map(Vec::len).collect();
                 assert!(sizes.iter().max().unwrap() - sizes.iter().min().unwrap() <= 1);
-                assert_eq!(shares.concat(), all, "in order, none twice, none forgotten");
+                assert_eq!(shares.concat(), all, "each queue is assigned once, in order");
             }
         }
     }

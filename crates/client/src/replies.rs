@@ -27,7 +27,7 @@ impl Replies {
         let waiting = self.waiting().remove(id);
         match waiting.is_some_and(|waiting| waiting.send(reply).is_ok()) {
             true => Ok(Bytes::new()),
-            false => Err("nobody waits for this reply any more".to_owned()),
+            false => Err("no request is waiting for this reply".to_owned()),
         }
     }
 

@@ -84,7 +84,7 @@ impl RouteCache {
         for topic in topics {
             match fetch(transport, &topic).await {
                 Ok(data) => changed |= self.store(&topic, Route::new(&topic, &data)).1,
-                Err(error) => tracing::debug!(%topic, %error, "the route is not known anew"),
+                Err(error) => tracing::debug!(%topic, %error, "failed to refresh the route"),
             }
         }
         changed

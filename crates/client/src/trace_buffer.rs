@@ -55,7 +55,7 @@ impl TraceBuffer {
             waiting.push(trace);
             self.arrived.notify_one();
         } else {
-            tracing::debug!("a trace is dropped: too many wait");
+            tracing::debug!("dropping a trace because the buffer is full");
         }
     }
 
@@ -89,7 +89,7 @@ impl TraceBuffer {
             let mut tries = 1;
             while let Err(error) = send(&message, *turn, clock, transport, routes, &id).await {
                 if tries == TRIES_MAX {
-                    tracing::debug!(%error, "traces are lost");
+                    tracing::debug!(%error, "failed to send traces; dropping them");
                     return;
                 }
                 tries += 1;

@@ -96,7 +96,7 @@ impl TransactionProducer {
         let is_confirmed = match self.end(&half, state).await {
             Ok(took_effect) => took_effect && state != TransactionState::Unknown,
             Err(error) => {
-                tracing::warn!(%error, ?state, "a transaction's end was not confirmed; its broker asks");
+                tracing::warn!(%error, ?state, "failed to end a transaction; the broker will check it");
                 false
             }
         };

@@ -67,7 +67,7 @@ pub(crate) async fn check(
 ) {
     let result = respond(find, &connection, &request, credentials).await;
     if let Err(reason) = result {
-        tracing::warn!(reason, broker = %connection.peer_addr(), "a transaction was not looked up");
+        tracing::warn!(reason, broker = %connection.peer_addr(), "failed to handle a transaction check");
     }
 }
 
@@ -84,7 +84,8 @@ async fn respond(
     let message = view.to_ext(&record);
     let group = message.message.properties.get(property::PGROUP).unwrap_or_default().to_owned();
     let listener = find(&group).and_then(|listener| listener.upgrade());
-    let listener = listener.ok_or_else(|| format!("no transaction producer of {group} is here"))?;
+    let listener =
+        listener.ok_or_else(|| format!("this client has no transactional producer in {group}"))?;
     let state = listener.check(&message).await;
     if state == TransactionState::Unknown {
         return Ok(());

@@ -86,7 +86,7 @@ impl Transport {
                 Err(error) if should_fail_over(&error) => last = error,
                 settled => return settled,
             }
-            tracing::debug!(%address, error = %last, "the name server fails, trying the next");
+            tracing::debug!(%address, error = %last, "name server request failed; trying the next server");
             let next = (number + 1) % self.namesrv.len();
             self.in_use.store(next, Ordering::Relaxed);
         }

@@ -65,10 +65,10 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<(usize, Token<'_>)>, ParseError> 
 
 fn unknown(text: &str, at: usize, first: char) -> ParseError {
     let what = match first {
-        '!' => "unequal is written <>".to_owned(),
-        '"' => "a text stands in single quotes".to_owned(),
-        '&' | '|' => "conditions are joined by AND and OR".to_owned(),
-        _ => format!("{first:?} has no meaning here"),
+        '!' => "use <> for inequality".to_owned(),
+        '"' => "strings must use single quotes".to_owned(),
+        '&' | '|' => "use AND or OR to join conditions".to_owned(),
+        _ => format!("unexpected character {first:?}"),
     };
     ParseError::new(text, at, what)
 }
@@ -85,7 +85,7 @@ fn skip(text: &str, mut at: usize) -> Result<usize, ParseError> {
         } else if let Some(comment) = trimmed.strip_prefix("/*") {
             let end = comment.find("*/");
             let end =
-                end.ok_or_else(|| ParseError::new(text, at, "this comment has no end: */"))?;
+                end.ok_or_else(|| ParseError::new(text, at, "unterminated comment; expected */"))?;
             at += end + 4;
         } else {
             return Ok(at);
@@ -106,7 +106,7 @@ fn quoted(text: &str, at: usize) -> Result<(usize, Token<'_>), ParseError> {
             return Ok((place + 2, Token::Text(value)));
         }
     }
-    Err(ParseError::new(text, at, "this text has no closing quote"))
+    Err(ParseError::new(text, at, "the string has no closing quote"))
 }
 
 /// Reads a numeric literal such as `5`, `5L`, `5.5`, `.5` or `5E10`.
@@ -121,7 +121,7 @@ fn number(text: &str, at: usize) -> Result<(usize, Token<'_>), ParseError> {
     if rest[end..].starts_with('.') {
         end = digits(end + 1);
         if end == 1 {
-            return Err(ParseError::new(text, at, "'.' is no number"));
+            return Err(ParseError::new(text, at, "'.' is not a number"));
         }
     }
     if rest[end..].starts_with(['e', 'E']) {
@@ -137,9 +137,9 @@ fn number(text: &str, at: usize) -> Result<(usize, Token<'_>), ParseError> {
         return Ok((end, Token::Double(value)));
     }
     if whole > 1 && rest.starts_with('0') {
-        return Err(ParseError::new(text, at, "a number does not begin with 0"));
+        return Err(ParseError::new(text, at, "an integer must not begin with 0"));
     }
-    let too_large = || ParseError::new(text, at, "a whole number has 64 bits");
+    let too_large = || ParseError::new(text, at, "the integer does not fit in 64 bits");
     let value: i64 = rest[..whole].parse().map_err(|_| too_large())?;
     let len = whole + usize::from(rest[whole..].starts_with(['l', 'L']) && value != 0);
     Ok((len, i32::try_from(value).map_or(Token::Long(value), Token::Int)))
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     fn of(text: &str) -> Vec<Token<'_>> {
-        tokens(text).expect("it is sound").into_iter().map(|(_, token)| token).collect()
+        tokens(text).expect("the input is valid").into_iter().map(|(_, token)| token).collect()
     }
 
     #[test]
@@ -190,13 +190,13 @@ mod tests {
     fn invalid_tokens_report_their_position() {
         for (text, at, what) in [
             ("a = 'x", 5, "no closing quote"),
-            ("é", 1, "no meaning"),
+            ("é", 1, "unexpected character"),
             ("a != 5", 3, "<>"),
             ("a = 007", 5, "begin with 0"),
             ("a = 9223372036854775808", 5, "64 bits"),
             ("a = 1e999", 5, "too large"),
-            ("a = .", 5, "no number"),
-            ("a /* b", 3, "no end"),
+            ("a = .", 5, "not a number"),
+            ("a /* b", 3, "unterminated"),
         ] {
             let error = tokens(text).expect_err(text);
             assert!(error.at == at && error.what.contains(what), "{text}: {error}");

@@ -30,7 +30,7 @@ pub(crate) fn parse(text: &str) -> Result<Node, ParseError> {
     let node = parser.condition(node, begin)?;
     match parser.peek() {
         Token::End => Ok(node),
-        _ => Err(parser.error("the condition ends before this; join conditions by AND or OR")),
+        _ => Err(parser.error("unexpected token; join conditions with AND or OR")),
     }
 }
 
@@ -115,7 +115,7 @@ impl<'a> Parser<'a> {
         match node {
             Node::Property(_) => Ok(Node::AsBool(Box::new(node))),
             Node::Int(_) | Node::Long(_) | Node::Double(_) | Node::Text(_) | Node::Negate(_) => {
-                Err(self.error_at(begin, "this is a value and no condition; compare it"))
+                Err(self.error_at(begin, "expected a condition, found a value"))
             }
             _ => Ok(node),
         }
@@ -139,31 +139,31 @@ impl<'a> Parser<'a> {
                 return Ok(left);
             }
             if matches!(self.peek(), Token::Sign("=" | "<>")) {
-                return Err(self.error_at(sign, "join comparisons by AND or OR"));
+                return Err(self.error_at(sign, "join comparisons with AND or OR"));
             }
         }
-        Err(self.error("too many comparisons follow each other"))
+        Err(self.error("too many chained comparisons"))
     }
 
     fn equal(&mut self, left: Node, begin: usize) -> Parsed {
         let first = self.tokens.binary_search_by_key(&begin, |(at, _)| *at);
         let begins_with_not = first.is_ok_and(|at| self.tokens[at].1 == Token::Keyword("NOT"));
         if matches!(left, Node::Not(_)) && begins_with_not {
-            let what = "NOT belongs to the value behind it; write NOT (… = …)";
+            let what = "NOT applies only to the next value; write NOT (… = …)";
             return Err(self.error_at(begin, what));
         }
         let right_at = self.position();
         let right = self.comparison()?;
         for (side, position) in [(&left, begin), (&right, right_at)] {
             if *side == Node::Null {
-                return Err(self.error_at(position, "nothing equals NULL; write IS NULL"));
+                return Err(self.error_at(position, "cannot compare with NULL; use IS NULL"));
             }
         }
         let is_constant = |node: &Node| {
             matches!(node, Node::Int(_) | Node::Long(_) | Node::Double(_) | Node::Text(_))
         };
         if matches!(left, Node::Bool(_)) && is_constant(&right) {
-            return Err(self.error_at(right_at, "this is never TRUE or FALSE"));
+            return Err(self.error_at(right_at, "cannot compare this value with a boolean"));
         }
         Ok(Node::Equal(Box::new([left, right])))
     }
@@ -211,7 +211,7 @@ impl<'a> Parser<'a> {
             let text = self.quoted()?;
             left = Node::Substring { left: Box::new(left), part, text, not };
         }
-        Err(self.error("too many comparisons follow each other"))
+        Err(self.error("too many chained comparisons"))
     }
 
     fn is_negated(&self) -> bool {
@@ -231,7 +231,7 @@ impl<'a> Parser<'a> {
                     | Node::Negate(_)
             );
             if !is_numeric {
-                let what = "only numbers and properties are less or greater than others";
+                let what = "only numbers and properties can be compared with <, <=, > or >=";
                 return Err(self.error_at(*position, what));
             }
         }
@@ -248,7 +248,7 @@ impl<'a> Parser<'a> {
         if let (Some(low), Some(high)) = (number(&low), number(&high))
             && compare(high, low).is_ok_and(std::cmp::Ordering::is_lt)
         {
-            return Err(self.error_at(from, "nothing is between these: the first one is greater"));
+            return Err(self.error_at(from, "the lower bound is greater than the upper bound"));
         }
         let (value, right_at) = ((value.clone(), begin), (value, begin));
         let (low, high) = ((low, from), (high, to));
@@ -265,7 +265,7 @@ impl<'a> Parser<'a> {
 
     fn one_of(&mut self, left: Node, begin: usize, not: bool) -> Parsed {
         let Node::Property(property) = left else {
-            return Err(self.error_at(begin, "IN wants a property before it"));
+            return Err(self.error_at(begin, "expected a property before IN"));
         };
         self.expect("(")?;
         let mut texts = vec![self.quoted()?];
@@ -280,14 +280,14 @@ impl<'a> Parser<'a> {
         let position = self.position();
         match self.next() {
             Token::Text(text) => Ok(text),
-            _ => Err(self.error_at(position, "a text in single quotes is wanted")),
+            _ => Err(self.error_at(position, "expected a string in single quotes")),
         }
     }
 
     fn unary(&mut self) -> Parsed {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(self.error("too many brackets, signs or NOT within each other"));
+            return Err(self.error("the expression is nested too deeply"));
         }
         let node = self.value();
         self.depth -= 1;
@@ -319,7 +319,7 @@ impl<'a> Parser<'a> {
             Token::Name(name) => Node::Property(name.to_owned()),
             Token::End => return Err(self.error_at(begin, "a property or a value is missing")),
             Token::Keyword(_) | Token::Sign(_) => {
-                return Err(self.error_at(begin, "a property or a value is wanted here"));
+                return Err(self.error_at(begin, "expected a property or a value"));
             }
         })
     }

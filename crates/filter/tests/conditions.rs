@@ -65,7 +65,7 @@ fn unknown_conditions_and_their_negations_do_not_match() {
         assert!(!wanted(condition), "{condition}");
     }
     assert!(wanted("x = 5 OR a = 5"), "unknown or true is true");
-    assert!(wanted("a = 5 OR b = 5"), "the rest is not looked at");
+    assert!(wanted("a = 5 OR b = 5"), "OR short-circuits");
 }
 
 #[test]
@@ -73,10 +73,10 @@ fn an_error_points_at_the_character() {
     for (condition, at, what) in [
         ("", 1, "missing"),
         ("a >", 4, "missing"),
-        ("a > AND b = 1", 5, "wanted here"),
+        ("a > AND b = 1", 5, "expected a property"),
         ("a = 5 b = 6", 7, "join conditions"),
         ("(a = 5", 7, ") is missing"),
-        ("a = 5)", 6, "ends before"),
+        ("a = 5)", 6, "unexpected token"),
         ("a > 'x'", 5, "only numbers"),
         ("a = NULL", 5, "IS NULL"),
         ("5 IN ('a')", 1, "property"),
@@ -84,17 +84,17 @@ fn an_error_points_at_the_character() {
         ("a BETWEEN 6 AND 5", 11, "greater"),
         ("a BETWEEN 5", 12, "AND is missing"),
         ("NOT a = 5", 1, "NOT ("),
-        ("a = 1 AND 5", 11, "no condition"),
-        ("'x'", 1, "no condition"),
-        ("a == 5", 4, "wanted here"),
+        ("a = 1 AND 5", 11, "expected a condition"),
+        ("'x'", 1, "expected a condition"),
+        ("a == 5", 4, "expected a property"),
         ("a = 1 = 2", 3, "join comparisons"),
-        ("größe > 5", 3, "no meaning"),
+        ("größe > 5", 3, "unexpected character"),
     ] {
         let error = Expression::parse(condition).expect_err(condition);
         assert!(error.at == at && error.what.contains(what), "{condition}: {error}");
     }
     let error = Expression::parse("a > AND b").expect_err("no value").to_string();
-    assert_eq!(error, "at character 5, \"AND b\": a property or a value is wanted here");
+    assert_eq!(error, "at character 5, \"AND b\": expected a property or a value");
 }
 
 #[test]

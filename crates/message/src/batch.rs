@@ -31,7 +31,7 @@ pub struct BatchItem<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The batch ends in the middle of an item.
-    #[error("the batch ends within an item that starts at byte {at}")]
+    #[error("the batch is truncated in the item at byte {at}")]
     Short {
         /// The byte offset of the item in the batch.
         at: usize,
@@ -162,7 +162,7 @@ mod tests {
                 .collect();
             let encoded = encode(&messages);
             let items: Result<Vec<_>, _> = iter(&encoded).collect();
-            let items = items.expect("what was encoded");
+            let items = items.expect("a valid batch");
             prop_assert_eq!(items.len(), messages.len());
             for (item, message) in items.iter().zip(&messages) {
                 prop_assert_eq!(item.flag, message.flag);

@@ -12,7 +12,7 @@ pub struct Levels(Vec<u64>);
 
 /// An error from parsing a list of delay levels.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{part:?} is no delay; write a number and s, m, h or d, separated by blanks")]
+#[error("invalid delay {part:?}; use space-separated numbers with the unit s, m, h or d")]
 pub struct DelayError {
     /// The invalid entry, or an empty string if the list is empty.
     pub part: String,

@@ -34,7 +34,7 @@ pub const LEN_MAX: usize = 248;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
     /// The name is empty or contains only whitespace.
-    #[error("the group is blank; name one")]
+    #[error("the group is blank; specify a group name")]
     Blank,
     /// The name is longer than [`LEN_MAX`].
     #[error("the group has {len} bytes; at most {LEN_MAX} are allowed")]
@@ -43,7 +43,7 @@ pub enum GroupError {
         len: usize,
     },
     /// The name contains a character that is unsafe in a directory name or an offset table key.
-    #[error("the group holds {character:?}; allowed are %, |, letters, digits, _ and -")]
+    #[error("the group contains {character:?}; use only letters, digits, %, |, _ and -")]
     Character {
         /// The first invalid character.
         character: char,

@@ -20,13 +20,13 @@ pub enum MessageIdError {
         len: usize,
     },
     /// The ID contains a character that is not a hexadecimal digit.
-    #[error("byte {at} of the message id is no hexadecimal digit")]
+    #[error("byte {at} of the message id is not a hexadecimal digit")]
     Digit {
         /// The byte offset of the invalid character.
         at: usize,
     },
     /// The encoded port is greater than 65,535.
-    #[error("{0} in the message id is no port")]
+    #[error("the message id contains the invalid port {0}")]
     Port(u32),
 }
 

@@ -50,7 +50,7 @@ pub const SYSTEM: [&str; 9] = [
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicError {
     /// The name is empty or contains only whitespace.
-    #[error("the topic is blank; name one")]
+    #[error("the topic is blank; specify a topic name")]
     Blank,
     /// The name is longer than [`LEN_MAX`].
     #[error("the topic has {len} bytes; at most {LEN_MAX} are allowed")]
@@ -59,7 +59,7 @@ pub enum TopicError {
         len: usize,
     },
     /// The name contains a character that is not allowed.
-    #[error("the topic holds {character:?}; allowed are %, |, letters, digits, _ and -")]
+    #[error("the topic contains {character:?}; use only letters, digits, %, |, _ and -")]
     Character {
         /// The first invalid character.
         character: char,

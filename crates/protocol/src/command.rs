@@ -146,7 +146,7 @@ impl RemotingCommand {
         to.truncate(start);
         let none = ExtFields::new();
         let code = if self.is_response() { ResponseCode::SYSTEM_ERROR.0 } else { self.code };
-        let remark = Some("the header would exceed 16 MiB; ask for less at once");
+        let remark = Some("the header would exceed 16 MiB; request less data");
         let head = HeadRef { code, remark, ext_fields: &none, ..self.as_head() };
         self.encode_header(head, body_len, to);
     }

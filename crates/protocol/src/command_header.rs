@@ -26,13 +26,13 @@ pub trait CommandHeader: Sized {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HeaderError {
     /// A required field is missing.
-    #[error("the header field {field} is missing; send it")]
+    #[error("the required header field {field} is missing")]
     Missing {
         /// The field's name on the wire.
         field: &'static str,
     },
     /// A field's value cannot be parsed as the field's type.
-    #[error("the header field {field} is {value:?}; send {expected}")]
+    #[error("invalid value {value:?} for header field {field}; expected {expected}")]
     Invalid {
         /// The field's name on the wire.
         field: &'static str,

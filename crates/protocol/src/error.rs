@@ -7,15 +7,15 @@ use crate::ext_fields::ExtFields;
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The header is not valid JSON or does not have the expected structure.
-    #[error("the JSON header is malformed: {0}; close the connection")]
+    #[error("malformed JSON header: {0}")]
     Json(#[source] serde_json::Error),
     /// A field extends past the end of a binary header.
-    #[error("the binary header ends inside its {0}; close the connection")]
+    #[error("malformed binary header: truncated {0}")]
     Short(&'static str),
     /// A length in a binary header is negative.
-    #[error("the binary header has a negative length of {0}; close the connection")]
+    #[error("malformed binary header: negative length for {0}")]
     Negative(&'static str),
     /// The header has more than [`ExtFields::COUNT_MAX`] fields.
-    #[error("the header has more than {} fields; close the connection", ExtFields::COUNT_MAX)]
+    #[error("the header has more than {} fields", ExtFields::COUNT_MAX)]
     TooManyFields,
 }

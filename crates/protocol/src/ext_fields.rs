@@ -45,7 +45,9 @@ impl ExtFields {
 
     /// Sets a field to a formatted number without allocating a temporary `String`.
     pub(crate) fn set_number(&mut self, name: &str, value: impl Display) {
-        self.set_with(name, |text| write!(text, "{value}").expect("a String takes any text"));
+        self.set_with(name, |text| {
+            write!(text, "{value}").expect("writing to a String cannot fail")
+        });
     }
 
     fn set_with(&mut self, name: &str, push_value: impl FnOnce(&mut String)) {
@@ -136,6 +138,10 @@ mod tests {
         assert_eq!(fields.remove("b").as_deref(), Some("3"));
         assert_eq!(fields.remove("b"), None);
         assert!(!fields.is_empty());
-        assert_eq!(fields, [("a", "2")].into_iter().collect(), "what is gone makes no difference");
+        assert_eq!(
+            fields,
+            [("a", "2")].into_iter().collect(),
+            "removed fields do not affect equality"
+        );
     }
 }

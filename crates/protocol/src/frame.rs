@@ -31,10 +31,10 @@ pub struct Frame {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The frame length is negative, above the limit, or too small for the header length.
-    #[error("a frame of length {0} is announced (at most {FRAME_SIZE_MAX}); close the connection")]
+    #[error("invalid frame length {0}; the maximum frame size is {FRAME_SIZE_MAX}")]
     Total(i32),
     /// The header length exceeds the frame length.
-    #[error("a header of {header} bytes is announced in {total}; close the connection")]
+    #[error("the header length {header} exceeds the {total} bytes available in the frame")]
     Header {
         /// The declared header length, in bytes.
         header: usize,
@@ -42,7 +42,7 @@ pub enum FrameError {
         total: usize,
     },
     /// The serialization type is unknown.
-    #[error("the serialise type {0} is unknown (0 JSON, 1 ROCKETMQ); close the connection")]
+    #[error("unknown serialization type {0}; expected 0 (JSON) or 1 (ROCKETMQ)")]
     Type(u8),
 }
 

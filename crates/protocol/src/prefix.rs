@@ -11,7 +11,7 @@ pub(crate) const HEADER_SIZE_END: usize = 1 << 24;
 /// Writes the prefix into the first eight bytes of `frame`.
 #[expect(
     clippy::cast_possible_truncation,
-    reason = "header_len has 24 bits; a body beyond u32 fits no memory that frames come from"
+    reason = "header_len has 24 bits, and bodies are far smaller than 4 GiB"
 )]
 pub(crate) fn put(frame: &mut [u8], kind: SerializeType, header_len: usize, body_len: usize) {
     let total = (4 + header_len + body_len) as u32;

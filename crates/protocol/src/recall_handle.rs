@@ -16,7 +16,7 @@ pub struct RecallHandle {
 
 /// The error for a string that is not a valid recall handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the recall handle is invalid; take the one that the answer to the send named")]
+#[error("the recall handle is invalid; use the handle from the send response")]
 pub struct RecallHandleError;
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";

@@ -34,7 +34,7 @@ impl AdminHandler for Member {
                 RequestCode::GET_CONSUMER_STATUS_FROM_CLIENT => status(&self, &request),
                 RequestCode::GET_CONSUMER_RUNNING_INFO => Ok(running_info(&self)),
                 RequestCode::CONSUME_MESSAGE_DIRECTLY => consume(&self, &request).await,
-                code => Err(format!("a consumer is not asked {code}")),
+                code => Err(format!("consumers do not support the request {code}")),
             }
         })
     }
@@ -49,7 +49,7 @@ fn reset(member: &Arc<Member>, request: &RemotingCommand) -> Result<Bytes, Strin
             continue;
         };
         let to = QueueOffset(u64::try_from(*to).unwrap_or(0));
-        tracing::info!(group = %header.group, queue = %assigned.queue, %to, "an operator moves us");
+        tracing::info!(group = %header.group, queue = %assigned.queue, %to, "resetting the offset");
         member.observer.begins(&assigned.queue, to);
         assigned.move_to(to);
         let (member, tasks) = (member.clone(), member.client.0.tasks.clone());

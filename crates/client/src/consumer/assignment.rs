@@ -21,7 +21,7 @@ pub(crate) async fn run(member: Arc<Member>) {
         let (mut settled, mut unknown) = (true, false);
         for subscription in &member.subscriptions {
             if let Err(error) = rebalance_topic(&member, &subscription.topic).await {
-                tracing::debug!(topic = %subscription.topic, %error, "the queues are not dealt");
+                tracing::debug!(topic = %subscription.topic, %error, "failed to rebalance");
                 let is_unknown = matches!(error, ClientError::TopicUnknown { .. });
                 unknown |= is_unknown;
                 settled &= is_unknown;
@@ -65,7 +65,7 @@ async fn rebalance_topic(member: &Arc<Member>, topic: &str) -> Result<(), Client
     let gained: Vec<_> = gained.into_iter().map(|queue| member.add_queue(queue)).collect();
     if changed {
         let queues = member.queues();
-        tracing::debug!(group = %member.config.group, ?queues, "the queues are dealt");
+        tracing::debug!(group = %member.config.group, ?queues, "queue assignment changed");
         member.observer.rebalanced(&queues);
     }
     for assigned in gained {
@@ -139,7 +139,7 @@ pub(crate) async fn release_all(member: &Arc<Member>) {
     let drained = clock.timeout(drain, all).await;
     if drained.is_err() {
         // The unfinished messages are redelivered to the next owners of the queues.
-        tracing::info!(group = %member.config.group, "the listener is still busy at shutdown");
+        tracing::info!(group = %member.config.group, "shutting down with listener calls still running");
     }
     let ending = release(member, owned, true).await;
     // Do not wait for ordered queues if the listener is still busy. They are released when its call

@@ -35,7 +35,7 @@ async fn save(member: &Member, local: &LocalOffsets) {
     let all: Vec<_> = owned.iter().filter(|it| !it.dropped.is_stopped()).filter_map(at).collect();
     match local.save(all.clone()).await {
         Ok(()) => all.iter().for_each(|(queue, at)| member.observer.committed(queue, *at)),
-        Err(error) => tracing::warn!(%error, "the offsets of a broadcast are not written down"),
+        Err(error) => tracing::warn!(%error, "failed to save the broadcast offsets"),
     }
 }
 
@@ -109,7 +109,9 @@ async fn send(
             tracing::trace!(%group, %queue, %ceiling, "committed");
             member.observer.committed(queue, ceiling);
         }
-        Err(error) => tracing::debug!(%group, %queue, %ceiling, %error, "not committed"),
+        Err(error) => {
+            tracing::debug!(%group, %queue, %ceiling, %error, "failed to commit the offset")
+        }
     }
     done
 }

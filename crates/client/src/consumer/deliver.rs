@@ -47,7 +47,7 @@ fn recover_from_panic(
     tries: u32,
 ) {
     let (queue, offset) = (&assigned.queue, delivery.messages[0].queue_offset);
-    tracing::error!(%queue, %offset, "the listener panicked; the message counts as failed");
+    tracing::error!(%queue, %offset, "the listener panicked; treating the delivery as failed");
     let tasks = member.client.0.tasks.clone();
     let delivery = deliver(member, assigned, taken, delivery, None, tries);
     tasks.detach("consume after a panic", delivery);
@@ -124,7 +124,7 @@ async fn send_batch_back(
             }
             Err(error) => {
                 let (queue, offset) = (&assigned.queue, message.queue_offset);
-                tracing::warn!(%queue, %offset, %error, "a failed message is tried again here");
+                tracing::warn!(%queue, %offset, %error, "failed to send a message back; retrying locally");
                 left.push((at, message));
             }
         }

@@ -78,20 +78,22 @@ impl LocalOffsets {
         if open.is_none() {
             *open = Some(self.read().await?);
         }
-        MutexGuard::try_map(open, Option::as_mut).map_err(|_| self.error("it was closed"))
+        MutexGuard::try_map(open, Option::as_mut).map_err(|_| self.error("the file is closed"))
     }
 
     async fn read(&self) -> Result<Open, ClientError> {
         self.disk.create_dir(&self.dir).await.map_err(|error| self.error(error))?;
         let locked = self.disk.lock(&format!("{}/lock", self.dir)).await;
         let lock = locked.map_err(|error| {
-            let advice = "give each client of this directory an instance name of its own";
+            let advice = "give each client that uses this directory a unique instance name";
             self.error(format!("{error}; {advice}"))
         })?;
         let offsets = match self.disk.read(&self.path()).await {
             Ok(bytes) => {
                 let body = ResetOffsetBody::decode(&bytes).map_err(|error| {
-                    self.error(format!("{error}; repair it, or delete it to begin as a new member"))
+                    self.error(format!(
+                        "{error}; repair the file, or delete it to reset the offsets"
+                    ))
                 })?;
                 body.offset_table
             }

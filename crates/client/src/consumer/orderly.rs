@@ -54,7 +54,7 @@ pub(crate) async fn run(member: Arc<Member>, assigned: Arc<AssignedQueue>) {
             queue_loop::begin(&member, &assigned).await;
             let lost = ordered.lost(&member.client.0.clock);
             race(lost, queue_loop::pull(&member, &assigned)).await;
-            tracing::info!(queue = %assigned.queue, "the queue's lock is lost; it is asked for again");
+            tracing::info!(queue = %assigned.queue, "lost the queue lock; trying to reacquire it");
             is_first = false;
         }
     })
@@ -79,7 +79,7 @@ pub(crate) async fn release(member: &Member, assigned: &AssignedQueue, ordered: 
     if !member.config.broadcast
         && let Err(error) = unlock(member, &assigned.queue).await
     {
-        tracing::debug!(queue = %assigned.queue, %error, "the lock is not given back; it expires");
+        tracing::debug!(queue = %assigned.queue, %error, "failed to unlock the queue; the lock will expire");
     }
     member.remove_queue(&assigned.queue);
     // The queue may already have been reassigned to this consumer.
@@ -100,7 +100,7 @@ pub(crate) async fn renew(member: Arc<Member>) {
             let member = member.clone();
             client.tasks.spawn("renew locks", async move {
                 if let Err(error) = request_locks(&member, &queues).await {
-                    tracing::debug!(%broker, %error, "the locks are not renewed");
+                    tracing::debug!(%broker, %error, "failed to renew the queue locks");
                 }
             })
         });
@@ -120,7 +120,7 @@ async fn lock(member: &Member, assigned: &Arc<AssignedQueue>, ordered: &OrderedQ
     }
     loop {
         if let Err(error) = request_locks(member, std::slice::from_ref(assigned)).await {
-            tracing::debug!(queue = %assigned.queue, %error, "the lock is not known to be ours");
+            tracing::debug!(queue = %assigned.queue, %error, "failed to lock the queue");
         }
         if ordered.is_locked(clock.monotonic()) {
             return;
@@ -196,7 +196,7 @@ async fn call(member: Arc<Member>, assigned: Arc<AssignedQueue>, failed: Option<
 /// function spawns a new task.
 fn recover_from_panic(member: Arc<Member>, assigned: Arc<AssignedQueue>, work: Work) {
     let (queue, offset) = (&assigned.queue, work.1.messages[0].queue_offset);
-    tracing::error!(%queue, %offset, "the listener panicked; the message counts as failed");
+    tracing::error!(%queue, %offset, "the listener panicked; treating the delivery as failed");
     let tasks = member.client.0.tasks.clone();
     tasks.detach("consume in order after a panic", call(member, assigned, Some(work)));
 }
@@ -278,7 +278,7 @@ async fn record_failure(
                 }
                 Err(error) => {
                     let (queue, offset) = (&assigned.queue, message.queue_offset);
-                    tracing::warn!(%queue, %offset, %error, "no dead letter yet; it is tried again");
+                    tracing::warn!(%queue, %offset, %error, "failed to send a dead letter; retrying the message");
                 }
             }
         }

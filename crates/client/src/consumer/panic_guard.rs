@@ -41,7 +41,7 @@ mod tests {
         assert_eq!(done.get(), 0);
         let panicked = catch_unwind(AssertUnwindSafe(|| {
             let _guard = PanicGuard::new(count);
-            std::panic::resume_unwind(Box::new("as a listener"));
+            std::panic::resume_unwind(Box::new("simulated listener panic"));
         }));
         assert!(panicked.is_err());
         assert_eq!(done.get(), 1);

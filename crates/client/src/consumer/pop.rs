@@ -232,7 +232,7 @@ impl PopConsumer {
         // subscribed tag, or they would be redelivered forever.
         for collision in collisions {
             if let Err(error) = self.acknowledge(&collision).await {
-                tracing::debug!(%error, "a message of another tag will come again");
+                tracing::debug!(%error, "failed to acknowledge a filtered message; it will be redelivered");
             }
         }
         Ok(popped)

@@ -39,17 +39,17 @@ pub(crate) async fn begin(member: &Member, assigned: &AssignedQueue) {
         match resolve_start_offset(member, assigned).await {
             Ok(from) => {
                 let from = assigned.begin(from);
-                tracing::debug!(queue = %assigned.queue, %from, "the queue begins");
+                tracing::debug!(queue = %assigned.queue, %from, "started consuming the queue");
                 return member.observer.begins(&assigned.queue, from);
             }
             Err(error) => {
                 match &error {
                     // Log a warning, because an offsets file error requires action by the user.
                     ClientError::Offsets { .. } => {
-                        tracing::warn!(queue = %assigned.queue, %error, "the queue waits");
+                        tracing::warn!(queue = %assigned.queue, %error, "failed to load the start offset; retrying");
                     }
                     _ => {
-                        tracing::debug!(queue = %assigned.queue, %error, "where to begin is not known")
+                        tracing::debug!(queue = %assigned.queue, %error, "failed to get the start offset")
                     }
                 }
                 member.client.0.clock.sleep(member.config.pull_error_pause).await;
@@ -126,7 +126,7 @@ pub(crate) async fn pull(member: &Arc<Member>, assigned: &Arc<AssignedQueue>) {
                 reaction::to_answer(*code, from, from, waited)
             }
             Err(error) => {
-                tracing::debug!(queue = %assigned.queue, %error, "the pull failed");
+                tracing::debug!(queue = %assigned.queue, %error, "failed to pull");
                 client.request_route_refresh();
                 Reaction::Pause
             }
@@ -169,7 +169,7 @@ async fn react(
                 consume(member, assigned, messages, pulled.next_begin, epoch).await;
             }
             Err(error) => {
-                tracing::warn!(queue = %assigned.queue, %error, "what was pulled is not readable");
+                tracing::warn!(queue = %assigned.queue, %error, "failed to decode the pulled messages");
                 clock.sleep(error_pause).await;
             }
         },
@@ -183,7 +183,7 @@ async fn react(
             sometimes!("a consumer's offset was corrected");
             let (queue, to) = (&assigned.queue, pulled.next_begin);
             let code = ResponseCode::PULL_OFFSET_MOVED;
-            tracing::warn!(%queue, %to, %code, remark = %pulled.remark, "the offset is corrected");
+            tracing::warn!(%queue, %to, %code, remark = %pulled.remark, "correcting an out-of-range offset");
             member.observer.begins(queue, to);
             assigned.with_progress_in_epoch(epoch, |progress| progress.restart(to));
         }

@@ -240,7 +240,7 @@ impl Client {
         let header = response.header::<GetMaxOffsetResponseHeader>();
         let header = header.map_err(|error| invalid_response(&address, error))?;
         let offset = u64::try_from(header.offset);
-        offset.map(QueueOffset).map_err(|_| invalid_response(&address, "a negative offset"))
+        offset.map(QueueOffset).map_err(|_| invalid_response(&address, "the offset is negative"))
     }
 }
 
@@ -249,7 +249,10 @@ impl PullResponse {
     pub(crate) fn messages(&self, queue: &MessageQueue) -> Result<Vec<MessageExt>, ClientError> {
         let messages = record::decode_all(self.body.clone());
         let mut messages = messages.map_err(|error| {
-            invalid_response(&queue.broker_name, format!("a pull of {queue}: {error}"))
+            invalid_response(
+                &queue.broker_name,
+                format!("failed to decode the messages of {queue}: {error}"),
+            )
         })?;
         decompress(&mut messages);
         Ok(messages)

@@ -37,9 +37,9 @@ pub(crate) async fn send_for_retry(
         Ok(()) => Ok(()),
         Err(refused @ ClientError::Refused { .. }) => {
             let offset = message.queue_offset;
-            tracing::info!(%queue, %offset, %refused, "a failed message is sent as a new one");
+            tracing::info!(%queue, %offset, %refused, "send-back rejected; republishing to the retry topic");
             let sent = republish(member, queue, message).await;
-            sent.map_err(|error| format!("{refused}; sent as a new one: {error}"))
+            sent.map_err(|error| format!("{refused}; failed to republish the message: {error}"))
         }
         // The broker may have stored a retry copy, so republishing could create a duplicate.
         Err(error) => Err(error.to_string()),
@@ -127,7 +127,7 @@ async fn send(
     retries_max: Option<u32>,
 ) -> Result<(), String> {
     if let Some(compression) = message.sys_flag.compression() {
-        return Err(format!("its body could not be decompressed ({compression:?})"));
+        return Err(format!("the body could not be decompressed ({compression:?})"));
     }
     // Disable the producer's body checks, because a broker has already accepted this message.
     let config = ProducerConfig {
@@ -138,7 +138,9 @@ async fn send(
     let producer = Producer::unregistered(&member.client, PRODUCER_GROUP, config);
     let sent = producer.send_retry(copy, failures, retries_max).await;
     match sent.map_err(|error| error.to_string())?.status {
-        SendStatus::FlushDiskTimeout => Err("it is stored, but not yet on the disk".to_owned()),
+        SendStatus::FlushDiskTimeout => {
+            Err("the message is stored but not yet flushed to disk".to_owned())
+        }
         _ => Ok(()),
     }
 }

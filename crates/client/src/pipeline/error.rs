@@ -17,7 +17,7 @@ pub enum PipelineError {
     #[error(transparent)]
     Command(#[from] DecodeError),
     /// A response does not match any in-flight request.
-    #[error("an answer came with opaque {opaque}, which no request in flight has")]
+    #[error("received a response with opaque {opaque}, which matches no in-flight request")]
     Opaque {
         /// The response's `opaque` (request ID).
         opaque: i32,

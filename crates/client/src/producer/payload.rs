@@ -66,26 +66,28 @@ impl Payload {
             return refuse(error.to_string());
         }
         if let Some(Compression::Unknown(kind)) = config.compression {
-            return refuse(format!("compression {kind} is not known to this version"));
+            return refuse(format!("unsupported compression type {kind}"));
         }
         let mut bytes = 0;
         for message in &self.messages {
             bytes += message.body.len();
             if message.body.is_empty() && !config.empty_bodies {
-                return refuse("its body is empty; set empty_bodies to send such".to_owned());
+                return refuse("the body is empty; set empty_bodies to allow this".to_owned());
             }
             if let Err(error) = message.properties.check() {
                 return refuse(error.to_string());
             }
             if self.batch && message.topic != first.topic {
-                return refuse("a batch goes to one topic; send one batch for each".to_owned());
+                return refuse("a batch cannot mix topics; send one batch per topic".to_owned());
             }
             if self.batch && message.properties.get(property::DELAY).is_some() {
-                return refuse("a batch cannot be delayed; send its messages singly".to_owned());
+                return refuse(
+                    "a batch cannot be delayed; send its messages individually".to_owned(),
+                );
             }
         }
         if bytes > body_size_max {
-            return refuse(format!("its body has {bytes} bytes; at most {body_size_max} go"));
+            return refuse(format!("the body has {bytes} bytes; the limit is {body_size_max}"));
         }
         Ok(())
     }

@@ -78,14 +78,15 @@ impl Producer {
     ) -> Result<SendResult, SendError> {
         let properties = &request.message.properties;
         let Some(cluster) = properties.get(property::CLUSTER) else {
-            let reason = "the message to reply to names no cluster: it was not consumed".to_owned();
+            let reason =
+                "the request has no CLUSTER property; reply to a consumed message".to_owned();
             return Err(SendError::Message { reason });
         };
         let mut reply = Message::new(topic::reply(cluster), body);
         reply.properties.set(property::MSG_TYPE, REPLY);
         for name in [property::CORRELATION_ID, property::REPLY_TO_CLIENT, property::TTL] {
             let Some(value) = properties.get(name) else {
-                let reason = format!("the message to reply to is no request: it has no {name}");
+                let reason = format!("cannot reply to a message without the {name} property");
                 return Err(SendError::Message { reason });
             };
             reply.properties.set(name, value);

@@ -46,7 +46,7 @@ impl Producer {
         let index = select(&route.publish, &payload.messages[0]);
         let Some(queue) = route.publish.get(index) else {
             let count = route.publish.len();
-            let reason = format!("queue {index} was selected, and the topic has {count}");
+            let reason = format!("queue index {index} is out of range for {count} queues");
             return Err(SendError::Message { reason });
         };
         self.send_with_same_queue_retries(queue, deadline, &mut payload).await

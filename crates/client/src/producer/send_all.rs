@@ -7,7 +7,7 @@ use crate::error::SendError;
 
 /// The error returned by [`Producer::send_all`] when a batch fails.
 #[derive(Debug, thiserror::Error)]
-#[error("{error}; {} batches before are stored, {} messages behind were not tried", stored.len(), untried.len())]
+#[error("{error}; {} earlier batches are stored, and {} later messages were not sent", stored.len(), untried.len())]
 pub struct SendAllError {
     /// The error of the failed batch.
     #[source]

@@ -185,8 +185,10 @@ fn traced(
 fn read(response: &RemotingCommand, target: &AttemptTarget<'_>) -> Result<Stored, String> {
     let header =
         response.header::<SendMessageResponseHeader>().map_err(|error| error.to_string())?;
-    let offset = u64::try_from(header.queue_offset).map_err(|_| "a negative offset".to_owned())?;
-    let queue_id = u32::try_from(header.queue_id).map_err(|_| "a negative queue".to_owned())?;
+    let offset =
+        u64::try_from(header.queue_offset).map_err(|_| "the offset is negative".to_owned())?;
+    let queue_id =
+        u32::try_from(header.queue_id).map_err(|_| "the queue ID is negative".to_owned())?;
     Ok(Stored {
         queue: MessageQueue::new(target.queue.topic.as_str(), target.stored_by, queue_id),
         queue_offset: QueueOffset(offset),

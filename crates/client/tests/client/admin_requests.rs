@@ -29,13 +29,15 @@ fn reset(cluster: &TestCluster, to: &[(u32, i64)]) {
     let body = ResetOffsetBody { offset_table }.encode();
     for member in broker.members("eaters") {
         let order = RemotingCommand::request(RequestCode::RESET_CONSUMER_CLIENT_OFFSET, &header);
-        member.oneway(order.with_body(body.clone()).into_oneway()).expect("the member is here");
+        member
+            .oneway(order.with_body(body.clone()).into_oneway())
+            .expect("the consumer is connected");
     }
 }
 
 async fn request_consumer(cluster: &TestCluster, request: RemotingCommand) -> RemotingCommand {
     let member = cluster.brokers[0].members("eaters").remove(0);
-    member.request(request, Duration::from_secs(3)).await.expect("an answer")
+    member.request(request, Duration::from_secs(3)).await.expect("a response")
 }
 
 #[test]
@@ -56,10 +58,7 @@ fn offset_reset_rewinds_an_idle_consumer() {
             "within the second"
         );
         let commits = cluster.brokers[0].state().commits.clone();
-        assert!(
-            commits.contains(&(0, 1)),
-            "the broker knows at once, if we should die: {commits:?}"
-        );
+        assert!(commits.contains(&(0, 1)), "the reset is committed immediately: {commits:?}");
         consumer.shutdown().await;
         let committed = cluster.brokers[0].state().offsets.clone();
         assert_eq!(
@@ -114,7 +113,7 @@ fn consumer_reports_its_status_and_running_info() {
         };
         let request = RemotingCommand::request(RequestCode::GET_CONSUMER_RUNNING_INFO, &header);
         let response = request_consumer(&cluster, request).await;
-        let info = ConsumerRunningInfo::decode(&response.body).expect("its state");
+        let info = ConsumerRunningInfo::decode(&response.body).expect("valid running info");
         let at = &info.mq_table[&place];
         assert_eq!((at.cached_msg_count, at.commit_offset), (1, 1));
         assert!(at.last_consume_timestamp > 0 && at.last_pull_timestamp > 0);

@@ -34,7 +34,7 @@ impl RecordingListener {
     }
 
     pub(crate) fn bodies(&self) -> Vec<String> {
-        self.bodies.lock().expect("no panic").clone()
+        self.bodies.lock().expect("not poisoned").clone()
     }
 
     fn sorted(&self) -> Vec<String> {
@@ -50,9 +50,9 @@ impl MessageListener for RecordingListener {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
             let body = text(&delivery.messages[0].message.body);
             let all = delivery.messages.iter().map(|message| text(&message.message.body));
-            self.bodies.lock().expect("no panic").extend(all);
+            self.bodies.lock().expect("not poisoned").extend(all);
             {
-                let mut running = self.running.lock().expect("no panic");
+                let mut running = self.running.lock().expect("not poisoned");
                 running.0 += 1;
                 running.1 = running.1.max(running.0);
             }
@@ -62,8 +62,8 @@ impl MessageListener for RecordingListener {
             if let Some((clock, takes)) = &self.takes {
                 clock.sleep(*takes).await;
             }
-            self.running.lock().expect("no panic").0 -= 1;
-            let mut refuse = self.refuse.lock().expect("no panic");
+            self.running.lock().expect("not poisoned").0 -= 1;
+            let mut refuse = self.refuse.lock().expect("not poisoned");
             match refuse.iter().position(|refused| *refused == body) {
                 Some(at) => {
                     refuse.remove(at);
@@ -175,12 +175,12 @@ fn unchanged_offset_is_recommitted_after_the_broker_loses_it() {
         assert_eq!(at(), 2);
         cluster.brokers[0].state().offsets.insert(key.clone(), 1);
         cluster.pause(40).await;
-        assert_eq!(at(), 2, "it said so again");
+        assert_eq!(at(), 2, "the offset is recommitted");
         let commits = cluster.brokers[0].state().commits.len();
-        assert!(commits <= 3, "{commits} commits in 50 s are not rare");
+        assert!(commits <= 3, "too many commits in 50 s: {commits}");
         cluster.brokers[0].state().offsets.insert(key.clone(), 1);
         consumer.shutdown().await;
-        assert_eq!(at(), 2, "and when it left");
+        assert_eq!(at(), 2, "the offset is recommitted at shutdown");
         assert_eq!(listener.sorted(), ["a", "b"]);
     });
 }
@@ -203,7 +203,7 @@ fn locally_retried_message_blocks_the_commit_until_it_succeeds() {
     cluster.run(async || {
         send(&cluster, &["a", "b", "c"]).await;
         let listener = Arc::new(RecordingListener::default());
-        listener.refuse.lock().expect("no panic").extend(vec!["b".to_owned(); 4]);
+        listener.refuse.lock().expect("not poisoned").extend(vec!["b".to_owned(); 4]);
         let alone = PushConfig { hand_back: false, ..config() };
         let _consumer = start(&cluster, "c", alone, &listener);
         // The backoffs are 1, 2, 4 and 8 s, so the message succeeds after 15 s.
@@ -304,7 +304,7 @@ fn out_of_range_offset_is_corrected_to_the_oldest_message() {
         let listener = Arc::new(RecordingListener::default());
         let _consumer = start(&cluster, "c", config(), &listener);
         cluster.pause(10).await;
-        assert_eq!(listener.sorted(), ["2", "3"], "the oldest that is there is where it goes on");
+        assert_eq!(listener.sorted(), ["2", "3"], "it resumes at the oldest stored message");
         assert_eq!(cluster.brokers[0].state().commits, [(0, 4)]);
     });
 }
@@ -404,7 +404,7 @@ fn calls_of_the_listener_and_messages_in_flight_stay_within_their_bounds() {
         assert!(pulled <= 12, "{pulled} pulls of 4 messages");
         cluster.pause(25).await;
         assert_eq!(listener.sorted(), bodies);
-        assert_eq!(listener.running.lock().expect("no panic").1, 3);
+        assert_eq!(listener.running.lock().expect("not poisoned").1, 3);
         consumer.shutdown().await;
     });
 }
@@ -488,10 +488,10 @@ fn pull_consumer_reads_any_offset_and_commits() {
         let reader = PullConsumer::new(&cluster.client("r"), "readers").expect("valid");
         let at = queue("a", 0);
         assert_eq!(reader.queues(TOPIC).await.expect("a route"), std::slice::from_ref(&at));
-        assert_eq!(reader.max_offset(&at).await.expect("an answer"), QueueOffset(3));
+        assert_eq!(reader.max_offset(&at).await.expect("a response"), QueueOffset(3));
         let options = PullOptions::default();
         let pull = async |from: u64| {
-            reader.pull(&at, QueueOffset(from), 2, &options).await.expect("an answer")
+            reader.pull(&at, QueueOffset(from), 2, &options).await.expect("a response")
         };
         let found = pull(1).await;
         assert_eq!((found.status, found.next_begin.0), (PullStatus::Found, 3));
@@ -500,8 +500,8 @@ fn pull_consumer_reads_any_offset_and_commits() {
         assert_eq!(pull(3).await.status, PullStatus::NoNewMessage);
         let moved = pull(9).await;
         assert_eq!((moved.status, moved.next_begin.0), (PullStatus::OffsetMoved, 3));
-        assert_eq!(reader.committed(&at).await.expect("an answer"), None);
-        reader.commit(&at, QueueOffset(2)).await.expect("an answer");
-        assert_eq!(reader.committed(&at).await.expect("an answer"), Some(QueueOffset(2)));
+        assert_eq!(reader.committed(&at).await.expect("a response"), None);
+        reader.commit(&at, QueueOffset(2)).await.expect("a response");
+        assert_eq!(reader.committed(&at).await.expect("a response"), Some(QueueOffset(2)));
     });
 }

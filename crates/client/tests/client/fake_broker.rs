@@ -139,7 +139,7 @@ impl FakeBroker {
                 let header: GetMaxOffsetRequestHeader = head(request);
                 Some(with_offset(ok, state.min(header.queue_id as u32)))
             }
-            code => panic!("the client asked for {code}"),
+            code => panic!("unexpected request {code}"),
         }
     }
 
@@ -277,7 +277,7 @@ struct Found {
 }
 
 fn head<H: CommandHeader>(request: &RemotingCommand) -> H {
-    request.header().expect("a header as the protocol says")
+    request.header().expect("a valid header")
 }
 
 fn with_offset(ok: RemotingCommand, offset: u64) -> RemotingCommand {

@@ -28,7 +28,9 @@ async fn connect(cluster: &TestCluster, serialize_type: SerializeType) -> SendPi
     let runtime = cluster.world.runtime(&cluster.world.node("clients"));
     let (net, clock) = (&runtime.net, &runtime.clock);
     let address = &cluster.brokers[0].address;
-    SendPipeline::connect(net, clock, address, sending(serialize_type)).await.expect("it listens")
+    SendPipeline::connect(net, clock, address, sending(serialize_type))
+        .await
+        .expect("the broker is listening")
 }
 
 #[test]
@@ -49,7 +51,7 @@ fn every_message_gets_one_response_in_both_serializations() {
                 numbers.insert(reply.number);
                 offsets.insert(reply.stored.expect("stored"));
             });
-            run.await.expect("the broker answers");
+            run.await.expect("the broker responds");
             assert_eq!((numbers.len(), offsets.len()), (500, 500));
             let (sends, log) = {
                 let state = cluster.brokers[0].state();
@@ -78,7 +80,7 @@ fn rejection_is_reported_with_its_remark_and_the_run_continues() {
         let run = pipeline.run(next, |reply| {
             answers.push((reply.code, reply.remark.map(str::to_owned)));
         });
-        run.await.expect("the broker answers");
+        run.await.expect("the broker responds");
         answers.sort_by_key(|(code, _)| code.0);
         let stored = (ResponseCode::SUCCESS, None);
         let refused = (ResponseCode::SYSTEM_BUSY, Some("as scripted".to_owned()));
@@ -112,7 +114,7 @@ fn pulls_read_every_queue_to_its_end() {
             let message = Outgoing { queue_id, properties: "", body: b"m", batch: false };
             (number < 300).then_some(message)
         };
-        pipeline.run(next, |_| ()).await.expect("the broker answers");
+        pipeline.run(next, |_| ()).await.expect("the broker responds");
         let runtime = cluster.world.runtime(&cluster.world.node("clients"));
         let config = PullPipelineConfig {
             group: "readers".into(),
@@ -122,13 +124,13 @@ fn pulls_read_every_queue_to_its_end() {
         };
         let address = &cluster.brokers[0].address;
         let pulling = PullPipeline::connect(&runtime.net, &runtime.clock, address, config);
-        let mut pulling = pulling.await.expect("it listens");
+        let mut pulling = pulling.await.expect("the broker is listening");
         let lane =
             |queue_id, end| PullLane { queue_id, next: QueueOffset(0), end: QueueOffset(end) };
         let mut counts = [0; 3];
         let lanes = vec![lane(0, 100), lane(1, 100), lane(2, 1_000)];
         let run = pulling.run(lanes, |page| counts[page.queue_id as usize] += page.count());
-        let ended = run.await.expect("the broker answers");
+        let ended = run.await.expect("the broker responds");
         assert_eq!(counts, [100, 100, 100]);
         assert_eq!(ended.iter().map(|lane| lane.next.0).collect::<Vec<_>>(), [100, 100, 100]);
     });

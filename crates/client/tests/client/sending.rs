@@ -46,11 +46,11 @@ fn rejected_send_fails_over_and_the_broker_is_avoided() {
         let producer = cluster.producer();
         let mut refused = 0;
         for _ in 0..6 {
-            let sent = producer.send(message("m")).await.expect("the other broker takes it");
+            let sent = producer.send(message("m")).await.expect("the other broker accepts it");
             assert_eq!(sent.queue, queue("b", 0));
             refused += sent.attempts.len() - 1;
         }
-        assert_eq!(refused, 1, "after its failure, broker a is kept away from");
+        assert_eq!(refused, 1, "broker a is avoided after its failure");
         assert_eq!(cluster.brokers[1].count(0), 6);
     });
 }
@@ -149,7 +149,7 @@ fn all_attempts_of_a_send_share_one_deadline() {
         }
         let producer = cluster.producer();
         let started = cluster.world.elapsed();
-        let failed = producer.send(message("m")).await.expect_err("nobody answers");
+        let failed = producer.send(message("m")).await.expect_err("no broker responds");
         assert!(matches!(failed, SendError::Unknown { .. }), "{failed}");
         let took = cluster.world.elapsed() - started;
         assert!((3.0..3.5).contains(&took.as_secs_f64()), "{took:?}");
@@ -268,7 +268,7 @@ fn oneway_send_arrives_and_fails_if_the_broker_is_down() {
         assert_eq!(cluster.brokers[0].count(0), 1);
         cluster.world.kill(&cluster.world.node("a"));
         cluster.pause(1).await;
-        let failed = producer.send_oneway(message("m")).await.expect_err("nobody listens");
+        let failed = producer.send_oneway(message("m")).await.expect_err("the broker is down");
         assert!(matches!(failed, SendError::Rejected { .. }), "{failed}");
     });
 }
@@ -284,7 +284,7 @@ impl AttemptHook for AttemptRecorder {
     }
 
     fn ended(&self, attempt: &Attempt, stored: Option<&Stored>, _: &[Message]) {
-        self.0.lock().expect("no panic").push((attempt.clone(), stored.cloned()));
+        self.0.lock().expect("not poisoned").push((attempt.clone(), stored.cloned()));
     }
 }
 
@@ -298,15 +298,15 @@ fn hook_can_modify_and_observe_each_attempt() {
             broker.state().script.push_back(Script::Refuse(ResponseCode::SYSTEM_BUSY));
         }
         let producer = Producer::start(&cluster.client("p"), "makers", config).expect("started");
-        let sent = producer.send(message("m")).await.expect("the third attempt is taken");
-        let seen = hook.0.lock().expect("no panic").clone();
+        let sent = producer.send(message("m")).await.expect("the third attempt succeeds");
+        let seen = hook.0.lock().expect("not poisoned").clone();
         assert_eq!(seen.iter().map(|(at, _)| at.clone()).collect::<Vec<_>>(), sent.attempts);
         assert_eq!(
             seen.iter().map(|(_, at)| at.is_some()).collect::<Vec<_>>(),
             [false, false, true]
         );
         let broker = cluster.brokers.iter().find(|at| at.name == sent.queue.broker_name);
-        let properties = broker.expect("it has a name").state().sends[1].properties.clone();
+        let properties = broker.expect("the broker exists").state().sends[1].properties.clone();
         assert!(properties.contains("attempt\u{1}3"), "{properties:?}");
     });
 }

@@ -11,13 +11,13 @@ pub struct Properties(Vec<(String, String)>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PropertyError {
     /// A name or value contains a separator byte, so it would not decode correctly.
-    #[error("property {name:?} holds a separator (0x01 or 0x02); remove it")]
+    #[error("property {name:?} contains a separator byte (0x01 or 0x02); remove it")]
     Separator {
         /// The property name.
         name: String,
     },
     /// A name or value is empty, so the property would be ignored when decoded.
-    #[error("property {name:?} has an empty name or value; give it one or leave it out")]
+    #[error("property {name:?} has an empty name or value; set both or omit the property")]
     Empty {
         /// The property name.
         name: String,

@@ -266,7 +266,7 @@ struct Head<'a> {
 impl Head<'_> {
     #[inline]
     fn array<const N: usize>(&mut self) -> [u8; N] {
-        let field = *self.bytes[self.at..].first_chunk().expect("the head was measured");
+        let field = *self.bytes[self.at..].first_chunk().expect("the length was checked");
         self.at += N;
         field
     }

@@ -87,7 +87,7 @@ impl<'de> Deserialize<'de> for Places {
             _ => None,
         };
         let bytes = bytes.filter(|bytes| bytes.len() <= PLACES_LEN_MAX);
-        bytes.map(Places).ok_or_else(|| D::Error::custom("the set of offsets is no base64"))
+        bytes.map(Places).ok_or_else(|| D::Error::custom("the offset bit set is not valid Base64"))
     }
 }
 
@@ -118,7 +118,7 @@ mod tests {
         // A Java `BitSet` containing 0, 2 and 9 is encoded as the bytes 5 and 2.
         let body = br#"{"acks":[{"b":"BQI=","c":"g","it":60000,"pt":7,"q":3,"r":"0","rq":0,
             "so":100,"t":"T"}],"brokerName":"b"}"#;
-        let body = BatchAckMessageRequestBody::decode(body).expect("it is RocketMQ's");
+        let body = BatchAckMessageRequestBody::decode(body).expect("a valid body");
         let ack = &body.acks[0];
         assert_eq!((ack.topic.as_str(), ack.queue_id, ack.pop_time), ("T", 3, 7));
         assert_eq!(ack.offsets().collect::<Vec<_>>(), [100, 102, 109]);

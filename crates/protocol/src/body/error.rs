@@ -5,7 +5,7 @@
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
     /// The body is not valid JSON, even with lenient parsing, or does not match the expected type.
-    #[error("the body is no {kind}: {source}; send its JSON")]
+    #[error("failed to decode the body as {kind}: {source}")]
     Json {
         /// The name of the expected type.
         kind: &'static str,
@@ -14,6 +14,6 @@ pub enum BodyError {
         source: serde_json::Error,
     },
     /// A compressed broker registration is truncated, malformed or too large.
-    #[error("the compressed registration is broken at its {0}; register again")]
+    #[error("failed to decode the compressed registration: invalid {0}; register again")]
     Compressed(&'static str),
 }

@@ -60,7 +60,7 @@ pub(crate) fn read_object<T: DeserializeOwned>(
 ) -> Result<T, BodyError> {
     let first = from.iter().find(|byte| !byte.is_ascii_whitespace());
     if first == Some(&b'[') {
-        let source = serde_json::Error::custom("an object is wanted, and this is an array");
+        let source = serde_json::Error::custom("expected an object, found an array");
         return Err(BodyError::Json { kind, source });
     }
     read(from, kind)
@@ -87,7 +87,7 @@ pub(crate) fn integer<'de, D: Deserializer<'de>, T: TryFrom<i64>>(
 ) -> Result<T, D::Error> {
     let scalar = Scalar::deserialize(deserializer)?;
     let whole = scalar.integer().and_then(|whole| T::try_from(whole).ok());
-    whole.ok_or_else(|| D::Error::custom("an integer is wanted"))
+    whole.ok_or_else(|| D::Error::custom("expected an integer"))
 }
 
 /// Deserializes a string, converting other values to their string form.

@@ -135,7 +135,8 @@ mod tests {
     fn decodes_a_rocketmq_file_with_unquoted_keys() {
         let text =
             b"{\n\t\"offsetTable\":{\n\t\t\"TopicA@c\\\"g:1\":{0:7,1:4,2 :3,3:-1\n\t\t}\n\t}\n}";
-        let read = ConsumerOffsetSerializeWrapper::decode(text).expect("fastjson's form is taken");
+        let read =
+            ConsumerOffsetSerializeWrapper::decode(text).expect("fastjson's format is accepted");
         assert_eq!(read.offset_table["TopicA@c\"g:1"], [(0, 7), (1, 4), (2, 3), (3, -1)].into());
         for corrupt in [&b"{\"offsetTable\":"[..], b"", b"[]", b"{\"offsetTable\":{\"a@b\":{x:1}}}"]
         {
@@ -147,7 +148,7 @@ mod tests {
     fn delay_offsets_round_trip_with_and_without_a_version() {
         let read =
             DelayOffsetSerializeWrapper::decode(b"{\n\t\"offsetTable\":{1:4,2:0,18:7\n\t}\n}");
-        let mut table = read.expect("it is a table of 4.9");
+        let mut table = read.expect("a valid RocketMQ 4.9 table");
         assert_eq!(table.offset_table, [(1, 4), (2, 0), (18, 7)].into());
         assert_eq!(table.encode(), "{\"offsetTable\":{1:4,2:0,18:7}}");
         table.data_version = Some(DataVersion { counter: 2, state_version: 0, timestamp: 5 });

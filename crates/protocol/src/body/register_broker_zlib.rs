@@ -39,7 +39,7 @@ pub(crate) fn encode(topics: &TopicConfigSerializeWrapper, filter_servers: &[Str
     put(&json::write(&filter_servers), &mut plain);
     let mut zlib = ZlibEncoder::new(Vec::new(), Compression::best());
     let written = zlib.write_all(&plain).and_then(|()| zlib.finish());
-    Bytes::from(written.expect("a Vec takes whatever is written"))
+    Bytes::from(written.expect("writing to a Vec cannot fail"))
 }
 
 fn length(of: usize) -> [u8; 4] {

@@ -82,7 +82,7 @@ pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
 /// skipped.
 #[expect(
     clippy::cast_possible_truncation,
-    reason = "16-bit code and version are the format; the lengths are below the frame bound"
+    reason = "the format has a 16-bit code and version, and lengths are below the frame limit"
 )]
 pub(crate) fn encode(head: HeadRef<'_>, to: &mut BytesMut) {
     to.put_i16(head.code as i16);

@@ -87,7 +87,7 @@ impl<'de> Deserialize<'de> for JsonHead {
             type Value = JsonHead;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("the object of a command header")
+                f.write_str("a command header object")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonHead, A::Error> {
@@ -127,7 +127,7 @@ fn integer<'de, A: MapAccess<'de>>(map: &mut A) -> Result<i32, A::Error> {
         return Ok(0);
     }
     let whole = scalar.integer().and_then(|whole| i32::try_from(whole).ok());
-    whole.ok_or_else(|| A::Error::custom("a number of the header is no 32-bit integer"))
+    whole.ok_or_else(|| A::Error::custom("a numeric header member is not a 32-bit integer"))
 }
 
 /// Decodes a language from its name or, as some clients send it, from its ordinal.
@@ -151,7 +151,7 @@ impl<'de> Deserialize<'de> for Fields {
             type Value = Fields;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("the object of a command's ext fields")
+                f.write_str("an object of ext fields")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {

@@ -132,7 +132,7 @@ fn trace(reply: &SendReply<'_>) -> &'static [u8] {
 
 /// Appends one extension field of a binary header.
 pub(crate) fn put_field(name: &[u8], to: &mut BytesMut, value: impl FnOnce(&mut BytesMut)) {
-    to.put_i16(i16::try_from(name.len()).expect("our names are short"));
+    to.put_i16(i16::try_from(name.len()).expect("field names are short"));
     to.put_slice(name);
     let length_at = to.len();
     to.put_i32(0);

@@ -56,7 +56,7 @@ pub(crate) fn look(frame: &Frame) {
     let view = send_view(frame, &mut scratch);
     let reply = send_reply_view(frame);
     let Ok(command) = decoded else {
-        assert!(view.is_none() && reply.is_none(), "the fast path took what is no command");
+        assert!(view.is_none() && reply.is_none(), "the fast path accepted an invalid command");
         return;
     };
     if let Some(peeked) = peek(frame) {
@@ -69,7 +69,8 @@ pub(crate) fn look(frame: &Frame) {
         assert_eq!((opaque, code.0), (command.opaque, command.code));
     }
     if let Some(view) = view {
-        let header: SendMessageRequestHeader = command.header().expect("seen, so complete");
+        let header: SendMessageRequestHeader =
+            command.header().expect("the ordinary path also accepts it");
         assert_eq!(view.group, header.producer_group.as_bytes());
         assert_eq!(view.topic, header.topic.as_bytes());
         assert_eq!(view.properties, header.properties.as_bytes());
@@ -83,8 +84,8 @@ pub(crate) fn look(frame: &Frame) {
 fn assert_round_trips(command: &RemotingCommand) {
     let mut bytes = BytesMut::new();
     command.encode(&mut bytes);
-    let again = next_frame(&mut bytes).expect("sound").expect("complete");
-    let again = again.decode().expect("our own words");
+    let again = next_frame(&mut bytes).expect("valid").expect("complete");
+    let again = again.decode().expect("re-encoded data is valid");
     assert_eq!(again.ext_fields, command.ext_fields);
     assert_eq!((again.opaque, again.flag), (command.opaque, command.flag));
     assert_eq!((again.remark, again.body), (command.remark.clone(), command.body.clone()));
@@ -95,7 +96,7 @@ pub(crate) fn bodies(bytes: &[u8]) {
     macro_rules! again {
         ($($kind:ty),*) => {$(
             if let Ok(body) = <$kind>::decode(bytes) {
-                assert_eq!(<$kind>::decode(&body.encode()).expect("our own words"), body);
+                assert_eq!(<$kind>::decode(&body.encode()).expect("re-encoded data is valid"), body);
             }
         )*};
     }

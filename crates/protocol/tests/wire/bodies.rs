@@ -72,7 +72,7 @@ fn classes_known(packed: &[u8]) -> usize {
         let written = written.unwrap_or_else(|error| panic!("{class}: {error}"));
         // A second round trip must not change the encoding.
         let text = std::str::from_utf8(&written).expect("UTF-8");
-        let again = reencode(class, text).expect("known").expect("our own words");
+        let again = reencode(class, text).expect("known").expect("re-encoded data is valid");
         assert_eq!(again, written, "{class}");
         // The sample values "s" and 2 from the original must still be present.
         for sign in ["\"s\"", "2"] {
@@ -124,8 +124,8 @@ fn raw_and_quoted_object_keys_decode_equally() {
         r#"{"offsetTable":{"{\"brokerName\":\"b\",\"queueId\":0,\"topic\":\"t\"}":{"minOffset":2,
         "maxOffset":3}}}"#,
     );
-    let raw = TopicStatsTable::decode(raw.as_bytes()).expect("sound");
-    assert_eq!(raw, TopicStatsTable::decode(text.as_bytes()).expect("sound"));
+    let raw = TopicStatsTable::decode(raw.as_bytes()).expect("valid");
+    assert_eq!(raw, TopicStatsTable::decode(text.as_bytes()).expect("valid"));
     let (queue, offsets) = raw.offset_table.first_key_value().expect("one");
     assert_eq!((queue.topic.as_str(), queue.broker_name.as_str(), queue.queue_id), ("t", "b", 0));
     assert_eq!((offsets.min_offset, offsets.max_offset), (2, 3));
@@ -141,14 +141,14 @@ fn header_accepts_quoted_numbers_and_language_ordinals() {
     for (text, language) in cases {
         let header = Bytes::copy_from_slice(text.as_bytes());
         let frame = Frame { serialize_type: SerializeType::Json, header, body: Bytes::new() };
-        let command = frame.decode().expect("sound");
+        let command = frame.decode().expect("valid");
         assert_eq!((command.flag, command.opaque, command.language), (1, 5, language));
     }
     let text = "{\"code\":310,\"extFields\":{\"d\":4,\"k\":false,\"g\":1795167289438,\"x\":null,\
                 \"y\":{\"z\":[1]},\"w\":1.5,\"v\":18446744073709551615}}\n";
     let header = Bytes::copy_from_slice(text.as_bytes());
     let frame = Frame { serialize_type: SerializeType::Json, header, body: Bytes::new() };
-    let fields = frame.decode().expect("sound").ext_fields;
+    let fields = frame.decode().expect("valid").ext_fields;
     let wanted = [
         ("d", "4"),
         ("k", "false"),

@@ -54,8 +54,8 @@ fn commands(stream: &[u8], piece: usize) -> Vec<RemotingCommand> {
     let mut all = Vec::new();
     for bytes in stream.chunks(piece) {
         buffer.extend_from_slice(bytes);
-        while let Some(frame) = next_frame(&mut buffer).expect("real streams are sound") {
-            all.push(frame.decode().expect("real headers are sound"));
+        while let Some(frame) = next_frame(&mut buffer).expect("captured streams are valid") {
+            all.push(frame.decode().expect("captured headers are valid"));
         }
     }
     assert!(buffer.is_empty(), "{} bytes are left", buffer.len());
@@ -87,11 +87,11 @@ fn binary_headers_reencode_to_the_captured_bytes() {
     let mut compared = 0;
     for stream in captures() {
         let mut buffer = BytesMut::from(stream.as_slice());
-        while let Some(frame) = next_frame(&mut buffer).expect("sound") {
+        while let Some(frame) = next_frame(&mut buffer).expect("valid") {
             if frame.serialize_type == SerializeType::RocketMq {
                 let mut again = BytesMut::new();
-                frame.decode().expect("sound").encode(&mut again);
-                let again = next_frame(&mut again).expect("sound").expect("complete");
+                frame.decode().expect("valid").encode(&mut again);
+                let again = next_frame(&mut again).expect("valid").expect("complete");
                 assert_eq!(again, frame);
                 compared += 1;
             }
@@ -105,9 +105,9 @@ fn the_fast_path_agrees_with_the_ordinary_one_on_every_captured_frame() {
     let (mut sends, mut signed, mut replies) = (0, 0, 0);
     for stream in captures() {
         let mut buffer = BytesMut::from(stream.as_slice());
-        while let Some(frame) = next_frame(&mut buffer).expect("sound") {
-            let command = frame.decode().expect("sound");
-            let peeked = peek(&frame).expect("real headers are usual");
+        while let Some(frame) = next_frame(&mut buffer).expect("valid") {
+            let command = frame.decode().expect("valid");
+            let peeked = peek(&frame).expect("real headers use the fast path");
             assert_eq!(
                 (peeked.code, peeked.opaque, peeked.flag),
                 (command.code, command.opaque, command.flag)
@@ -121,8 +121,8 @@ fn the_fast_path_agrees_with_the_ordinary_one_on_every_captured_frame() {
             let view = send_view(&frame, &mut scratch);
             if is_send {
                 signed += u32::from(command.ext_fields.get("Signature").is_some());
-                let header: SendMessageRequestHeader = command.header().expect("sound");
-                let view = view.expect("real sends are usual");
+                let header: SendMessageRequestHeader = command.header().expect("valid");
+                let view = view.expect("real sends use the fast path");
                 assert_eq!(view.topic, header.topic.as_bytes());
                 assert_eq!(view.properties, header.properties.as_bytes());
                 sends += 1;
@@ -130,7 +130,7 @@ fn the_fast_path_agrees_with_the_ordinary_one_on_every_captured_frame() {
                 assert_eq!(view, None);
             }
             if let Some((opaque, code, queue_id, queue_offset)) = send_reply_view(&frame) {
-                let header: SendMessageResponseHeader = command.header().expect("sound");
+                let header: SendMessageResponseHeader = command.header().expect("valid");
                 assert_eq!((opaque, code.0), (command.opaque, command.code));
                 assert_eq!(i64::from(queue_id), i64::from(header.queue_id));
                 assert_eq!(queue_offset, u64::try_from(header.queue_offset).expect("positive"));

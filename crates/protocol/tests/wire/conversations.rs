@@ -20,8 +20,8 @@ fn frame(header: &str) -> Frame {
 fn again(command: &RemotingCommand) -> RemotingCommand {
     let mut bytes = BytesMut::new();
     command.encode(&mut bytes);
-    let frame = next_frame(&mut bytes).expect("sound").expect("complete");
-    assert!(bytes.is_empty(), "the frame is all there is");
+    let frame = next_frame(&mut bytes).expect("valid").expect("complete");
+    assert!(bytes.is_empty(), "no bytes follow the frame");
     frame.decode().expect("what was encoded decodes")
 }
 

@@ -21,7 +21,7 @@ use protocol::{ExtFields, RemotingCommand, RequestCode, ResponseCode, SerializeT
 fn frame_of(command: &RemotingCommand) -> Frame {
     let mut bytes = BytesMut::new();
     command.encode(&mut bytes);
-    next_frame(&mut bytes).expect("sound").expect("complete")
+    next_frame(&mut bytes).expect("valid").expect("complete")
 }
 
 fn json(header: &str) -> Frame {
@@ -34,8 +34,8 @@ fn json(header: &str) -> Frame {
 
 /// Asserts that a fast-path view matches the ordinary decoding of the same frame.
 fn agrees(view: &SendView<'_>, frame: &Frame) -> Result<(), TestCaseError> {
-    let command = frame.decode().expect("what the fast path sees, the ordinary one decodes");
-    let header: SendMessageRequestHeader = command.header().expect("and finds complete");
+    let command = frame.decode().expect("the ordinary path also decodes the frame");
+    let header: SendMessageRequestHeader = command.header().expect("the header is complete");
     prop_assert_eq!(view.code, command.code);
     prop_assert_eq!(view.opaque, command.opaque);
     prop_assert_eq!(view.flag, command.flag);
@@ -53,7 +53,7 @@ fn agrees(view: &SendView<'_>, frame: &Frame) -> Result<(), TestCaseError> {
     prop_assert_eq!(view.max_reconsume_times, header.max_reconsume_times);
     let batch = header.batch || command.request_code() == RequestCode::SEND_BATCH_MESSAGE;
     prop_assert_eq!(view.batch, batch);
-    let peeked = peek(frame).expect("a usual send is a usual command");
+    let peeked = peek(frame).expect("peek accepts any fast-path send");
     prop_assert_eq!((peeked.code, peeked.opaque), (command.code, command.opaque));
     prop_assert!(!command.is_response());
     Ok(())
@@ -67,7 +67,7 @@ fn recorded_sends_match_the_ordinary_path() {
             .iter()
             .any(|label| exchange.label.starts_with(label));
         // Binary frames were recorded as JSON with whitespace, so re-encode them first.
-        let frame = frame_of(&json(&exchange.header).decode().expect("sound"));
+        let frame = frame_of(&json(&exchange.header).decode().expect("valid"));
         let as_sent = json(&exchange.header);
         let mut scratch = Vec::new();
         if !is_send {
@@ -75,7 +75,7 @@ fn recorded_sends_match_the_ordinary_path() {
         } else {
             signed += u32::from(exchange.header.contains("Signature"));
             let frame = if exchange.header.contains("\"_bin\"") { frame } else { as_sent };
-            let view = send_view(&frame, &mut scratch).expect("real sends are usual");
+            let view = send_view(&frame, &mut scratch).expect("real sends use the fast path");
             agrees(&view, &frame).expect("agreement");
             seen += 1;
         }
@@ -90,7 +90,7 @@ fn recorded_pull_commits_match_the_ordinary_path() {
         let as_sent = json(&exchange.header);
         let is_pull = exchange.label.starts_with("REQ PULL_MESSAGE(");
         let Some(commit) = pull_commit(&as_sent).filter(|_| is_pull) else { continue };
-        let command = as_sent.decode().expect("sound");
+        let command = as_sent.decode().expect("valid");
         let header: PullMessageRequestHeader = command.header().expect("complete");
         let expected = PullCommit {
             group: &header.consumer_group,
@@ -222,7 +222,7 @@ proptest! {
             (command.opaque, command.serialize_type) = (opaque, kind);
             let frame = frame_of(&command);
             let mut scratch = Vec::new();
-            let view = send_view(&frame, &mut scratch).expect("nothing about it is unusual");
+            let view = send_view(&frame, &mut scratch).expect("the send uses the fast path");
             agrees(&view, &frame)?;
         }
     }

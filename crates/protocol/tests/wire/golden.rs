@@ -33,8 +33,8 @@ fn a_binary_route_request_is_the_captured_frame_byte_by_byte() {
     request.encode(&mut bytes);
     assert_eq!(bytes, hex(ROUTE_REQUEST));
 
-    let frame = next_frame(&mut bytes).expect("sound").expect("complete");
-    let command = frame.decode().expect("sound");
+    let frame = next_frame(&mut bytes).expect("valid").expect("complete");
+    let command = frame.decode().expect("valid");
     assert_eq!(command, request);
     assert_eq!(command.header::<GetRouteInfoRequestHeader>(), Ok(header));
 }
@@ -69,7 +69,7 @@ fn captured_heartbeat_round_trips() {
         "tagsSet":["TagA","TagB"],"topic":"TopicA"}],"unitMode":false}],
         "producerDataSet":[{"groupName":"CLIENT_INNER_PRODUCER"}]}"#,
     );
-    let heartbeat = HeartbeatData::decode(text.as_bytes()).expect("sound");
+    let heartbeat = HeartbeatData::decode(text.as_bytes()).expect("valid");
     assert_eq!(heartbeat.producer_data_set[0].group_name, "CLIENT_INNER_PRODUCER");
     let consumer = &heartbeat.consumer_data_set[0];
     assert_eq!(consumer.message_model, MessageModel::Clustering);
@@ -85,7 +85,7 @@ fn decodes_a_cpp_style_heartbeat() {
         "subVersion":"12","codeSet":[97],"tagsSet":["a"],"x":null,"expressionType":null}]}]}"#,
     );
     let text = format!("{text}\n");
-    let heartbeat = HeartbeatData::decode(text.as_bytes()).expect("sound");
+    let heartbeat = HeartbeatData::decode(text.as_bytes()).expect("valid");
     let consumer = &heartbeat.consumer_data_set[0];
     assert_eq!(consumer.message_model, MessageModel::Broadcasting);
     let subscription = &consumer.subscription_data_set[0];
@@ -102,23 +102,23 @@ fn a_route_is_written_as_captured_and_read_with_bare_keys_too() {
         "queueDatas":[{"brokerName":"broker-a","perm":6,"readQueueNums":4,"topicSysFlag":0,
         "writeQueueNums":4}]}"#,
     );
-    let route = TopicRouteData::decode(text.as_bytes()).expect("sound");
+    let route = TopicRouteData::decode(text.as_bytes()).expect("valid");
     let queues = QueueData { perm: 6, write_queue_nums: 4, ..route.queue_datas[0].clone() };
     assert_eq!(route.queue_datas, [queues]);
     assert_eq!(std::str::from_utf8(&route.encode()), Ok(text.as_str()));
-    let bare = TopicRouteData::decode(text.replace("\"0\"", "0").as_bytes()).expect("sound");
+    let bare = TopicRouteData::decode(text.replace("\"0\"", "0").as_bytes()).expect("valid");
     assert_eq!(bare, route);
 }
 
 #[test]
 fn a_reset_body_has_objects_as_keys_and_a_list_for_cpp() {
     let text = r#"{"offsetTable":{{"brokerName":"broker-a","queueId":3,"topic":"TopicA"}:0}}"#;
-    let body = ResetOffsetBody::decode(text.as_bytes()).expect("sound");
+    let body = ResetOffsetBody::decode(text.as_bytes()).expect("valid");
     assert_eq!(std::str::from_utf8(&body.encode()), Ok(text));
     let list =
         r#"{"offsetTable":[{"brokerName":"broker-a","offset":0,"queueId":3,"topic":"TopicA"}]}"#;
     assert_eq!(std::str::from_utf8(&body.encode_for_cpp()), Ok(list));
-    ResetOffsetBody::decode(list.as_bytes()).expect_err("Java refuses the list, and so do we");
+    ResetOffsetBody::decode(list.as_bytes()).expect_err("the array form is rejected, as in Java");
 }
 
 #[test]
@@ -128,11 +128,11 @@ fn compressed_registration_decodes_both_topic_formats() {
         "timestamp":2},"topicConfigTable":{"T":{"perm":6,"readQueueNums":4,"topicName":"T",
         "topicFilterType":"SINGLE_TAG","writeQueueNums":8}}}}"#,
     );
-    let body = RegisterBrokerBody::decode(json.as_bytes()).expect("sound");
+    let body = RegisterBrokerBody::decode(json.as_bytes()).expect("valid");
     let compressed = body.encode_compressed();
-    assert_eq!(RegisterBrokerBody::decode_compressed(&compressed).expect("sound"), body);
+    assert_eq!(RegisterBrokerBody::decode_compressed(&compressed).expect("valid"), body);
     for cut in 0..compressed.len() {
-        RegisterBrokerBody::decode_compressed(&compressed[..cut]).expect_err("cut off");
+        RegisterBrokerBody::decode_compressed(&compressed[..cut]).expect_err("truncated");
     }
 
     let mut plain = Vec::new();
@@ -142,8 +142,8 @@ fn compressed_registration_decodes_both_topic_formats() {
         plain.extend(part.bytes());
     }
     let mut zlib = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::best());
-    std::io::Write::write_all(&mut zlib, &plain).expect("a Vec takes it");
-    let six = RegisterBrokerBody::decode_compressed(&zlib.finish().expect("done")).expect("sound");
+    std::io::Write::write_all(&mut zlib, &plain).expect("writing to a Vec cannot fail");
+    let six = RegisterBrokerBody::decode_compressed(&zlib.finish().expect("done")).expect("valid");
     let topic = &six.topic_config_serialize_wrapper.topic_config_table["T"];
     assert_eq!(topic.attributes["+k"], "v w");
     assert_eq!((topic.read_queue_nums, topic.write_queue_nums), (4, 8));
@@ -174,10 +174,10 @@ fn invalid_frames_are_rejected_from_their_prefix() {
     {
         let mut bytes = BytesMut::from(hex(incomplete).as_slice());
         assert_eq!(next_frame(&mut bytes), Ok(None), "{incomplete}");
-        assert!(bytes.capacity() < 64, "no room is made for what is announced");
+        assert!(bytes.capacity() < 64, "no space is reserved for an incomplete frame");
     }
     let mut bytes = BytesMut::from(hex("00000004 00000000 aa").as_slice());
-    let frame = next_frame(&mut bytes).expect("sound").expect("complete");
+    let frame = next_frame(&mut bytes).expect("valid").expect("complete");
     assert_eq!((frame.header, frame.body), (Bytes::new(), Bytes::new()));
     assert_eq!(bytes, [0xAA][..]);
 }
@@ -189,8 +189,8 @@ fn oversized_header_becomes_an_error_response() {
     reply.ext_fields.insert("k", "\u{1}".repeat(3 << 20));
     let mut bytes = BytesMut::new();
     reply.encode(&mut bytes);
-    let frame = next_frame(&mut bytes).expect("sound").expect("complete");
-    let decoded = frame.decode().expect("sound");
+    let frame = next_frame(&mut bytes).expect("valid").expect("complete");
+    let decoded = frame.decode().expect("valid");
     assert_eq!(decoded.response_code(), ResponseCode::SYSTEM_ERROR);
     assert!(decoded.remark.is_some() && decoded.ext_fields.is_empty());
 }

@@ -15,7 +15,7 @@ use protocol::{CommandHeader, ExtFields, RemotingCommand, RequestCode};
 fn frame_of(command: &RemotingCommand) -> Frame {
     let mut bytes = BytesMut::new();
     command.encode(&mut bytes);
-    let frame = next_frame(&mut bytes).expect("sound").expect("complete");
+    let frame = next_frame(&mut bytes).expect("valid").expect("complete");
     assert!(bytes.is_empty());
     frame
 }
@@ -29,7 +29,7 @@ fn assert_header_round_trips<H: CommandHeader + PartialEq + std::fmt::Debug>(hea
 proptest! {
     #[test]
     fn a_command_survives_its_frame_in_both_forms(command in command()) {
-        prop_assert_eq!(frame_of(&command).decode().expect("sound"), command);
+        prop_assert_eq!(frame_of(&command).decode().expect("valid"), command);
     }
 
     #[test]
@@ -42,8 +42,8 @@ proptest! {
         let (mut buffer, mut seen) = (BytesMut::new(), Vec::new());
         for bytes in stream.chunks(piece) {
             buffer.extend_from_slice(bytes);
-            while let Some(frame) = next_frame(&mut buffer).expect("sound") {
-                seen.push(frame.decode().expect("sound"));
+            while let Some(frame) = next_frame(&mut buffer).expect("valid") {
+                seen.push(frame.decode().expect("valid"));
             }
         }
         prop_assert_eq!(seen, commands);
@@ -137,7 +137,7 @@ proptest! {
                 .collect(),
             ..HeartbeatData::default()
         };
-        prop_assert_eq!(HeartbeatData::decode(&heartbeat.encode()).expect("sound"), heartbeat);
+        prop_assert_eq!(HeartbeatData::decode(&heartbeat.encode()).expect("valid"), heartbeat);
         let route = TopicRouteData {
             broker_datas: vec![BrokerData {
                 broker_addrs: addresses,
@@ -147,7 +147,7 @@ proptest! {
             order_topic_conf: groups.first().cloned(),
             ..TopicRouteData::default()
         };
-        prop_assert_eq!(TopicRouteData::decode(&route.encode()).expect("sound"), route);
+        prop_assert_eq!(TopicRouteData::decode(&route.encode()).expect("valid"), route);
         let mq_set: Vec<message::MessageQueue> = queues.into_iter()
             .map(|(topic, broker_name, queue_id)| {
                 message::MessageQueue { topic, broker_name, queue_id }
@@ -156,9 +156,9 @@ proptest! {
         let reset = ResetOffsetBody {
             offset_table: mq_set.iter().map(|queue| (queue.clone(), version)).collect(),
         };
-        prop_assert_eq!(ResetOffsetBody::decode(&reset.encode()).expect("sound"), reset);
+        prop_assert_eq!(ResetOffsetBody::decode(&reset.encode()).expect("valid"), reset);
         let lock = LockBatchRequestBody { client_id: id.clone(), consumer_group: id, mq_set };
-        prop_assert_eq!(LockBatchRequestBody::decode(&lock.encode()).expect("sound"), lock);
+        prop_assert_eq!(LockBatchRequestBody::decode(&lock.encode()).expect("valid"), lock);
     }
 
     #[test]
@@ -181,9 +181,9 @@ proptest! {
                 topic_config_table,
             },
         };
-        prop_assert_eq!(&RegisterBrokerBody::decode(&body.encode()).expect("sound"), &body);
+        prop_assert_eq!(&RegisterBrokerBody::decode(&body.encode()).expect("valid"), &body);
         let compressed = body.encode_compressed();
-        prop_assert_eq!(RegisterBrokerBody::decode_compressed(&compressed).expect("sound"), body);
+        prop_assert_eq!(RegisterBrokerBody::decode_compressed(&compressed).expect("valid"), body);
     }
 
     #[test]
@@ -231,7 +231,7 @@ proptest! {
 }
 
 /// Loads the seed inputs of `ci/fuzz`.
-#[expect(clippy::disallowed_methods, reason = "files of the project, read by a test")]
+#[expect(clippy::disallowed_methods, reason = "a test reads fixtures from the repository")]
 fn seeds() -> Vec<Vec<u8>> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/fuzz/seeds");
     let files = std::fs::read_dir(dir).expect("the seeds are part of the project");
@@ -290,7 +290,7 @@ fn too_many_fields_are_rejected_in_both_serializations() {
 fn a_zlib_bomb_is_refused() {
     let mut zlib = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::best());
     for _ in 0..64 {
-        std::io::Write::write_all(&mut zlib, &[0; 1 << 20]).expect("a Vec takes it");
+        std::io::Write::write_all(&mut zlib, &[0; 1 << 20]).expect("writing to a Vec cannot fail");
     }
     let bomb = zlib.finish().expect("done");
     assert!(bomb.len() < 100_000);
@@ -314,5 +314,5 @@ fn a_compressed_table_may_be_larger_than_a_frame_once_it_is_inflated() {
     };
     let compressed = body.encode_compressed();
     assert!(compressed.len() < FRAME_SIZE_MAX);
-    assert_eq!(RegisterBrokerBody::decode_compressed(&compressed).expect("sound"), body);
+    assert_eq!(RegisterBrokerBody::decode_compressed(&compressed).expect("valid"), body);
 }

@@ -74,7 +74,8 @@ pub(crate) fn send() -> impl Strategy<Value = RemotingCommand> {
 pub(crate) fn command() -> impl Strategy<Value = RemotingCommand> {
     let numbers = (any::<i16>(), 0..14u8, any::<i16>(), any::<i32>(), any::<i32>());
     let fields = vec((text(), text()), 0..8);
-    let remark = option::of(text().prop_filter("an empty one is none", |text| !text.is_empty()));
+    let remark =
+        option::of(text().prop_filter("an empty remark decodes as None", |text| !text.is_empty()));
     (numbers, remark, fields, vec(any::<u8>(), 0..40), serialize_type()).prop_map(
         |(numbers, remark, fields, body, serialize_type)| RemotingCommand {
             code: i32::from(numbers.0),
