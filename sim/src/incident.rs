@@ -37,23 +37,21 @@ pub enum IncidentKind {
 }
 
 impl IncidentKind {
-    /// Returns a description of the incident, to be followed by the path.
+    /// Returns a description of the incident, to be followed by the path, if it has one.
     pub fn words(self) -> &'static str {
         match self {
-            IncidentKind::Sync => "a sync failed of",
-            IncidentKind::Read => "a read failed of",
-            IncidentKind::Write => "a write failed of",
-            IncidentKind::Writeback => "the kernel could not write back",
-            IncidentKind::Misdirected => "a page went elsewhere than to its place in",
-            IncidentKind::Overwritten => "another page was put over one of",
-            IncidentKind::Remove => "a removal failed of",
-            IncidentKind::PagesLost => "the power failure took unsynced pages of",
-            IncidentKind::PagesTorn => "the power failure tore a page of",
-            IncidentKind::FilesReordered => {
-                "the power failure took a page, and left a later one, of"
-            }
-            IncidentKind::NamesLost => "the power failure undid unsynced names in",
-            IncidentKind::NoSpace => "there was no space for",
+            IncidentKind::Sync => "fsync failed on",
+            IncidentKind::Read => "read failed on",
+            IncidentKind::Write => "write failed on",
+            IncidentKind::Writeback => "background writeback failed on",
+            IncidentKind::Misdirected => "a misdirected write missed its page in",
+            IncidentKind::Overwritten => "a misdirected write overwrote a page in",
+            IncidentKind::Remove => "failed to remove",
+            IncidentKind::PagesLost => "power failure lost unsynced pages",
+            IncidentKind::PagesTorn => "power failure tore a page",
+            IncidentKind::FilesReordered => "power failure reordered writes across files",
+            IncidentKind::NamesLost => "power failure undid unsynced directory changes",
+            IncidentKind::NoSpace => "no space left for",
         }
     }
 }

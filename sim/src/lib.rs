@@ -12,8 +12,8 @@
 
 #[cfg(not(madsim))]
 compile_error!(
-    "`sim` needs `--cfg madsim`, which stands in .cargo/config.toml; a RUSTFLAGS variable replaces \
-     it, so unset RUSTFLAGS or add the flag there"
+    "`sim` needs `--cfg madsim`, which is set in .cargo/config.toml; the RUSTFLAGS variable \
+     overrides that file, so unset RUSTFLAGS or add the flag there"
 );
 
 mod clock;

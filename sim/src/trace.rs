@@ -156,7 +156,7 @@ impl Trace {
         state.emit(at, node, event);
         drop(state);
         // Panic only at the exact limit, because unwinding records further events.
-        assert!(!is_over, "no end after all the events that it may have; the last is `{what}`");
+        assert!(!is_over, "the run exceeded its event limit; the last event is `{what}`");
     }
 
     /// Sends a note to the sink without hashing it.

@@ -21,8 +21,8 @@ pub fn waits(control: &Control) -> Vec<String> {
         let disk = control.disk(&node);
         let (in_flight, stalled) = (disk.in_flight(), disk.is_stalled());
         if in_flight > 0 {
-            let state = if stalled { ", and it is stalled" } else { "" };
-            let _ = write!(line, "; {in_flight} operations of its disk are under way{state}");
+            let state = if stalled { ", and the disk is stalled" } else { "" };
+            let _ = write!(line, "; {in_flight} disk operations are in flight{state}");
         }
         for unread in control.hub().unread(&node) {
             let _ = write!(line, "; {unread}");

@@ -12,7 +12,7 @@ fn pass(seed: u64, spoil: impl FnOnce(&World)) -> u128 {
     spoil(&world);
     world.block_on(async {
         let done = world.on(&node, async move { runtime::testing::suite(&runtime).await }).await;
-        done.expect("nobody killed the node");
+        done.expect("the node stays alive");
     });
     world.trace().hash()
 }

@@ -73,18 +73,22 @@ fn a_kill_keeps_the_page_cache_and_fences_old_handles() {
         let lock = before.disk.lock("lock").await.unwrap();
         segment.write_at(0, &[b"kept"]).unwrap();
         world.kill(&node);
-        assert!(segment.write_at(0, &[b"ghost"]).is_err(), "a ghost wrote");
+        assert!(segment.write_at(0, &[b"ghost"]).is_err(), "a dead process wrote");
         assert!(segment.slice(0, 4).is_err());
         assert!(segment.sync(0..4).await.is_err());
         assert!(before.disk.read("0").await.is_err());
         world.restart(&node);
-        assert!(segment.write_at(0, &[b"ghost"]).is_err(), "a ghost wrote after the restart");
+        assert!(
+            segment.write_at(0, &[b"ghost"]).is_err(),
+            "a dead process wrote after the restart"
+        );
         let after = world.runtime(&node).disk;
         let again = after.open_segment("0").await.unwrap();
         assert_eq!(&again.slice(0, 4).unwrap()[..], b"kept");
-        let _mine = after.lock("lock").await.expect("the dead process's lock was given back");
+        let _mine = after.lock("lock").await.expect("the dead process's lock was released");
         drop(lock);
-        let refused = after.lock("lock").await.err().expect("the dead gave my lock back");
+        let refused =
+            after.lock("lock").await.err().expect("a stale handle must not release the new lock");
         assert_eq!(refused.kind(), std::io::ErrorKind::WouldBlock);
     });
 }
@@ -120,7 +124,7 @@ fn unsynced_directory_changes_may_be_undone() {
     for seed in 0..200 {
         let names = names_after_a_crash(seed);
         let has = |name: &str| names.iter().any(|found| found == name);
-        assert!(has("old") != has("renamed"), "seed {seed}: a rename by half: {names:?}");
+        assert!(has("old") != has("renamed"), "seed {seed}: a partial rename: {names:?}");
         seen.insert([has("new"), has("renamed"), has("gone"), has("e")]);
     }
     assert!(seen.contains(&[true, true, false, false]), "all changes survived somewhere");
@@ -206,7 +210,10 @@ fn a_power_failure_loses_pages_left_clean_by_a_failed_fsync() {
         let bytes = &world.disk_image(&node).cache["0"];
         lost += u64::from(bytes[..5] == [0; 5]);
     }
-    assert!((10..=100).contains(&lost), "{lost} of 100 lost what a later sync called safe");
+    assert!(
+        (10..=100).contains(&lost),
+        "{lost} of 100 lost data despite a successful second fsync"
+    );
 }
 
 #[test]
@@ -303,7 +310,7 @@ fn a_full_disk_rejects_new_files_without_leaking_space() {
         fault::full_disk::capacity(&world, &node, 3 * PAGE);
         let first = disk.create_segment("first", 2 * PAGE).await.unwrap();
         assert_eq!(disk.space().unwrap().available, PAGE);
-        let error = disk.create_segment("second", 2 * PAGE).await.err().expect("no room");
+        let error = disk.create_segment("second", 2 * PAGE).await.err().expect("the disk is full");
         assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
         assert_eq!(disk.list("").await.unwrap().len(), 1, "nothing is left behind");
         let error = disk.write("small", &[1; 2 * PAGE as usize]).await.unwrap_err();
@@ -343,9 +350,15 @@ fn a_stalled_disk_blocks_fsync_until_it_is_released() {
         fault::slow_disk::stall(&world, &node);
         segment.write_at(0, &[b"x"]).expect("a mapping takes writes");
         let minute = std::time::Duration::from_secs(60);
-        assert!(clock.timeout(minute, segment.sync(0..PAGE)).await.is_err(), "it synced");
+        assert!(
+            clock.timeout(minute, segment.sync(0..PAGE)).await.is_err(),
+            "fsync completed during the stall"
+        );
         fault::slow_disk::release(&world, &node);
-        assert!(clock.timeout(minute, segment.sync(0..PAGE)).await.is_ok(), "it still stalls");
+        assert!(
+            clock.timeout(minute, segment.sync(0..PAGE)).await.is_ok(),
+            "the disk is still stalled"
+        );
     });
 }
 
@@ -393,7 +406,7 @@ fn the_next_fsync_reports_a_writeback_error_once() {
         world.sleep(std::time::Duration::from_secs(600)).await;
         fault::sync_error::in_background(&world, &node, 0.0);
         segment.sync(0..PAGE).await.expect_err("the failure of the writeback");
-        segment.sync(0..PAGE).await.expect("it was told");
+        segment.sync(0..PAGE).await.expect("the error is reported only once");
     });
     assert_eq!(world.disk_image(&node).durable["0"][..4], [0; 4]);
 }
@@ -412,13 +425,13 @@ fn a_misdirected_write_is_silent() {
             disk.sync_dir("").await.unwrap();
             fault::misdirected_write::next(&world, &node, 1);
             segment.write_at(0, &[&[2; PAGE as usize]]).unwrap();
-            segment.sync(0..PAGE).await.expect("the device does not know either");
+            segment.sync(0..PAGE).await.expect("a misdirected write reports no error");
             assert_eq!(segment.slice(0, 1).unwrap()[0], 2);
             world.power_fail(&node);
         });
         let bytes = &world.disk_image(&node).cache["0"];
         let twos = bytes.iter().filter(|byte| **byte == 2).count() as u64;
-        assert_eq!(twos, PAGE, "the page went to one place");
+        assert_eq!(twos, PAGE, "the page was written exactly once");
         missed += u64::from(bytes[0] == 1);
     }
     assert!(missed > 10, "{missed} of 20");
@@ -438,7 +451,7 @@ fn a_misdirected_write_records_both_ranges_and_is_visible_after_eviction() {
         segment.write_at(PAGE, &[&[2; PAGE as usize]]).unwrap();
         segment.sync(0..8 * PAGE).await.unwrap();
         let wrong: Vec<_> = world.take_incidents().into_iter().filter_map(|i| i.range).collect();
-        let [missed, affected] = &wrong[..] else { panic!("two places: {wrong:?}") };
+        let [missed, affected] = &wrong[..] else { panic!("expected two ranges: {wrong:?}") };
         assert_eq!(*missed, PAGE..2 * PAGE);
         assert_ne!(missed, affected);
         assert_eq!(segment.slice(missed.start, 1).unwrap()[0], 1, "the old bytes");
@@ -487,8 +500,8 @@ fn a_bad_sector_is_unreadable_until_it_is_rewritten() {
     world.block_on(async {
         let segment = disk.create_segment("0", 2 * PAGE).await.unwrap();
         assert!(fault::bad_sector::page(&world, &node, "0", PAGE + 5));
-        segment.slice(0, PAGE).expect("the page beside it");
-        segment.slice(PAGE - 1, 2).expect_err("a part of it");
+        segment.slice(0, PAGE).expect("the adjacent page is readable");
+        segment.slice(PAGE - 1, 2).expect_err("the range overlaps the bad page");
         segment.write_at(PAGE, &[&[1; PAGE as usize]]).unwrap();
         segment.sync(0..2 * PAGE).await.unwrap();
         segment.slice(PAGE - 1, 2).expect("the device remapped it");

@@ -11,10 +11,10 @@ fn an_armed_error_becomes_an_incident_only_when_it_occurs() {
     assert!(world.take_incidents().is_empty());
     world.block_on(async {
         let disk = runtime.disk;
-        let segment = disk.create_segment("log", 4096).await.expect("there is room");
-        segment.write_at(0, &[b"x"]).expect("it fits");
-        segment.sync(0..1).await.expect_err("this one fails");
-        segment.sync(0..1).await.expect("this one does not");
+        let segment = disk.create_segment("log", 4096).await.expect("the disk has space");
+        segment.write_at(0, &[b"x"]).expect("the write fits");
+        segment.sync(0..1).await.expect_err("the first fsync fails");
+        segment.sync(0..1).await.expect("the second fsync succeeds");
     });
     let incidents = world.take_incidents();
     assert_eq!(incidents.len(), 1, "{incidents:?}");

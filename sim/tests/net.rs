@@ -64,7 +64,7 @@ fn bytes_arrive_in_order_however_they_are_split() {
         assert_eq!(received, sent, "seed {seed}");
         cuts.insert(reads);
     }
-    assert!(cuts.len() > 20, "only {} ways to cut it", cuts.len());
+    assert!(cuts.len() > 20, "only {} distinct split patterns", cuts.len());
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_reader_that_does_not_read_stops_the_writer() {
         assert_eq!(*written.lock().unwrap(), 64 << 10, "a full window");
         accepted.read_exact(&mut [0; 1000]).await.unwrap();
         world.sleep(SECOND).await;
-        assert_eq!(*written.lock().unwrap(), (64 << 10) + 1000, "room for what was read");
+        assert_eq!(*written.lock().unwrap(), (64 << 10) + 1000, "the read frees window space");
     });
 }
 
@@ -169,8 +169,8 @@ fn writing_to_a_closed_peer_causes_a_reset() {
     world.block_on(async {
         let (mut connected, accepted) = pair(&world, &client, &server).await;
         drop(accepted);
-        assert_eq!(connected.read(&mut [0; 1]).await.unwrap(), 0, "the end first");
-        connected.write_all(b"into the void").await.expect("the kernel takes it");
+        assert_eq!(connected.read(&mut [0; 1]).await.unwrap(), 0, "end of stream comes first");
+        connected.write_all(b"into the void").await.expect("the kernel buffers the write");
         world.sleep(SECOND).await;
         let reset = connected.write(b"again").await.unwrap_err();
         assert_eq!(reset.kind(), ErrorKind::ConnectionReset);
@@ -221,7 +221,7 @@ fn a_one_way_partition_blocks_only_one_direction() {
             assert!(read_within(&world, &mut accepted, 60 * SECOND).await.is_none());
             fault::partition::heal_all(&world);
             let late = read_within(&world, &mut accepted, 10 * SECOND).await;
-            assert_eq!(late.expect("what was held up arrives").unwrap(), 1);
+            assert_eq!(late.expect("the delayed data arrives").unwrap(), 1);
         });
     }
 }
@@ -241,7 +241,7 @@ fn blocked_acknowledgements_stop_the_writer_at_its_window() {
             }
         });
         let window = 64 << 10;
-        accepted.read_exact(&mut vec![0; window]).await.expect("the way there is open");
+        accepted.read_exact(&mut vec![0; window]).await.expect("the forward direction is open");
         world.sleep(SECOND).await;
         assert_eq!(*written.lock().unwrap(), window, "all read, nothing acknowledged");
         fault::partition::heal_all(&world);
@@ -262,7 +262,7 @@ fn a_connection_gives_up_when_nothing_is_acknowledged_for_a_quarter_of_an_hour()
         assert_eq!(error.kind(), ErrorKind::TimedOut);
         assert_eq!((world.elapsed() - start).as_secs(), 924);
         let idle = read_within(&world, &mut accepted, 3600 * SECOND).await;
-        assert!(idle.is_none(), "who sent nothing misses nothing: {idle:?}");
+        assert!(idle.is_none(), "an idle end does not time out: {idle:?}");
     });
 }
 
@@ -274,7 +274,7 @@ fn connecting_times_out_during_a_partition_and_succeeds_after_the_heal() {
         let net = world.runtime(&client).net;
         fault::partition::one_way(&world, &server, &client);
         let start = world.elapsed();
-        let error = net.connect("server:9876", TIMEOUT).await.err().expect("no answer");
+        let error = net.connect("server:9876", TIMEOUT).await.err().expect("the connect times out");
         assert_eq!(error.kind(), ErrorKind::TimedOut);
         assert!(world.elapsed() - start >= TIMEOUT);
         let control = world.control();
@@ -282,7 +282,7 @@ fn connecting_times_out_during_a_partition_and_succeeds_after_the_heal() {
             control.sleep(5 * SECOND).await;
             fault::partition::heal_all(&control);
         });
-        net.connect("10.0.0.2:9876", 60 * SECOND).await.expect("the way is open again");
+        net.connect("10.0.0.2:9876", 60 * SECOND).await.expect("the partition is healed");
         assert_eq!(listener.accept().await.unwrap().local_addr().to_string(), "10.0.0.2:9876");
     });
 }
@@ -329,7 +329,9 @@ fn a_killed_process_ends_its_connections_at_once() {
             });
             world.sleep(SECOND).await;
             world.kill(&server);
-            let end = read_within(&world, &mut connected, 10 * SECOND).await.expect("it hears");
+            let end = read_within(&world, &mut connected, 10 * SECOND)
+                .await
+                .expect("the peer is notified");
             seen.insert(end.map_err(|error| error.kind()).ok());
             let _ = connected.write(b"x").await;
             world.sleep(SECOND).await;
@@ -337,7 +339,7 @@ fn a_killed_process_ends_its_connections_at_once() {
             assert_eq!(error.kind(), ErrorKind::ConnectionReset, "seed {seed}");
         });
     }
-    assert_eq!(seen, BTreeSet::from([None, Some(0)]), "both a reset and an end in good order");
+    assert_eq!(seen, BTreeSet::from([None, Some(0)]), "both a reset and a normal close");
 }
 
 #[test]
@@ -356,11 +358,16 @@ fn a_powered_off_peer_is_silent_and_resets_after_restart() {
         assert!(read_within(&world, &mut busy, 600 * SECOND).await.is_none(), "half-open");
         assert!(read_within(&world, &mut idle, 10 * SECOND).await.is_none(), "half-open");
         world.restart(&server);
-        let busy = read_within(&world, &mut busy, 10 * SECOND).await.expect("it answers");
+        let busy =
+            read_within(&world, &mut busy, 10 * SECOND).await.expect("the restarted peer responds");
         assert_eq!(busy.unwrap_err().kind(), ErrorKind::ConnectionReset);
-        assert!(read_within(&world, &mut idle, 10 * SECOND).await.is_none(), "nobody asked");
+        assert!(
+            read_within(&world, &mut idle, 10 * SECOND).await.is_none(),
+            "an idle end is not reset"
+        );
         idle.write_all(b"hello?").await.unwrap();
-        let idle = read_within(&world, &mut idle, 10 * SECOND).await.expect("it answers");
+        let idle =
+            read_within(&world, &mut idle, 10 * SECOND).await.expect("the restarted peer responds");
         assert_eq!(idle.unwrap_err().kind(), ErrorKind::ConnectionReset);
     });
 }
@@ -378,7 +385,9 @@ fn an_idle_connection_to_a_lost_peer_ends_by_keepalive() {
         world.power_fail(&server);
         world.sleep(SECOND).await;
         world.restart(&server);
-        let end = read_within(&world, &mut idle, 7300 * SECOND).await.expect("two hours on");
+        let end = read_within(&world, &mut idle, 7300 * SECOND)
+            .await
+            .expect("keepalive fires after two hours");
         assert_eq!(end.unwrap_err().kind(), ErrorKind::ConnectionReset);
     });
 }
@@ -398,11 +407,13 @@ fn a_paused_process_accepts_connections_but_does_not_respond() {
         world.sleep(SECOND).await;
         world.pause(&server);
         let net = world.runtime(&client).net;
-        let mut stream = net.connect("server:5", TIMEOUT).await.expect("the kernel answers");
+        let mut stream =
+            net.connect("server:5", TIMEOUT).await.expect("the kernel accepts the connection");
         stream.write_all(b"x").await.unwrap();
         assert!(read_within(&world, &mut stream, 600 * SECOND).await.is_none());
         world.resume(&server);
-        let echo = read_within(&world, &mut stream, 10 * SECOND).await.expect("it goes on");
+        let echo =
+            read_within(&world, &mut stream, 10 * SECOND).await.expect("the process resumes");
         assert_eq!(echo.unwrap(), 1);
     });
 }
@@ -452,10 +463,11 @@ fn a_failed_accept_leaves_the_connection_in_the_backlog() {
         let listener = world.runtime(&server).net.listen("0.0.0.0:5").await.unwrap();
         fault::accept_error::chance(&world, &server, 1.0);
         let net = world.runtime(&client).net;
-        let _connected = net.connect("server:5", TIMEOUT).await.expect("the kernel answers");
+        let _connected =
+            net.connect("server:5", TIMEOUT).await.expect("the kernel accepts the connection");
         listener.accept().await.err().expect("an injected error");
         fault::accept_error::chance(&world, &server, 0.0);
-        listener.accept().await.expect("it still waits");
+        listener.accept().await.expect("the connection is still in the backlog");
     });
 }
 

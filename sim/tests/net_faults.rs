@@ -85,7 +85,7 @@ fn a_half_open_connection_stays_silent_and_a_new_connection_works() {
     world.block_on(async {
         let (one, two, mut from, mut to) = connected(&world).await;
         assert_eq!(fault::half_open::between(&world, &one, &two), 1);
-        from.write_all(b"hello?").await.expect("the kernel takes it");
+        from.write_all(b"hello?").await.expect("the kernel buffers the write");
         let read = async {
             let mut byte = [0];
             to.read(&mut byte).await
@@ -97,9 +97,13 @@ fn a_half_open_connection_stays_silent_and_a_new_connection_works() {
         fault::partition::both_ways(&world, &one, &two);
         fault::partition::heal(&world, &one, &two);
         world.sleep(Duration::from_secs(400)).await;
-        let error = from.write_all(b"x").await.expect_err("who sent has given up");
+        let error = from.write_all(b"x").await.expect_err("the sender has timed out");
         assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
         let runtime = world.runtime(&one);
-        runtime.net.connect("two:80", Duration::from_secs(30)).await.expect("a new one is fine");
+        runtime
+            .net
+            .connect("two:80", Duration::from_secs(30))
+            .await
+            .expect("a new connection works");
     });
 }

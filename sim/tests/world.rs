@@ -107,7 +107,7 @@ fn tasks_die_with_their_process_and_a_new_one_starts_afresh() {
         let ran = world.on(&node, async move { count.fetch_add(1, Ordering::Relaxed) }).await;
         assert_eq!(ran, Some(5), "the new process runs");
         world.sleep(SECOND).await;
-        assert_eq!(ticks.load(Ordering::Relaxed), 6, "a ghost of the dead process ran");
+        assert_eq!(ticks.load(Ordering::Relaxed), 6, "a task of the dead process ran");
         assert_eq!(world.incarnation(&node), 2);
     });
 }
@@ -173,7 +173,7 @@ fn dropped_timeouts_leave_no_alarm_behind() {
             let _ = clock.timeout(300 * SECOND, clock.sleep(SECOND / 1000)).await;
         }
     });
-    assert!(world.elapsed() < 10 * SECOND, "an alarm that nobody waits for moved the time");
+    assert!(world.elapsed() < 10 * SECOND, "a cancelled timer advanced the clock");
 }
 
 #[test]

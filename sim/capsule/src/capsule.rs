@@ -45,7 +45,9 @@ pub enum NotACapsule {
     #[error("{0}")]
     Malformed(#[from] toml::de::Error),
     /// The file was written by a newer version of the program.
-    #[error("it has format {found}, and this program knows formats up to {FORMAT}: update it")]
+    #[error(
+        "unsupported file format {found}: the newest supported format is {FORMAT}; update hotfire"
+    )]
     TooNew {
         /// The file's format version.
         found: u32,
@@ -72,7 +74,7 @@ impl Capsule {
 
     /// Serializes the reproducer as TOML.
     pub fn text(&self) -> String {
-        toml::to_string(self).expect("a capsule is plain data")
+        toml::to_string(self).expect("a reproducer is serializable")
     }
 }
 
@@ -101,7 +103,7 @@ mod tests {
                 let plan = drawn(&scenario, seed);
                 let expected = Expected { hash: "ab".into(), events: 7, fingerprint: "".into() };
                 let capsule = Capsule::new("c0ffee", expected, plan);
-                assert_eq!(Capsule::parse(&capsule.text()).expect("its own text"), capsule);
+                assert_eq!(Capsule::parse(&capsule.text()).expect("the output parses"), capsule);
             }
         }
     }
@@ -109,19 +111,19 @@ mod tests {
     #[test]
     fn editing_a_scenario_does_not_change_a_saved_reproducer() {
         let mut scenario = scenario::all().into_iter().find(|all| all.name == "everything");
-        let scenario = scenario.as_mut().expect("it is there");
+        let scenario = scenario.as_mut().expect("the scenario exists");
         let text = Capsule::new("", Expected::default(), drawn(scenario, 3)).text();
         let before = drawn(scenario, 3);
         scenario.nemeses.remove(0);
         scenario.phases.fault += 1;
-        assert_ne!(drawn(scenario, 3), before, "the seed means another run now");
-        assert_eq!(Capsule::parse(&text).expect("its own text").plan, before);
+        assert_ne!(drawn(scenario, 3), before, "the edit changes the seed's plan");
+        assert_eq!(Capsule::parse(&text).expect("the output parses").plan, before);
     }
 
     #[test]
     fn a_newer_format_is_rejected_with_a_hint_to_update() {
         let later = format!("format = {}\nsomething = \"new\"\n", FORMAT + 1);
-        let refused = Capsule::parse(&later).expect_err("nobody knows it");
+        let refused = Capsule::parse(&later).expect_err("the format is unsupported");
         assert!(refused.to_string().contains("update"), "{refused}");
         assert!(Capsule::parse("format = 1").is_err());
         assert!(Capsule::parse("title = 'x'").is_err());

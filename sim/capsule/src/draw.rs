@@ -204,7 +204,7 @@ mod tests {
 
     fn everything() -> Scenario {
         let all = scenario::all();
-        all.into_iter().find(|scenario| scenario.name == "everything").expect("it is there")
+        all.into_iter().find(|scenario| scenario.name == "everything").expect("the scenario exists")
     }
 
     #[test]
@@ -234,7 +234,7 @@ mod tests {
                 { mode = "raft", flush = "async" },
             ]
         "#;
-        let groups = scenario::parse("groups", text).expect("it is a scenario");
+        let groups = scenario::parse("groups", text).expect("the scenario parses");
         let brokers = plan(&groups, 1, &Rng::from_seed([1; 32])).brokers;
         let told = |at: &BrokerPlan| (at.node.clone(), at.name().to_owned(), at.id, at.replication);
         let expected = |group: u64, id: u64, mode| {

@@ -185,7 +185,7 @@ mod tests {
     fn drawn(seed: u8) -> Vec<Strike> {
         let nodes = ["namesrv-0", "broker-0", "producer-0"].map(str::to_owned);
         strikes(
-            &scenario::named("everything").expect("it exists"),
+            &scenario::named("everything").expect("the scenario exists"),
             &nodes,
             &Rng::from_seed([seed; 32]),
         )
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn simultaneous_faults_hit_all_targets_at_once() {
-        let blackout = scenario::named("blackout").expect("it is there");
+        let blackout = scenario::named("blackout").expect("the scenario exists");
         let nodes = ["namesrv-0", "broker-0-0", "broker-0-1"].map(str::to_owned);
         let drawn = strikes(&blackout, &nodes, &Rng::from_seed([1; 32]));
         let power = drawn.iter().filter(|strike| strike.kind == NemesisKind::PowerFail);
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn rolling_faults_hit_each_target_once_in_reverse_order() {
-        let upgrade = scenario::named("upgrade").expect("it is there");
+        let upgrade = scenario::named("upgrade").expect("the scenario exists");
         let nodes = ["namesrv-0", "broker-0-0", "broker-0-1", "broker-0-2"].map(str::to_owned);
         let drawn = strikes(&upgrade, &nodes, &Rng::from_seed([1; 32]));
         let stops = drawn.iter().filter(|strike| strike.kind == NemesisKind::Stop);

@@ -224,9 +224,9 @@ mod tests {
     #[test]
     fn parameters_are_serialized_by_name() {
         let cut = read("one_way", 7, "outwards = true");
-        let text = toml::to_string(&cut).expect("it is plain data");
+        let text = toml::to_string(&cut).expect("a fault is serializable");
         assert!(text.contains("outwards = true") && !text.contains("amount"), "{text}");
-        assert_eq!(toml::from_str::<Strike>(&text).expect("its own text"), cut);
+        assert_eq!(toml::from_str::<Strike>(&text).expect("the output parses"), cut);
         assert!(toml::from_str::<Strike>(&format!("{text}bytess = 4\n")).is_err());
     }
 }

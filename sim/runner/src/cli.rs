@@ -107,8 +107,9 @@ impl Range {
 /// Derives a first seed from the first nine digits of a commit hash. Each commit gets a range of
 /// one million seeds.
 fn commit(text: &str) -> Result<u64, String> {
-    let digits = text.get(..9).ok_or("expected a commit's hash, at least nine digits of it")?;
-    let number = u64::from_str_radix(digits, 16).map_err(|_| "expected a commit's hash")?;
+    let digits = text.get(..9).ok_or("expected at least nine digits of a commit hash")?;
+    let number =
+        u64::from_str_radix(digits, 16).map_err(|_| "expected a hexadecimal commit hash")?;
     Ok(number * 1_000_000)
 }
 

@@ -1,17 +1,13 @@
 //! Combines many mutants in one source file. A mutated function keeps its original body and gains
 //! the mutated body behind a runtime switch.
 //!
-//! Function bodies are found by parsing the original and the mutated source, not from the position
-//! of an edit. A mutant may change any number of bodies. A mutant that changes anything else (a
-//! signature, a type, or a constant used outside function bodies) must be built separately.
-//!
 //! ```text
 //! fn end(&self) -> u64 { if crate::bug_is_awake("M01-…") { self.start } else { self.end } }
 //! ```
 //!
-//! Bodies are found by parsing both texts, not by where an edit stands: whatever a bug does to how
-//! many functions, the two texts may differ in bodies only. One that changes anything else (a
-//! signature, a type, a constant that others read) has to be built alone.
+//! Function bodies are found by parsing the original and the mutated source, not from the position
+//! of an edit. A mutant may change any number of bodies. A mutant that changes anything else (a
+//! signature, a type, or a constant used outside function bodies) must be built separately.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -123,7 +119,8 @@ impl<'a> Outline<'a> {
 
     /// Returns the index and new source of each body that differs in the mutated source `with`.
     fn changes(&self, with: &str) -> Result<Vec<(usize, String)>, String> {
-        let other = Outline::of(with).map_err(|error| format!("it is not Rust: {error}"))?;
+        let other = Outline::of(with)
+            .map_err(|error| format!("the mutated source is not valid Rust: {error}"))?;
         let constants = self.constants_of(&other)?;
         let mut changes = Vec::new();
         for (at, (old, new)) in self.bodies.iter().zip(&other.bodies).enumerate() {
@@ -137,14 +134,14 @@ impl<'a> Outline<'a> {
                 continue;
             }
             if old.is_const {
-                return Err("it changes a `const fn`".to_owned());
+                return Err("the mutant changes a `const fn`".to_owned());
             }
             let body =
                 if shadows.is_empty() { body.to_owned() } else { format!("{{ {shadows}{body} }}") };
             changes.push((at, body));
         }
         match changes.is_empty() {
-            true => Err("it changes nothing that runs".to_owned()),
+            true => Err("the mutant changes no function body".to_owned()),
             false => Ok(changes),
         }
     }
@@ -169,7 +166,7 @@ impl<'a> Outline<'a> {
         let outside = changed.iter().any(|(name, _)| mentions(&one, name));
         match one == two && !outside {
             true => Ok(changed),
-            false => Err("it changes more than the bodies of functions".to_owned()),
+            false => Err("the mutant changes code outside function bodies".to_owned()),
         }
     }
 
@@ -252,7 +249,7 @@ mod tests {
                 (format!("M{number}"), TEXT.replace(find, replace))
             })
             .collect();
-        combine(TEXT, &bugs).expect("it is Rust")
+        combine(TEXT, &bugs).expect("the source parses")
     }
 
     #[test]
@@ -264,7 +261,7 @@ mod tests {
              else if crate::bug_is_awake(\"M2\") {\n    é * STEP\n} else {\n    é + STEP\n} }\n"
         ));
         assert!(combined.text.contains("async fn two() { if crate::bug_is_awake(\"M3\") {"));
-        syn::parse_file(&combined.text).expect("it is Rust still");
+        syn::parse_file(&combined.text).expect("the combined source parses");
         for (place, name) in &combined.places {
             let body = &combined.text[place.clone()];
             assert!(body.starts_with('{') && body.ends_with('}'), "{name}: {body}");
@@ -289,8 +286,14 @@ mod tests {
         ]);
         assert_eq!(combined.text, TEXT);
         let why: Vec<&str> = combined.apart.iter().map(|(_, why)| why.as_str()).collect();
-        assert!(why[0].contains("more than the bodies") && why[1].contains("const fn"), "{why:?}");
-        assert!(why[2].contains("not Rust") && why[3].contains("more than the bodies"), "{why:?}");
+        assert!(
+            why[0].contains("outside function bodies") && why[1].contains("const fn"),
+            "{why:?}"
+        );
+        assert!(
+            why[2].contains("not valid Rust") && why[3].contains("outside function bodies"),
+            "{why:?}"
+        );
     }
 
     #[test]

@@ -66,34 +66,39 @@ impl Floors {
             let struck = totals.faults.get(class).copied().unwrap_or(0);
             if struck * 1_000 < floor * seeds {
                 let per_mille = struck as f64 * 1_000.0 / seeds as f64;
-                missed
-                    .push(format!("{class} struck {per_mille:.1} of {floor} times in 1,000 seeds"));
+                missed.push(format!(
+                    "{class}: {per_mille:.1} faults per 1,000 seeds; the minimum is {floor}"
+                ));
             }
         }
         for class in totals.faults.keys().filter(|class| !self.faults.contains_key(*class)) {
-            missed.push(format!("{class} strikes and has no floor in {FLOORS}"));
+            missed.push(format!("{class}: the fault class has no minimum; add one to {FLOORS}"));
         }
         for (kind, done) in &totals.harm {
             let per_mille = done * 1_000 / seeds;
             match self.harm.get(kind) {
                 Some(budget) if per_mille <= *budget => {}
                 Some(budget) => missed
-                    .push(format!("{kind}: {per_mille} in 1,000 seeds, the budget is {budget}")),
-                None => missed.push(format!("{kind} is counted and has no budget in {FLOORS}")),
+                    .push(format!("{kind}: {per_mille} per 1,000 seeds; the budget is {budget}")),
+                None => {
+                    missed.push(format!("{kind}: the counter has no budget; add one to {FLOORS}"))
+                }
             }
         }
         for id in totals.vacuous(invariants) {
-            missed.push(format!("{id} never checked anything"));
+            missed.push(format!("{id} performed no checks"));
         }
         for goal in goals.iter().filter(|goal| !self.goals_elsewhere.contains_key(*goal)) {
             if totals.goals.get(goal).copied().unwrap_or(0) == 0 {
-                missed.push(format!("never: {goal}"));
+                missed.push(format!("probe never reached: {goal}"));
             }
         }
         if totals.productive * 100 < self.productive_percent * seeds {
             let percent = totals.productive * 100 / seeds;
             let floor = self.productive_percent;
-            missed.push(format!("{percent} % of {floor} % of the seeds were productive"));
+            missed.push(format!(
+                "{percent} % of seeds acknowledged messages during faults; the minimum is {floor} %"
+            ));
         }
         let (excused, ceiling) = (totals.excused_percent(), self.excused_percent_max);
         if excused > ceiling {
@@ -129,8 +134,8 @@ pub(crate) fn coverage(options: &CoverageOptions) -> Result<bool, RunnerError> {
     }
     let misses = missed.as_ref().map_or(0, Vec::len);
     match missed {
-        None => println!("too few seeds to ask for anything"),
-        Some(_) => println!("{misses} floors were missed"),
+        None => println!("too few seeds to evaluate coverage"),
+        Some(_) => println!("{misses} coverage thresholds were missed"),
     }
     Ok(misses == 0)
 }
@@ -213,10 +218,10 @@ mod tests {
         let more: BTreeSet<String> = ["another goal".to_owned()].into();
         let missed = floors().missed(&totals(0), &["D1", "D2"], &more);
         let [kill, vacuous, goal] = &missed[..] else { panic!("{missed:?}") };
-        assert!(kill.starts_with("kill struck 0.0 of 20"), "{kill}");
+        assert!(kill.starts_with("kill: 0.0 faults per 1,000 seeds; the minimum is 20"), "{kill}");
         assert_eq!(
             (vacuous.as_str(), goal.as_str()),
-            ("D2 never checked anything", "never: another goal")
+            ("D2 performed no checks", "probe never reached: another goal")
         );
         let unknown = Floors { faults: BTreeMap::new(), ..floors() };
         assert_eq!(unknown.missed(&totals(1), &["D1"], &goals).len(), 1);
@@ -250,7 +255,10 @@ mod tests {
         let mut idle = totals(1);
         (0..9).for_each(|_| idle.add(&SeedOutcome::default()));
         let missed = floors().missed(&idle, &["D1"], &BTreeSet::new());
-        assert_eq!(missed, ["10 % of 70 % of the seeds were productive"]);
+        assert_eq!(
+            missed,
+            ["10 % of seeds acknowledged messages during faults; the minimum is 70 %"]
+        );
     }
 
     #[test]
@@ -275,7 +283,7 @@ mod tests {
 
     #[test]
     fn the_threshold_file_is_well_formed() {
-        let floors = Floors::read().expect("they are");
+        let floors = Floors::read().expect("the file parses");
         assert!(floors.faults.len() >= 25, "{} classes", floors.faults.len());
         assert!(floors.faults.values().all(|floor| *floor >= 1));
     }

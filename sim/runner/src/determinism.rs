@@ -41,7 +41,7 @@ pub(crate) fn check(options: &DeterminismOptions) -> Result<bool, RunnerError> {
             same += 1;
             // A violation is not a determinism failure, but it should still be reported.
             if let Some(broken) = first.broken.first() {
-                bar.suspend(|| println!("{job} has one history, which breaks {}", broken.id));
+                bar.suspend(|| println!("{job} is deterministic but violates {}", broken.id));
             }
         } else {
             differ.push((job, first, second));
@@ -51,7 +51,7 @@ pub(crate) fn check(options: &DeterminismOptions) -> Result<bool, RunnerError> {
     });
     bar.finish_and_clear();
     for (job, first, second) in &differ {
-        println!("{job} has two histories");
+        println!("{job} is not deterministic");
         println!("  {} and {}", first.hash, second.hash);
         println!("  {}", first_difference([&program, other], job, (first, second))?);
     }
@@ -121,12 +121,15 @@ fn describe_divergence(one: &str, two: &str, from: u64) -> String {
     let mut before = None;
     loop {
         match (one.next(), two.next()) {
-            (None, None) => return "the traced runs agree: what differs is not an event".into(),
+            (None, None) => {
+                return "the traces agree, so the difference is not in the traced events".into();
+            }
             (a, b) if a == b => before = a,
             (a, b) => {
-                let [before, a, b] = [before, a, b].map(|line| line.unwrap_or("the end"));
+                let [before, a, b] = [before, a, b].map(|line| line.unwrap_or("(end of trace)"));
                 return format!(
-                    "behind event {from}, after\n    {before}\n  is\n    {a}\n  or\n    {b}"
+                    "the runs diverge after event {from}; last common event:\n    {before}\n  \
+                     first run:\n    {a}\n  second run:\n    {b}"
                 );
             }
         }

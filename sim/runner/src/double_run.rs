@@ -57,7 +57,7 @@ fn nondeterminism(first: &SeedOutcome, second: &SeedOutcome) -> BrokenInvariant 
         id: "X1".to_owned(),
         sentence: "The same seed gives the same history in any process and environment.".to_owned(),
         details: format!(
-            "{one} and {two}, apart from event {} on; `cargo sim check-determinism` shows where",
+            "{one} and {two} diverge after event {}; run `cargo sim check-determinism` for details",
             common_event_count(first, second)
         ),
         events: Vec::new(),

@@ -14,10 +14,10 @@ use crate::job::{self, Job};
 #[serde(deny_unknown_fields)]
 pub(crate) struct Entry {
     /// A one-line summary.
-    #[expect(dead_code, reason = "for the reader of the file; required so that it is written")]
+    #[expect(dead_code, reason = "documentation that every entry must have")]
     pub(crate) title: String,
     /// A few sentences on what happened, why, and how it was fixed.
-    #[expect(dead_code, reason = "for the reader of the file; required so that it is written")]
+    #[expect(dead_code, reason = "documentation that every entry must have")]
     pub(crate) story: String,
     /// The scenario's name.
     scenario: Option<String>,
@@ -46,7 +46,7 @@ impl Entry {
             (None, Some(scenario), Some(seed)) => {
                 Ok(Capsule::new("", Expected::default(), job::draw(&scenario, seed)?))
             }
-            _ => Err(malformed(path, "it needs a scenario and a seed, or a capsule".to_owned())),
+            _ => Err(malformed(path, "set either `scenario` and `seed`, or `capsule`".to_owned())),
         }
     }
 }
@@ -126,9 +126,9 @@ mod tests {
     #[test]
     fn every_regression_entry_describes_a_run() {
         for (path, _) in
-            all(&crate::mutant_builder::workspace_root().join("seeds")).expect("they parse")
+            all(&crate::mutant_builder::workspace_root().join("seeds")).expect("the entries parse")
         {
-            assert!(!capsule(&path).expect("it holds a run").plan.nodes().is_empty());
+            assert!(!capsule(&path).expect("the entry describes a run").plan.nodes().is_empty());
         }
     }
 }

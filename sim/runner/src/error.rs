@@ -14,7 +14,7 @@ pub(crate) enum RunnerError {
         source: std::io::Error,
     },
     /// The requested scenario does not exist.
-    #[error("there is no scenario `{name}`; there are: {known}")]
+    #[error("unknown scenario `{name}`; available scenarios: {known}")]
     UnknownScenario {
         /// The requested name.
         name: String,
@@ -30,10 +30,10 @@ pub(crate) enum RunnerError {
         problem: String,
     },
     /// A canary failure was not reported, so a passing run cannot be trusted.
-    #[error("THE FARM IS BROKEN: {0}")]
+    #[error("FAILURE DETECTION IS BROKEN: {0}; the results cannot be trusted")]
     CanaryMissed(String),
     /// A mutant does not build, so it cannot be tested.
-    #[error("the tree with {mutant} does not build:\n{output}")]
+    #[error("failed to build {mutant}:\n{output}")]
     Build {
         /// The mutant's id.
         mutant: String,

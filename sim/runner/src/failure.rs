@@ -56,7 +56,7 @@ pub(crate) fn report_all(
         if is_printed {
             printed.push(print);
             summary.iter().for_each(|line| println!("{line}"));
-            println!("  kept in {}\n", dir.display());
+            println!("  report: {}\n", dir.display());
         }
     }
     groups(failures).iter().for_each(|line| println!("{line}"));
@@ -108,9 +108,10 @@ fn shrink(
     write(&capsule, &minimized.capsule.text())?;
     write(&dir.join("shrunk.txt"), &join_lines(&minimized.lines))?;
     process::run(reporting.program, &Job::Capsule(capsule.clone()), Some(&page), &[]);
-    let figures = serde_json::to_string(&minimized.figures).expect("figures are plain data");
+    let figures =
+        serde_json::to_string(&minimized.figures).expect("the statistics are serializable");
     write(&dir.join("shrunk.json"), &figures)?;
-    let doubt = if minimized.holds { "" } else { "; NOT ALL OF IT IS NEEDED: see shrunk.txt" };
+    let doubt = if minimized.holds { "" } else { "; VERIFICATION FAILED: see shrunk.txt" };
     let sum = format!("{}{doubt}", minimized.figures);
     Ok(Some(ShrunkFiles { capsule, page, sum }))
 }
@@ -126,7 +127,7 @@ fn groups(failures: &[SeedOutcome]) -> Vec<String> {
         .map(|(print, same)| vec![print.clone(), same.len().to_string(), same[0].job().to_string()])
         .collect();
     if !rows.is_empty() {
-        rows.insert(0, ["failures by fingerprint", "seeds", "the first"].map(str::to_owned).into());
+        rows.insert(0, ["failures by fingerprint", "seeds", "first run"].map(str::to_owned).into());
         rows.push(Vec::new());
     }
     table::align(&rows)
@@ -159,23 +160,23 @@ pub(crate) fn summary(
 ) -> Vec<String> {
     let (command, arguments) = (command(program), outcome.job().arguments().join(" "));
     let tried = match same {
-        Some(true) => "tried twice more: the same hash",
-        Some(false) => "TRIED TWICE MORE: ANOTHER HISTORY, a bug of first rank",
-        None => "not tried again",
+        Some(true) => "replayed twice with the same hash",
+        Some(false) => "NOT DETERMINISTIC: a replay had a different history",
+        None => "not replayed",
     };
     let mut lines = vec![
         format!("{} FAILED", outcome.job()),
-        format!("  again:  {command} replay {arguments}    ({tried})"),
+        format!("  replay: {command} replay {arguments}    ({tried})"),
     ];
     match shrunk {
         None => lines.extend([
-            format!("  less:   {command} shrink {arguments}"),
-            format!("  look:   {command} timeline {arguments} -o run.html"),
+            format!("  shrink: {command} shrink {arguments}"),
+            format!("  view:   {command} timeline {arguments} -o run.html"),
         ]),
         Some(ShrunkFiles { capsule, page, sum }) => lines.extend([
-            format!("  less:   {command} replay {}", capsule.display()),
+            format!("  shrunk: {command} replay {}", capsule.display()),
             format!("          {sum}"),
-            format!("  look:   {}", page.display()),
+            format!("  view:   {}", page.display()),
         ]),
     }
     let mut part = |indent: &str, from: &[String], most: usize| {
@@ -185,7 +186,7 @@ pub(crate) fn summary(
         });
         lines.extend(shown);
         if from.len() > most {
-            lines.push(format!("{indent}… and {} lines more", from.len() - most));
+            lines.push(format!("{indent}… and {} more lines", from.len() - most));
         }
     };
     if let Some(first) = outcome.broken.first() {
@@ -197,7 +198,7 @@ pub(crate) fn summary(
         let others: Vec<String> =
             others.iter().map(|(id, count)| format!("{id} {count} times")).collect();
         if !others.is_empty() {
-            part("    ", &[format!("also broken: {}", others.join(", "))], 1);
+            part("    ", &[format!("also violated: {}", others.join(", "))], 1);
         }
     }
     if let Some(culprit) = &outcome.culprit {
@@ -205,12 +206,11 @@ pub(crate) fn summary(
         let skip = culprit.life.len().saturating_sub(LIFE_MAX);
         part("      ", &culprit.life[skip..], LIFE_MAX);
         let (faults, disks) = (culprit.ledger.len(), culprit.disks.len());
-        let sum =
-            format!("{faults} entries in the ledger of faults, {disks} things went wrong on disks");
+        let sum = format!("{faults} entries in the fault log, {disks} disk faults");
         part("  ", &[sum], 1);
-        for (of, from) in [("answer", &culprit.answers), ("log", &culprit.log)] {
+        for (of, from) in [("response", &culprit.answers), ("log", &culprit.log)] {
             let skip = from.len().saturating_sub(LAST_MAX);
-            part(&format!("  {of:<7}"), &from[skip..], LAST_MAX);
+            part(&format!("  {of:<9}"), &from[skip..], LAST_MAX);
         }
     }
     part("  | ", &outcome.world, WORLD_MAX);
@@ -246,7 +246,7 @@ fn write_details(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, Runne
     }
     let capsule = capsule::of(entry::plan_of(&outcome.job())?, outcome);
     write(&dir.join("capsule.toml"), &capsule.text())?;
-    let json = serde_json::to_string_pretty(outcome).expect("an outcome is plain data");
+    let json = serde_json::to_string_pretty(outcome).expect("an outcome is serializable");
     write(&dir.join("outcome.json"), &json)?;
     Ok(dir)
 }
@@ -298,15 +298,15 @@ mod tests {
         assert!(lines.len() < LINES_MAX, "{}", lines.join("\n"));
         for expected in [
             "target/mutants/M07 replay",
-            "300 things went wrong on disks",
+            "300 disk faults",
             "SYSTEM_BUSY",
             "WARN",
             "shrunk.toml",
             "1 of 9",
-            "tried twice more",
+            "replayed twice",
             "It stays.",
             "fingerprint D1-",
-            "ledger",
+            "fault log",
         ] {
             assert!(lines.iter().any(|line| line.contains(expected)), "{expected}");
         }

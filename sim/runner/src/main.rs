@@ -1,7 +1,10 @@
 //! `cargo sim`: runs the cluster in the simulator, checks the invariants, and reports, replays and
 //! shrinks failures.
 
-#![expect(clippy::disallowed_methods, reason = "it faces the developer: processes, reports, time")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the runner is a developer tool that uses real processes, files and time"
+)]
 
 mod capsule;
 mod cli;

@@ -52,7 +52,7 @@ impl Edit {
         for Edit { find, replace } in edits {
             let times = text.matches(find).count();
             if times != 1 {
-                return Err(format!("`{find}` stands {times} times here, not once"));
+                return Err(format!("`{find}` must occur exactly once but occurs {times} times"));
             }
             changed = changed.replacen(find, replace, 1);
         }
@@ -139,13 +139,15 @@ impl MutantBuilder {
             };
             let blamed = error.blamed(&files);
             if blamed.is_empty() {
-                let mutant = "all mutants baseline".to_owned();
+                let mutant = "the combined mutant runner".to_owned();
                 return Err(RunnerError::Build { mutant, output: error.text() });
             }
             for name in blamed {
                 by_file.values_mut().for_each(|bugs| bugs.retain(|(other, _)| *other != name));
-                placed
-                    .insert(name, Placed::Alone("it does not build beside the others".to_owned()));
+                placed.insert(
+                    name,
+                    Placed::Alone("the mutant does not compile in the combined build".to_owned()),
+                );
             }
         };
         self.link(&built, None)?;

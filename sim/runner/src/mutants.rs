@@ -100,7 +100,7 @@ impl Runners {
             mutants.extend(read(&root.join(suite.dir))?);
         }
         let builder = MutantBuilder::new(root);
-        eprintln!("building one runner with {} mutants in it", mutants.len());
+        eprintln!("building one runner with {} mutants", mutants.len());
         let bugs: Vec<Bug<'_>> = mutants.iter().map(|(name, mutant)| mutant.bug(name)).collect();
         let placed = builder.build_all(&bugs)?;
         drop(bugs);
@@ -119,7 +119,7 @@ impl Runners {
                 Err(RunnerError::Malformed { path: name.into(), problem: problem.clone() })
             }
             Placed::Alone(why) => {
-                eprintln!("{name}: building it alone: {why}");
+                eprintln!("{name}: building separately because {why}");
                 self.builder.build_alone(&self.mutants[name].bug(name))
             }
         }
@@ -209,7 +209,10 @@ fn chosen(names: Vec<String>, options: &MutantOptions) -> Result<Vec<String>, Ru
 }
 
 fn unknown(id: &str) -> RunnerError {
-    RunnerError::Malformed { path: id.into(), problem: "no mutant's name begins so".to_owned() }
+    RunnerError::Malformed {
+        path: id.into(),
+        problem: "no mutant name starts with this prefix".to_owned(),
+    }
 }
 
 /// Reads the mutants below `dir`, with their names.
@@ -263,7 +266,9 @@ fn find_killers(
         };
         let id = killer(&run(program), &mutant.kills)?;
         if run(baseline).broken.iter().any(|broken| broken.id == id) {
-            eprintln!("{name}: {job} breaks {id} without the mutant, too; that is another bug");
+            eprintln!(
+                "{name}: {job} also violates {id} without the mutant; that is a separate bug"
+            );
             return None;
         }
         Some(id)
@@ -283,7 +288,7 @@ fn find_killers(
                 let job = Job::Capsule(path.clone());
                 let outcome = process::run(program, &job, None, &[]);
                 if killer(&outcome, &mutant.kills).is_none() {
-                    eprintln!("{name}: {job} does not kill it any more");
+                    eprintln!("{name}: {job} no longer kills this mutant");
                     fate = Fate::Survived;
                 }
             }
@@ -323,13 +328,13 @@ mod tests {
         let mut known = crate::seed::invariant_ids();
         known.extend(["LIVE", "RUN", "X1", "X5"]);
         for suite in SUITES {
-            for (name, mutant) in read(&root.join(suite.dir)).expect("they parse") {
+            for (name, mutant) in read(&root.join(suite.dir)).expect("the mutants parse") {
                 let text = std::fs::read_to_string(root.join(&mutant.file)).expect(&name);
                 let edits = std::iter::once(&mutant.edit).chain(&mutant.also);
                 Edit::all(edits, &text).expect(&name);
                 mutant.jobs().expect(&name);
                 for id in &mutant.kills {
-                    assert!(known.contains(&id.as_str()), "{name}: no invariant is called {id}");
+                    assert!(known.contains(&id.as_str()), "{name}: unknown invariant {id}");
                 }
             }
         }

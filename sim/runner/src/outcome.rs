@@ -126,7 +126,7 @@ impl SeedOutcome {
     pub(crate) fn crashed(scenario: &str, seed: u64, details: String) -> Self {
         let broken = BrokenInvariant {
             id: "RUN".to_owned(),
-            sentence: "Every run ends by itself, without a panic.".to_owned(),
+            sentence: "Every run terminates without a panic.".to_owned(),
             details,
             events: Vec::new(),
         };

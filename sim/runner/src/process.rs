@@ -40,7 +40,7 @@ pub(crate) fn run_with(
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     match command.spawn() {
         Ok(child) => finish(child, job),
-        Err(error) => crashed(job, format!("{} cannot be started: {error}", program.display())),
+        Err(error) => crashed(job, format!("failed to start {}: {error}", program.display())),
     }
 }
 
@@ -70,9 +70,9 @@ fn finish(mut child: Child, job: &Job) -> SeedOutcome {
     // The CPU time of the child's main thread is available until the child is reaped.
     let cpu_ns = meter::cpu_ns_of(child.id());
     let status = match child.wait() {
-        _ if hung => format!("hung: no end after {} s", HUNG_AFTER.as_secs()),
+        _ if hung => format!("hung: still running after {} s", HUNG_AFTER.as_secs()),
         Ok(status) => status.to_string(),
-        Err(error) => format!("cannot be waited for: {error}"),
+        Err(error) => format!("failed to wait for the process: {error}"),
     };
     let out = out.join().unwrap_or_default();
     let err = err.join().unwrap_or_default();

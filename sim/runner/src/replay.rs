@@ -48,10 +48,10 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
         let (dir, summary) = failure::write_report(&outcome, &reporting, Some(same))?;
         print_faults(&outcome);
         summary.iter().for_each(|line| println!("{line}"));
-        println!("  kept in {}", dir.display());
+        println!("  report: {}", dir.display());
     }
-    let verdict = if same { "the same hash" } else { "ANOTHER HISTORY: a bug of first rank" };
-    println!("  again in two other processes: {verdict}");
+    let verdict = if same { "the same hash" } else { "NOT DETERMINISTIC: a different history" };
+    println!("  replayed in two other processes: {verdict}");
     Ok(outcome.passed() && same)
 }
 

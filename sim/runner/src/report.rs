@@ -46,7 +46,7 @@ impl Report {
         let failures = self.failures.iter().map(|one| Line::Failure(Box::new(one.clone())));
         let lines = std::iter::once(totals).chain(failures);
         let line =
-            |line: Line| serde_json::to_string(&line).expect("a report is plain data") + "\n";
+            |line: Line| serde_json::to_string(&line).expect("a report is serializable") + "\n";
         lines.map(line).collect()
     }
 
@@ -128,7 +128,7 @@ mod tests {
     fn shards_merge_in_any_order_and_any_grouping() {
         let together = merged(vec![one(3), one(4), one(5)]);
         assert_eq!(merged(vec![one(5), one(3), one(4)]), together);
-        let again = |text: &str| Report::parse(text).expect("it is a report");
+        let again = |text: &str| Report::parse(text).expect("the report parses");
         let two = again(&merged(vec![one(4), one(5)]));
         assert_eq!(merged(vec![two, one(3)]), together);
         assert_eq!(merged(vec![again(&together)]), together);

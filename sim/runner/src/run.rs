@@ -111,12 +111,15 @@ fn finish(options: &RunOptions, report: &Report, took: Duration) -> Result<bool,
     }
     let vacuous = vacuous(options, totals);
     if !vacuous.is_empty() {
-        println!("never checked anything, so nothing is known: {}", vacuous.join(" "));
+        println!(
+            "these invariants performed no checks, so they are untested: {}",
+            vacuous.join(" ")
+        );
     }
     if options.scenario.is_empty()
         && let Some(words) = Floors::read()?.over_budget(totals)
     {
-        println!("over the budget: {words}");
+        println!("CPU budget exceeded: {words}");
     }
     let (first, count) = (options.range.first(), options.seeds);
     println!("seeds {first} to {}", first.saturating_add(count).saturating_sub(1));

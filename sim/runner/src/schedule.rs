@@ -76,7 +76,7 @@ fn pick(scenarios: &[(String, u64)], seed: u64) -> String {
         }
         place -= weight;
     }
-    unreachable!("the place lies below the sum of the weights")
+    unreachable!("the position is less than the sum of the weights")
 }
 
 #[cfg(test)]

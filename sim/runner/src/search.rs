@@ -89,7 +89,7 @@ mod tests {
                 width,
                 |at, job| job.is_multiple_of(at as u64 + 1).then_some(*job),
                 || jobs += 1,
-                |at, found| assert_eq!(ends[at].replace(found), None, "it ends once"),
+                |at, found| assert_eq!(ends[at].replace(found), None, "each search ends once"),
             );
             for (at, end) in (1..).zip(&ends) {
                 assert_eq!(*end, Some((at <= 30).then_some((at, at))), "{width} at a time");

@@ -28,7 +28,8 @@ pub(crate) fn check(options: &SeedsOptions) -> Result<bool, RunnerError> {
     });
     let runners = if options.without_mutants { None } else { Some(Runners::build(&root)?) };
     let program = this_program()?;
-    let mut rows = vec![["entry", "without", "mutant", "with"].map(str::to_owned).to_vec()];
+    let mut rows =
+        vec![["entry", "without mutant", "mutant", "with mutant"].map(str::to_owned).to_vec()];
     let mut stale = 0;
     for (path, entry) in &entries {
         let job = Job::Capsule(path.clone());
@@ -59,10 +60,10 @@ fn row(
     let wanted = &entry.invariant;
     let killed = match with {
         None => "-".to_owned(),
-        Some(ids) if ids.contains(wanted) => format!("fails by {wanted}"),
-        Some([]) => "ROTTEN: passes".to_owned(),
-        Some(ids) => format!("ROTTEN: {} instead of {wanted}", ids.join(" ")),
+        Some(ids) if ids.contains(wanted) => format!("violates {wanted}"),
+        Some([]) => "STALE: passes".to_owned(),
+        Some(ids) => format!("STALE: {} instead of {wanted}", ids.join(" ")),
     };
-    let without = if passes { "passes" } else { "ROTTEN: fails" };
+    let without = if passes { "passes" } else { "STALE: fails" };
     vec![name, without.to_owned(), entry.mutant.clone().unwrap_or_else(|| "-".into()), killed]
 }

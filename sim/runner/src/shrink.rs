@@ -119,8 +119,8 @@ pub(crate) fn minimize(
     let mut say = |line| lines.push(line);
     let needed = are_all_faults_needed(&smallest.plan, &trials, &mut say)
         && stalls(&plan, &smallest.plan, &trials, &mut say);
-    let verdict = if same { "the same hash" } else { "ANOTHER HISTORY: a bug of first rank" };
-    lines.push(format!("  again in another process: {verdict}"));
+    let verdict = if same { "the same hash" } else { "NOT DETERMINISTIC: a different history" };
+    lines.push(format!("  replayed in another process: {verdict}"));
     // A failed removal only leaves files in the temporary directory.
     let _ = std::fs::remove_dir_all(&trials.dir);
     Ok(Minimized {
@@ -139,12 +139,14 @@ fn are_all_faults_needed(plan: &Plan, trials: &Trials<'_>, say: &mut impl FnMut(
         let outcome = trials.run(0, &neighbour);
         let verdict = match outcome.fingerprint() {
             print if print.is_empty() => "passes".to_owned(),
-            print if print == trials.fingerprint => "STILL FAILS: it is not needed".to_owned(),
-            print => format!("fails in another way, {print}"),
+            print if print == trials.fingerprint => {
+                "STILL FAILS: the fault is not needed".to_owned()
+            }
+            print => format!("fails differently ({print})"),
         };
         needed &= outcome.fingerprint() != trials.fingerprint;
         let at = strike.at.as_secs_f64();
-        say(format!("  without {:?} of {} at {at:.3} s: {verdict}", strike.kind, strike.node));
+        say(format!("  without {:?} on {} at {at:.3} s: {verdict}", strike.kind, strike.node));
     }
     needed
 }
@@ -159,8 +161,8 @@ fn stalls(before: &Plan, small: &Plan, trials: &Trials<'_>, say: &mut impl FnMut
     let mut patient = small.clone();
     patient.phases.settle_ms = settle_ms;
     let same = trials.run(0, &patient).fingerprint() == trials.fingerprint;
-    let verdict = if same { "fails as well" } else { "PASSES: it is only slow" };
-    say(format!("  with all of {} s to settle: {verdict}", settle_ms / 1_000));
+    let verdict = if same { "still fails" } else { "PASSES: the run was only slow" };
+    say(format!("  with the full {} s to settle: {verdict}", settle_ms / 1_000));
     same
 }
 
@@ -188,7 +190,7 @@ fn rows(figures: &Figures) -> Vec<String> {
         let share = format!("{:.1} %", figures.percent(what));
         vec![what.clone(), one.to_string(), other.to_string(), share]
     };
-    let head = ["", "before", "after", "left"].map(str::to_owned).to_vec();
+    let head = ["", "before", "after", "remaining"].map(str::to_owned).to_vec();
     table::align(&std::iter::once(head).chain(figures.counts.iter().map(row)).collect::<Vec<_>>())
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn timeline(options: &TimelineOptions) -> Result<bool, RunnerError> {
     entry::plan_of(&job)?;
     let page = options.output.as_path();
     if page.extension().is_none_or(|ending| ending != "html") {
-        let problem = "a timeline is a page: give it a name that ends in .html".to_owned();
+        let problem = "the timeline's file name must end in .html".to_owned();
         return Err(RunnerError::Malformed { path: page.to_owned(), problem });
     }
     let outcome = process::run(&this_program()?, &job, Some(page), &[]);
@@ -30,10 +30,10 @@ pub(crate) fn timeline(options: &TimelineOptions) -> Result<bool, RunnerError> {
     println!("{job} {verdict}");
     println!("  hash {}", outcome.hash);
     if !page.exists() {
-        let problem = "the run ended before its page was written".to_owned();
+        let problem = "the run ended before its timeline was written".to_owned();
         return Err(RunnerError::Malformed { path: page.to_owned(), problem });
     }
-    println!("  timeline: {} (opens in any browser, without a network)", shown(page));
+    println!("  timeline: {} (open it in a browser; it works offline)", shown(page));
     Ok(true)
 }
 

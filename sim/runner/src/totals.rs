@@ -168,7 +168,7 @@ impl Totals {
     pub(crate) fn canary_error(&self) -> Option<String> {
         let (planted, arrived) = self.canaries;
         (planted != arrived)
-            .then(|| format!("{planted} failures were planted and {arrived} arrived"))
+            .then(|| format!("only {arrived} of {planted} canary failures were detected"))
     }
 
     /// Returns the invariants in `all` that checked nothing. The run proves nothing about them.
@@ -186,10 +186,10 @@ impl Totals {
             lines.push(title.to_owned());
             lines.extend(table::wrap(counts.iter()));
         };
-        section("faults that struck", &self.faults);
+        section("injected faults", &self.faults);
         section("checks made by each invariant", &self.checks);
-        section("harm within the bounds", &self.harm);
-        section("goals reached", &self.goals);
+        section("degradation that violates no invariant", &self.harm);
+        section("probes reached", &self.goals);
         lines.push(String::new());
         lines.extend(self.figures(took));
         lines
@@ -204,7 +204,7 @@ impl Totals {
             "excused",
             "processed",
             "simulated",
-            "cpu a seed",
+            "cpu per seed",
         ];
         let mut rows = vec![titles.map(str::to_owned).to_vec()];
         for (name, share) in &self.scenarios {
@@ -238,28 +238,29 @@ impl Totals {
         }
         if self.cpu_seeds > 0 {
             let mut line = format!(
-                "{:.0} ms CPU a seed, {:.0} simulated seconds per second of CPU",
+                "{:.0} ms CPU per seed, {:.0} simulated seconds per second of CPU",
                 self.cpu_ns as f64 / 1e6 / self.cpu_seeds as f64,
                 self.cpu_simulated_ms as f64 * 1e6 / self.cpu_ns.max(1) as f64
             );
             if let Some(loops) = self.cpu_calibrated() {
-                line.push_str(&format!(", {loops:.2} calibration loops a seed"));
+                line.push_str(&format!(", {loops:.2} calibration loops per seed"));
             }
             lines.push(line);
         }
         if let Some(kib) = self.peak_kib {
-            lines.push(format!("{} MiB at most in a seed", kib.div_ceil(1024)));
+            lines.push(format!("{} MiB peak memory per seed", kib.div_ceil(1024)));
         }
         let percent = self.productive * 100 / seeds.max(1);
-        lines.push(format!("{percent} % of the seeds acknowledged messages while faults struck"));
+        lines.push(format!("{percent} % of seeds acknowledged messages during faults"));
         let excused = self.excused_percent();
         lines.push(format!("{excused:.2} % of acknowledged messages were excused from durability"));
         if self.again > 0 {
-            lines.push(format!("{} seeds again in another environment: the same", self.again));
+            lines
+                .push(format!("{} seeds had the same history in a second environment", self.again));
         }
         let (planted, arrived) = self.canaries;
         if planted > 0 {
-            lines.push(format!("{arrived} of {planted} planted failures arrived"));
+            lines.push(format!("{arrived} of {planted} canary failures were detected"));
         }
         lines
     }
@@ -294,7 +295,7 @@ mod tests {
     fn the_excused_share_merges_and_defaults_to_zero_in_older_reports() {
         let mut totals = Totals::default();
         totals.add(&SeedOutcome { acknowledged: 10, excused: 5, ..SeedOutcome::default() });
-        let json = serde_json::to_string(&totals).expect("totals are plain data");
+        let json = serde_json::to_string(&totals).expect("totals are serializable");
         let older = json.replace("\"excused\":5,", "");
         let mut merged: Totals = serde_json::from_str(&older).expect("the field is optional");
         merged.merge(&totals);

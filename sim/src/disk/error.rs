@@ -7,7 +7,8 @@ pub(crate) fn not_found(path: &str) -> Error {
 }
 
 pub(crate) fn not_below_the_root(path: &str) -> Error {
-    let message = format!("{path}: not a path below the root: leave out `..` and a leading `/`");
+    let message =
+        format!("{path}: the path is not below the root; remove `..` and any leading `/`");
     Error::new(ErrorKind::InvalidInput, message)
 }
 
@@ -28,12 +29,12 @@ pub(crate) fn not_empty(path: &str) -> Error {
 }
 
 pub(crate) fn full(path: &str, wanted: u64, available: u64) -> Error {
-    let message = format!("{path}: no space left: {wanted} bytes wanted, {available} available");
+    let message = format!("{path}: no space left: {wanted} bytes needed, {available} available");
     Error::new(ErrorKind::StorageFull, message)
 }
 
 pub(crate) fn past_the_end(path: &str, offset: u64, len: u64, size: u64) -> Error {
-    let message = format!("{path}: {offset} + {len} passes the end at {size}");
+    let message = format!("{path}: {offset} + {len} exceeds the file size {size}");
     Error::new(ErrorKind::InvalidInput, message)
 }
 
@@ -42,7 +43,7 @@ pub(crate) fn locked(path: &str) -> Error {
 }
 
 pub(crate) fn without_blocks(path: &str, offset: u64, len: u64) -> Error {
-    let message = format!("{path}: {offset} + {len} passes the blocks that the segment has");
+    let message = format!("{path}: {offset} + {len} exceeds the segment's allocated blocks");
     Error::new(ErrorKind::StorageFull, message)
 }
 
@@ -53,5 +54,5 @@ pub(crate) fn failed(path: &str, what: &str) -> Error {
 
 /// Returns the error for using a handle of a dead process. The operation has no effect.
 pub(crate) fn fenced(path: &str) -> Error {
-    Error::other(format!("{path}: the process that opened this is dead"))
+    Error::other(format!("{path}: the handle belongs to a dead process"))
 }

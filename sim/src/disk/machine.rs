@@ -146,7 +146,11 @@ impl NodeDisk {
             file.charge(space_used);
         }
         let percent = (lost * 100.0) as u64;
-        self.0.record("power-fail", [undone, percent], format_args!("names undone, % lost"));
+        self.0.record(
+            "power-fail",
+            [undone, percent],
+            format_args!("directory changes undone, % lost"),
+        );
     }
 
     /// Records one incident for each kind of data loss that the power failure caused.

@@ -30,7 +30,7 @@ impl SimNet {
         if self.hub.epoch(&self.node) == self.epoch {
             return Ok(());
         }
-        Err(io::Error::other(format!("{}: the process that opened this door is dead", self.node)))
+        Err(io::Error::other(format!("{}: the handle belongs to a dead process", self.node)))
     }
 
     /// Retries the connection attempt until the peer accepts or refuses it, as a kernel retransmits
@@ -52,7 +52,7 @@ impl SimNet {
                 }
                 ConnectResult::Refused => {
                     env.after(self.hub.latency(&peer, &self.node)).await;
-                    let message = format!("{to}: connection refused (asked by {})", self.node);
+                    let message = format!("{to}: connection refused (from {})", self.node);
                     return Err(io::Error::new(ErrorKind::ConnectionRefused, message));
                 }
                 ConnectResult::Accepted(connection) => {
@@ -84,7 +84,7 @@ impl NetBackend for SimNet {
             let result = match race(self.handshake(to), env.after(timeout)).await {
                 Either::Left(result) => result,
                 Either::Right(()) => {
-                    let message = format!("{address}: no answer within {timeout:?}");
+                    let message = format!("{address}: connection timed out after {timeout:?}");
                     Err(io::Error::new(ErrorKind::TimedOut, message))
                 }
             };

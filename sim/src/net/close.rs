@@ -60,7 +60,7 @@ impl Hub {
             let (count, silent) = connection.wire().unread_bytes(end);
             let peer = &connection.nodes[1 - end];
             if count > 0 {
-                let cut = if silent { ", and the way is cut" } else { "" };
+                let cut = if silent { ", and the link is partitioned" } else { "" };
                 words.push(format!("{count} bytes from {peer} are unread{cut}"));
             }
         }

@@ -205,7 +205,7 @@ impl Hub {
         let state = self.state();
         let named = state.hosts.values().find(|candidate| candidate.node.name() == host);
         let ip = named.map(|found| found.node.ip()).ok_or_else(|| {
-            let message = format!("{address}: no such host (asked on {node})");
+            let message = format!("{address}: no such host (resolved on {node})");
             io::Error::new(ErrorKind::NotFound, message)
         })?;
         Ok(SocketAddr::new(ip, port))
@@ -240,7 +240,7 @@ impl Hub {
         let mut state = self.state();
         let key = (node.index(), port);
         if state.listeners.get(&key).is_some_and(|backlog| backlog.number == number) {
-            let backlog = state.listeners.remove(&key).expect("it is there: seen above");
+            let backlog = state.listeners.remove(&key).expect("the listener was checked above");
             drop(state);
             backlog.queue.into_iter().for_each(|connection| self.close(&connection, 1, true));
         }
@@ -346,7 +346,7 @@ impl Hub {
             wire: Mutex::default(),
         });
         state.connections.insert(connection.number, connection.clone());
-        let backlog = state.listeners.get_mut(&key).expect("it is there: seen above");
+        let backlog = state.listeners.get_mut(&key).expect("the listener was checked above");
         backlog.queue.push_back(connection.clone());
         let acceptors = std::mem::take(&mut backlog.acceptors);
         drop(state);

@@ -142,7 +142,7 @@ fn arm(
     if timer.as_ref().is_none_or(|armed| armed.deadline() != until) {
         *timer = Some(hub.env().timers.at(until));
     }
-    let armed = timer.as_mut().expect("it is armed: seen above");
+    let armed = timer.as_mut().expect("the timer was set above");
     Pin::new(armed).poll(context).is_ready()
 }
 

@@ -123,7 +123,7 @@ impl Wire {
             if taken == into.len() || !pipe.arrived(at, now) {
                 break;
             }
-            let (_, piece) = pipe.queue.front_mut().expect("it has a front: seen above");
+            let (_, piece) = pipe.queue.front_mut().expect("the queue is not empty");
             let count = piece.len().min(into.len() - taken);
             piece.copy_to_slice(&mut into[taken..taken + count]);
             taken += count;

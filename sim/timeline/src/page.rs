@@ -19,7 +19,7 @@ const SCRIPTS: [&str; 8] = [
 
 /// Returns a self-contained HTML page that displays `record`.
 pub fn page(record: &Record) -> String {
-    let json = serde_json::to_string(record).expect("a record is plain data");
+    let json = serde_json::to_string(record).expect("a record is serializable");
     let parts = [
         ("<!--title-->", text(&record.title)),
         ("/*style*/", STYLE.to_owned()),
@@ -30,7 +30,8 @@ pub fn page(record: &Record) -> String {
     // placeholder.
     let (mut page, mut rest) = (String::with_capacity(json.len() + (1 << 17)), TEMPLATE);
     for (mark, part) in parts {
-        let (before, after) = rest.split_once(mark).expect("the frame has the mark, in this order");
+        let (before, after) =
+            rest.split_once(mark).expect("the template has the placeholders in this order");
         page.push_str(before);
         page.push_str(&part);
         rest = after;

@@ -50,9 +50,10 @@ fn record() -> Record {
 
 /// Returns the contents of the element that embeds the record.
 fn data(page: &str) -> &str {
-    let (_, rest) =
-        page.split_once(r#"<script type="application/json" id="record">"#).expect("it is there");
-    rest.split_once("</script>").expect("it ends").0
+    let (_, rest) = page
+        .split_once(r#"<script type="application/json" id="record">"#)
+        .expect("the element exists");
+    rest.split_once("</script>").expect("the element is closed").0
 }
 
 #[test]
@@ -98,11 +99,15 @@ fn every_element_is_closed_in_order() {
             tag.chars().skip_while(|c| *c == '/').take_while(char::is_ascii_alphanumeric).collect();
         rest = behind;
         if tag.starts_with('/') {
-            assert_eq!(open.pop().as_deref(), Some(name.as_str()), "</{name}> ends another");
+            assert_eq!(
+                open.pop().as_deref(),
+                Some(name.as_str()),
+                "</{name}> closes a different element"
+            );
         } else if name == "script" || name == "style" {
             // The contents of these elements are not markup.
             let end = format!("</{name}>");
-            rest = rest.split_once(end.as_str()).expect("it ends").1;
+            rest = rest.split_once(end.as_str()).expect("the element is closed").1;
         } else if !VOID.contains(&name.as_str()) {
             open.push(name);
         }

@@ -8,12 +8,12 @@ const KINDS = Uint16Array.from(R.events, (row) => row[KIND]);
 const LANES = Int16Array.from(R.events, (row) => row[LANE]);
 const CLASSES = [
   ["violation", "violations"], ["fault", "faults"], ["log", "log"], ["life", "processes"], ["client", "clients"],
-  ["net", "net"], ["disk", "disk"],
+  ["net", "network"], ["disk", "disk"],
 ];
 const LOOKS = [
   ["dead", "dead"], ["dark", "no power"], ["paused", "paused"], ["starting", "starting"],
-  ["cut", "cut off"], ["slow", "slow"], ["full", "full"], ["failing", "failing"],
-  ["clock", "clock off"],
+  ["cut", "partitioned"], ["slow", "slow"], ["full", "full"], ["failing", "failing"],
+  ["clock", "clock skew"],
 ];
 const END = Math.max(R.end, N ? T[N - 1] : 0, 1);
 

@@ -382,7 +382,7 @@ function drawGutter(to) {
     to.fillStyle = ink.ink; to.font = "600 " + FONT;
     to.fillText(shorten(to, R.lanes[lane].name, gutter - 16, 0.6), 10, middle - 8);
     to.font = FONT; to.fillStyle = ink.faint;
-    const life = stateAt(lane, "life", S.time) || "not yet there";
+    const life = stateAt(lane, "life", S.time) || "not started";
     to.fillText(shorten(to, life, gutter - 16), 10, middle + 8);
     to.fillStyle = ink.line; to.fillRect(0, top + laneHeight - 1, gutter, 1);
   }

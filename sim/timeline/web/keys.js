@@ -1,28 +1,28 @@
 // Keyboard shortcuts and their help dialog.
 const KEYS = [
-  [["ArrowRight"], "\u2192", "the next event (with Shift: ten further)",
+  [["ArrowRight"], "\u2192", "Go to the next event (Shift: ten events)",
     (key) => step(key.shiftKey ? 10 : 1)],
-  [["ArrowLeft"], "\u2190", "the event before (with Shift: ten back)",
+  [["ArrowLeft"], "\u2190", "Go to the previous event (Shift: ten events)",
     (key) => step(key.shiftKey ? -10 : -1)],
-  [["ArrowDown"], "\u2193", "only the events of the next process", () => setLane(S.lane + 1)],
-  [["ArrowUp"], "\u2191", "only those of the process above; at the top, of all",
+  [["ArrowDown"], "\u2193", "Show only the next process's events", () => setLane(S.lane + 1)],
+  [["ArrowUp"], "\u2191", "Show only the previous process's events, or all at the top",
     () => setLane(S.lane - 1)],
-  [["+", "="], "+", "closer, around the cursor", () => zoom(0.5)],
-  [["-", "_"], "\u2212", "further away", () => zoom(2)],
-  [["0"], "0", "the whole run", () => fit()],
-  [["Home"], "Home", "the first event", () => goTo(shown.length ? shown[0] : 0)],
-  [["End"], "End", "the last event", () => goTo(shown.length ? shown[shown.length - 1] : N - 1)],
-  [["/"], "/", "search: words that an event must have, such as a message, a node, a code",
+  [["+", "="], "+", "Zoom in around the cursor", () => zoom(0.5)],
+  [["-", "_"], "\u2212", "Zoom out", () => zoom(2)],
+  [["0"], "0", "Show the whole run", () => fit()],
+  [["Home"], "Home", "Go to the first event", () => goTo(shown.length ? shown[0] : 0)],
+  [["End"], "End", "Go to the last event", () => goTo(shown.length ? shown[shown.length - 1] : N - 1)],
+  [["/"], "/", "Search events, for example by message, node or code",
     () => { $("search").focus(); $("search").select(); }],
-  [["n"], "n", "the next hit", () => nextHit(1)],
-  [["p", "N"], "p", "the hit before", () => nextHit(-1)],
-  [["f"], "f", "follow the messages of this event through the run; again: no more",
+  [["n"], "n", "Go to the next search result", () => nextHit(1)],
+  [["p", "N"], "p", "Go to the previous search result", () => nextHit(-1)],
+  [["f"], "f", "Start or stop following this event's messages",
     () => { if (S.event >= 0) toggleFollow(R.events[S.event][ABOUT]); }],
-  [["v"], "v", "the next violation, its message followed", () => nextViolation(1)],
-  [["w"], "w", "leave idle time out, or not", () => setWarp(!S.warp)],
-  [["t"], "t", "light or dark", () => setTheme(!S.dark)],
-  [["Escape"], "Esc", "follow nothing, search nothing, all processes", () => reset()],
-  [["?"], "?", "this help", () => toggleHelp()],
+  [["v"], "v", "Go to the next violation and follow its message", () => nextViolation(1)],
+  [["w"], "w", "Toggle compression of idle time", () => setWarp(!S.warp)],
+  [["t"], "t", "Toggle the light or dark theme", () => setTheme(!S.dark)],
+  [["Escape"], "Esc", "Clear the search, followed messages and process filter", () => reset()],
+  [["?"], "?", "Show this help", () => toggleHelp()],
 ];
 
 function onKey(key) {
@@ -55,8 +55,8 @@ function toggleHelp() {
     for (const [, name, words] of KEYS) {
       keys.append(element("dt", "", name), element("dd", "", words));
     }
-    help.append(element("h2", "", "Keys"), keys, element("p", "",
-      "Mouse: wheel zooms, drag moves, a click sets the cursor. Escape closes this."));
+    help.append(element("h2", "", "Keyboard shortcuts"), keys, element("p", "",
+      "Mouse: scroll to zoom, drag to pan, click to set the cursor. Press Escape to close."));
   }
   help.showModal();
 }

@@ -66,7 +66,7 @@ function showNow() {
   row[ABOUT].slice(0, 12).forEach((subject) => {
     const chip = element("button", "chip" + (S.follow.has(subject) ? " on" : ""),
       R.subjects[subject]);
-    chip.title = "Follow it through the run (f)";
+    chip.title = "Follow this message (f)";
     chip.addEventListener("click", () => toggleFollow([subject]));
     chips.append(chip);
   });
@@ -75,12 +75,12 @@ function showNow() {
 }
 function arrowWords(index) {
   const arrow = R.arrows[index], answer = R.arrows[answerTo.get(index)];
-  const came = arrow.arrived === null ? "never arrived whole"
+  const came = arrow.arrived === null ? "never fully received"
     : "arrived after " + span(arrow.arrived - arrow.left);
   let words = "\u2192 " + laneName(arrow.to) + ": " + arrow.label + ", " + came;
-  if (answer) words += "; " + answer.label + " left after " + span(answer.left - arrow.left);
+  if (answer) words += "; " + answer.label + " sent after " + span(answer.left - arrow.left);
   const back = answer ? answer.arrived : null;
-  if (back !== null) words += ", came after " + span(back - arrow.left);
+  if (back !== null) words += ", received after " + span(back - arrow.left);
   return element("div", "where", words);
 }
 
@@ -90,7 +90,7 @@ function showStates() {
   R.lanes.forEach((lane, index) => {
     const line = element("div", index === S.lane ? "on" : "");
     line.append(element("b", "", lane.name));
-    const life = stateAt(index, "life", S.time) || "not yet there";
+    const life = stateAt(index, "life", S.time) || "not started";
     const well = ["running", "serving"].includes(life);
     line.append(element("span", well ? "life" : "ill", life));
     for (const [key] of states[index]) {

@@ -66,11 +66,11 @@ impl Bands {
                 self.update_life(event);
             }
             "cut" | "heal" => self.update_partition(event),
-            "clog" => self.set(event, Strip::Net, "slow", (first > 0, "slow ways")),
-            "refuse" => self.set(event, Strip::Net, "failing", (first > 0, "refuses")),
+            "clog" => self.set(event, Strip::Net, "slow", (first > 0, "slow links")),
+            "refuse" => self.set(event, Strip::Net, "failing", (first > 0, "refused connections")),
             "loss" => self.set(event, Strip::Net, "failing", (first > 0, "loses packets")),
             "latency" | "bandwidth" => {
-                self.set(event, Strip::Net, "slow", (first > 0, "slow ways"));
+                self.set(event, Strip::Net, "slow", (first > 0, "slow links"));
             }
             "slow-reader" => self.set(event, Strip::Net, "slow", (true, "reads slowly")),
             "usual-reader" => self.set(event, Strip::Net, "slow", (false, "")),
@@ -84,7 +84,7 @@ impl Bands {
                 let words = format!("{}, {first} ms", event.detail);
                 self.set(event, Strip::Disk, "slow", (first > 0, &words));
             }
-            "disk-stall" => self.set(event, Strip::Disk, "slow", (true, "disk stands still")),
+            "disk-stall" => self.set(event, Strip::Disk, "slow", (true, "disk stalled")),
             "disk-release" => self.set(event, Strip::Disk, "slow", (false, "")),
             "disk-capacity" => self.set(event, Strip::Disk, "full", (first == 0, "disk full")),
             "read-error-chance"
@@ -168,7 +168,7 @@ impl Bands {
             cut.remove(&peer);
         }
         let words: Vec<&str> = cut.iter().map(String::as_str).collect();
-        let words = format!("no way to {}", words.join(", "));
+        let words = format!("partitioned from {}", words.join(", "));
         let on = !self.cut[&event.lane].is_empty();
         self.set(event, Strip::Net, "cut", (on, &words));
         self.state(event.lane, event.at, "net", if on { words } else { String::new() });

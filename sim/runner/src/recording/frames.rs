@@ -151,14 +151,14 @@ fn describe(
     arrow: u32,
 ) -> (String, String, Option<u32>, bool) {
     let Some(command) = command else {
-        return ("?".to_owned(), "a frame that cannot be read".to_owned(), None, true);
+        return ("?".to_owned(), "an undecodable frame".to_owned(), None, true);
     };
     let (connection, end, opaque) = (piece.connection, piece.end, command.opaque);
     if command.is_response() {
         let name = command.response_code().name().unwrap_or("UNKNOWN");
         let (code, remark) = (command.code, command.remark.as_deref().unwrap_or_default());
         let fields = fields(&command);
-        let words = format!("answer {name} ({code}) to request {opaque} {remark}{fields}");
+        let words = format!("response {name} ({code}) to request {opaque} {remark}{fields}");
         let answers = asked.remove(&(connection, 1 - end, opaque));
         return (name.to_owned(), words, answers, is_error(command.response_code()));
     }

@@ -43,12 +43,14 @@ pub(super) fn words(event: &TraceEvent<'_>) -> String {
         "synced" => format!("{detail}"),
         "sync-all" => format!("{second} pages of {first} files"),
         "writeback" => format!("{first} pages, {second} left dirty"),
-        "power-fail" => format!("{first} names undone, {second} % of unsynced pages lost"),
+        "power-fail" => {
+            format!("{first} directory changes undone, {second} % of unsynced pages lost")
+        }
         "clock-jump" | "clock-drift" => {
             let sign = if second == 1 { '-' } else { '+' };
             format!("{sign}{first} {detail}")
         }
-        "clog" => format!("{first} µs more to {detail}"),
+        "clog" => format!("{first} µs extra delay to {detail}"),
         "refuse" => format!("{first} % to {detail}"),
         "cut" | "heal" | "node" | "kill" | "power-off" | "restart" | "pause" | "resume"
         | "wipe" => detail.to_string(),

@@ -67,7 +67,7 @@ pub(crate) fn outage(
     let has_quorum = running == group.copies.len() || voters.len() > group.copies.len() / 2;
     has_quorum.then(|| {
         let seconds = (now_ms - served.last_ms) / 1_000;
-        format!("no leader for {seconds} s, although {running} members are healthy ({voters:?} lost no data)")
+        format!("no leader for {seconds} s, although {running} replicas are healthy ({voters:?} lost no data)")
     })
 }
 

@@ -116,7 +116,7 @@ mod tests {
             let node = control.node("broker-0");
             log.watch(|| {
                 world.block_on(async {
-                    tracing::warn!("nobody's");
+                    tracing::warn!("no node");
                     control
                         .on(&node, async {
                             tracing::info!("too low");
@@ -128,9 +128,9 @@ mod tests {
             });
             log.last()
         });
-        let lines = lines.join().expect("it runs");
+        let lines = lines.join().expect("the thread does not panic");
         assert_eq!(lines.len(), LAST_MAX + 1, "{lines:#?}");
         assert!(lines[0].contains("broker-0") && lines[0].ends_with("it failed number=2 name=x"));
-        assert!(lines[LAST_MAX].contains("world") && lines[LAST_MAX].ends_with("nobody's"));
+        assert!(lines[LAST_MAX].contains("world") && lines[LAST_MAX].ends_with("no node"));
     }
 }

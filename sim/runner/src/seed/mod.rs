@@ -68,7 +68,7 @@ pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
         // them.
         std::panic::resume_unwind(panic);
     }
-    let line = serde_json::to_string(&outcome).expect("an outcome is plain data");
+    let line = serde_json::to_string(&outcome).expect("an outcome is serializable");
     println!("{line}");
     Ok(outcome.passed())
 }
@@ -84,7 +84,7 @@ mod tests {
     fn recording_a_run_does_not_change_its_hash() {
         let run = |recording: Option<Recording>| {
             let run = std::thread::spawn(move || {
-                let plan = job::draw("kill", 3).expect("the scenario is there");
+                let plan = job::draw("kill", 3).expect("the scenario exists");
                 let world = sim::World::new(plan.seed);
                 recording.iter().for_each(|recording| recording.watch(&world));
                 let outcome = phases::run(&world, &plan);
@@ -95,9 +95,9 @@ mod tests {
         };
         let ((quiet, _), (watched, page)) = (run(None), run(Some(Recording::default())));
         assert_eq!(quiet, watched);
-        let page = page.expect("it was recorded");
+        let page = page.expect("the run was recorded");
         for words in ["SEND_MESSAGE_V2 (310)", "sent-ok", "\"look\":\"dead\"", "[\"hash\","] {
-            assert!(page.contains(words), "nothing of {words}");
+            assert!(page.contains(words), "the page lacks {words}");
         }
     }
 }

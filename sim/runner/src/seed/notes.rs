@@ -37,7 +37,7 @@ pub(crate) fn fault(control: &Control, node: &str, fault: &Fault) {
 /// Writes a violation to the trace as JSON. Its `events` are indices into the history.
 pub(crate) fn violation(control: &Control, violation: &Violation) {
     let about = violation.node.as_deref().unwrap_or("world");
-    let json = serde_json::to_string(violation).expect("a violation is plain data");
+    let json = serde_json::to_string(violation).expect("a violation is serializable");
     control.note(about, "violation", [0, 0], format_args!("{json}"));
 }
 
@@ -115,11 +115,12 @@ impl fmt::Display for DisplayEvent<'_> {
             What::Delivered { group, seen, .. } => write!(to, "{} to {group}", DisplaySeen(seen)),
             What::Processed { group, id, .. } => write!(to, "{id} by {group}"),
             What::Failed { group, id, failures, .. } => {
-                write!(to, "{id} by {group}, {failures} times before")
+                write!(to, "{id} by {group}, after {failures} earlier failures")
             }
             What::Deciding { id, commits } => write!(to, "{id}: {}", decision(*commits)),
             What::Decided { id, commits, is_first } => {
-                let stands = if *is_first { "" } else { ", but it was decided before" };
+                let stands =
+                    if *is_first { "" } else { ", but the transaction was already resolved" };
                 write!(to, "{id}: {}{stands}", decision(*commits))
             }
             What::Checked(Checked { producer, id, .. }) => write!(to, "{id}, of {producer}"),
@@ -175,7 +176,7 @@ impl fmt::Display for DisplaySeen<'_> {
         let Seen { queue, offset, id, .. } = self.0;
         match id {
             Some(id) => write!(to, "{id}")?,
-            None => write!(to, "a message of nobody")?,
+            None => write!(to, "an unidentified message")?,
         }
         write!(to, " of {}/{}/{} at {}", queue.broker_name, queue.topic, queue.queue_id, offset.0)
     }

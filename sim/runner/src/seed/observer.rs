@@ -73,10 +73,11 @@ impl Observer {
                 (Some((at_ms, ..)), Some((note_ms, _))) => at_ms <= note_ms,
             };
             if incident_first {
-                let (at_ms, node, disk_events) = incidents.next().expect("it was seen");
+                let (at_ms, node, disk_events) =
+                    incidents.next().expect("the item was just peeked");
                 self.handle_disk_event(at_ms, &node, disk_events);
             } else {
-                let (at_ms, what) = notes.next().expect("it was seen");
+                let (at_ms, what) = notes.next().expect("the item was just peeked");
                 self.watch.record(at_ms, what);
             }
         }

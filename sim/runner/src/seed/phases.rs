@@ -197,7 +197,7 @@ async fn settle(
     let sent =
         |director: &Director| !director.busy().iter().any(|name| name.starts_with("producer"));
     if !director.run_for(limit, sent).await {
-        stalls.push(verdict::stall("producers did not come to an end", director));
+        stalls.push(verdict::stall("producers did not finish", director));
     }
     delayed::wait(director, limit, plan.skips).await;
     if plan.probes {
@@ -227,7 +227,8 @@ async fn probe(
         Ok(())
     };
     if let Err(stuck) = watch_settler(director, limit, probed).await {
-        stalls.push(verdict::stall(&format!("the probe did not end: {stuck}"), director));
+        stalls
+            .push(verdict::stall(&format!("the probe messages were not sent: {stuck}"), director));
     }
 }
 
@@ -242,7 +243,7 @@ async fn end(
     notes::phase(&director.control, "end");
     director.leave.stop();
     if !director.run_for(LEAVE_MAX, |director| director.busy().is_empty()).await {
-        stalls.push(verdict::stall("clients did not leave", director));
+        stalls.push(verdict::stall("clients did not shut down", director));
     }
     let (stage, topics) = (director.stage(&director.control.node(SETTLER)), topics_of(workloads));
     let read = async move {
@@ -304,12 +305,12 @@ async fn watch_settler(
         director.run_for(limit * 2, |_| false).await;
     };
     match race(going_on, task).await {
-        Either::Left(()) => Err("the settler itself hangs".to_owned()),
+        Either::Left(()) => Err("the settler task hung".to_owned()),
         Either::Right(None) => Err("the settler's node died".to_owned()),
         Either::Right(Some(Ok(()))) => Ok(()),
         Either::Right(Some(Err(stuck))) => {
             let lines: Vec<String> = stuck.iter().take(8).map(ToString::to_string).collect();
-            Err(format!("{} in all\n{}", stuck.len(), lines.join("\n")))
+            Err(format!("{} in total\n{}", stuck.len(), lines.join("\n")))
         }
     }
 }

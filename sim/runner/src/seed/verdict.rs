@@ -84,7 +84,7 @@ fn check_probe_counter(world: &World) -> Option<BrokenInvariant> {
     let (name, count) = goals.iter().find(|(name, _)| **name == NEVER)?;
     (count.held > 0).then(|| BrokenInvariant {
         id: "X5".to_owned(),
-        sentence: "A goal counts when it holds, and only then.".to_owned(),
+        sentence: "A probe is counted only when its condition is true.".to_owned(),
         details: format!("`{name}` was counted {} times", count.held),
         events: Vec::new(),
     })
@@ -94,7 +94,7 @@ fn check_probe_counter(world: &World) -> Option<BrokenInvariant> {
 /// each node's tasks, pending disk operations and unread bytes.
 pub(crate) fn stall(what: &str, director: &Director) -> BrokenInvariant {
     let control = &director.control;
-    let mut details = format!("{what}\nclients at work: {}", director.busy().join(", "));
+    let mut details = format!("{what}\nunfinished clients: {}", director.busy().join(", "));
     for line in sim::waits(control) {
         details.push_str(&format!("\n{line}"));
     }
@@ -103,13 +103,14 @@ pub(crate) fn stall(what: &str, director: &Director) -> BrokenInvariant {
         let (shown, held) = (LogScan::of(&images.cache), LogScan::of(&images.durable));
         let (shown, held) = (shown.end, held.end);
         details.push_str(&format!(
-            "\n{}: its log ends at {shown}, on its device at {held}",
+            "\n{}: the log ends at {shown} in the page cache and at {held} on disk",
             server.node
         ));
     }
     BrokenInvariant {
         id: "LIVE".to_owned(),
-        sentence: "After the heal everything drains within its bound.".to_owned(),
+        sentence: "After the faults end, all messages are consumed within the time limit."
+            .to_owned(),
         details,
         events: Vec::new(),
     }

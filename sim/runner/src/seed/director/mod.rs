@@ -226,7 +226,7 @@ impl Director {
             let now = self.control.elapsed();
             // Actions that are not yet due stay scheduled, for the heal or a later phase.
             if self.agenda.first_key_value().is_some_and(|((at, _), _)| *at <= now) {
-                let (_, step) = self.agenda.pop_first().expect("it was seen");
+                let (_, step) = self.agenda.pop_first().expect("the first entry was just checked");
                 self.take(step);
                 continue;
             }
@@ -295,14 +295,14 @@ impl Director {
     fn cut_off(&mut self, cut: &CutOff) {
         let Some(node) = self.control.find(&cut.node) else { return };
         if self.broker_of(&node).is_some() {
-            let fault = Fault::Network { what: "OneWay for ever".into(), for_ms: FOREVER_MS };
+            let fault = Fault::Network { what: "OneWay, permanent".into(), for_ms: FOREVER_MS };
             self.observer.fault(node.name(), fault);
             self.isolated.insert(node.clone());
         } else {
             runtime::sometimes!("runner: a name server is not heard for ever", cut.hears);
             runtime::sometimes!("runner: a name server hears nobody for ever", !cut.hears);
         }
-        self.log(&node, if cut.hears { "is heard no more" } else { "hears nobody any more" });
+        self.log(&node, if cut.hears { "can no longer send" } else { "can no longer receive" });
         for other in self.control.nodes() {
             let (from, to) = if cut.hears { (&node, &other) } else { (&other, &node) };
             if from != to {
@@ -593,7 +593,7 @@ impl Director {
                         self.up.insert(node);
                     }
                     Err(error) => {
-                        self.log(&node, &format!("did not start: {error}"));
+                        self.log(&node, &format!("failed to start: {error}"));
                         self.end(&node, Fault::ProcessKill);
                         self.ended(&node);
                     }
@@ -604,7 +604,7 @@ impl Director {
                 self.observer.fault(node.name(), Fault::Started);
             }
             News::Leads { node, held_to, round } => {
-                self.log(&node, "leads");
+                self.log(&node, "became leader");
                 if let Some((broker, _)) = self.broker_of(&node) {
                     self.recorder.record(What::Led { broker, node: node.name().to_owned(), round });
                 }
@@ -633,7 +633,7 @@ impl Director {
             }
             News::Failed { node, incarnation } => {
                 if self.control.incarnation(&node) == incarnation {
-                    self.log(&node, "has failed and is started anew");
+                    self.log(&node, "failed and will be restarted");
                     self.observer.fault(node.name(), Fault::GaveUp);
                     self.end(&node, Fault::ProcessKill);
                     self.ended(&node);
@@ -641,7 +641,10 @@ impl Director {
             }
             News::Stopped { node, incarnation, clean } => {
                 if self.control.incarnation(&node) == incarnation {
-                    self.log(&node, if clean { "has stopped" } else { "has stopped uncleanly" });
+                    self.log(
+                        &node,
+                        if clean { "shut down gracefully" } else { "shut down uncleanly" },
+                    );
                     let fault = if clean { Fault::Stopped } else { Fault::ProcessKill };
                     self.end(&node, fault);
                     self.ended(&node);
@@ -649,7 +652,7 @@ impl Director {
                 }
             }
             News::Struck { node, fault, class } => {
-                self.log(&node, &format!("is struck between two operations: {fault:?}"));
+                self.log(&node, &format!("crashed between two disk operations: {fault:?}"));
                 self.observer.count(class);
                 self.observer.fault(node.name(), fault);
                 self.ended(&node);
