@@ -1,7 +1,9 @@
-//! An order is written to a database, and its message sent only if that succeeds.
+//! Sends a transactional message for each order, so that the message is delivered only if the order
+//! is written to a database.
 //!
-//! `hotfire standalone` runs; then `cargo run --example transaction`. Every third order fails, and every
-//! fifth is not known at once: the broker asks about it after 6 s.
+//! Start `hotfire standalone`, then run `cargo run --example transaction`. Every third order fails.
+//! For every fifth order the outcome is initially unknown, so the broker sends a transaction check
+//! after 6 s.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,7 +18,7 @@ use message::{Message, MessageExt};
 use runtime::Boxed;
 use runtime_tokio::TokioRuntime;
 
-/// Stands for a database: the state of each order, by the unique key of its message.
+/// A stand-in for a database that stores each order's state by the unique key of its message.
 #[derive(Default)]
 struct Orders(Mutex<BTreeMap<String, TransactionState>>);
 
@@ -38,7 +40,7 @@ impl TransactionListener for Orders {
         Box::pin(async move {
             let key = message.message.unique_key().unwrap_or_default();
             let orders = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            // An order that was never written will never be.
+            // An order that is missing from the database will never be written, so roll it back.
             let state = orders.get(key).copied().unwrap_or(TransactionState::RollBack);
             println!("asked about order {}: {state:?}", text(&message.message));
             state

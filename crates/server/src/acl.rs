@@ -1,4 +1,4 @@
-//! `hotfire acl`: what the accounts of a file may do.
+//! `hotfire acl`: tests account permissions against an ACL file.
 
 use std::path::Path;
 
@@ -9,7 +9,8 @@ use crate::cli::{AclCommand, AclTestArgs};
 use crate::failure::Failure;
 use crate::output;
 
-/// Reads the files as a broker does, and says what they mean.
+/// Loads the ACL files the same way a broker does, and prints whether the account has the
+/// permission.
 pub(crate) async fn run(command: AclCommand) -> Result<(), Failure> {
     let AclCommand::Test(args) = command;
     let failed = |error: &dyn std::error::Error| {
@@ -23,16 +24,16 @@ pub(crate) async fn run(command: AclCommand) -> Result<(), Failure> {
     };
     let files = AclFiles::parse(&texts.await.map_err(|error| failed(&error))?);
     let acl = files.and_then(|files| files.acl()).map_err(|error| failed(&error))?;
-    let (may, why) = answer(&acl, &args)?;
+    let (may, why) = evaluate(&acl, &args)?;
     let word = if may { "yes" } else { "no" };
     output::write(format!("{word}: {why}\n").as_bytes())?;
     match may {
         true => Ok(()),
-        false => Err(Failure::told()),
+        false => Err(Failure::allowed()),
     }
 }
 
-fn answer(acl: &Acl, args: &AclTestArgs) -> Result<(bool, String), Failure> {
+fn evaluate(acl: &Acl, args: &AclTestArgs) -> Result<(bool, String), Failure> {
     let AclTestArgs { access_key, name, group, from, .. } = args;
     let Some(account) = acl.accounts.get(access_key) else {
         let known: Vec<&str> = acl.accounts.keys().map(String::as_str).collect();
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_says_what_it_comes_from() {
+    fn result_names_the_rule_that_applied() {
         let file = b"accounts:
 - {accessKey: the-shop, secretKey: 12345678, defaultGroupPerm: SUB, topicPerms: [Orders=PUB]}
 - {accessKey: the-root, secretKey: 12345678, admin: true}";
@@ -76,8 +77,8 @@ mod tests {
             let (access_key, name) = (access_key.to_owned(), name.to_owned());
             let (right, file, from) = (right.to_owned(), "f".into(), None);
             let args = AclTestArgs { access_key, name, right, group, from, file };
-            let (told, why) = answer(&acl, &args).unwrap();
-            assert!(told == may && why.contains(word), "{told} {why}");
+            let (allowed, why) = evaluate(&acl, &args).unwrap();
+            assert!(allowed == may && why.contains(word), "{allowed} {why}");
         }
     }
 }

@@ -1,31 +1,32 @@
-//! Addresses as people write them: host names, IPv4, and IPv6 with or without brackets.
+//! Parses `HOST:PORT` addresses. The host is a name, an IPv4 address, or an IPv6 address with or
+//! without brackets.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
 use crate::failure::Failure;
 
-/// A host and a port; written with brackets around an IPv6 address.
+/// A host and a port. `Display` puts brackets around an IPv6 address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
-    /// A name or an IP address, without brackets.
+    /// A host name or an IP address, without brackets.
     pub(crate) host: String,
-    /// As it was written: digits.
+    /// The port's digits, exactly as they were written.
     pub(crate) port: String,
 }
 
 impl Address {
-    /// Of a host, whose brackets are taken off, and a port.
+    /// Creates an address, removing any brackets around `host`.
     pub(crate) fn new(host: &str, port: &str) -> Self {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         Self { host: bare.unwrap_or(host).to_owned(), port: port.to_owned() }
     }
 
-    /// Reads `HOST:PORT`. The port stands behind the last colon, as in RocketMQ, so that
-    /// `fe80::1:9876` is port 9876 of fe80::1.
+    /// Parses `HOST:PORT`. As in RocketMQ, the port follows the last colon, so `fe80::1:9876` is
+    /// port 9876 on `fe80::1`.
     ///
     /// # Errors
-    /// What is wrong with it, and what was expected.
+    /// Returns a message that describes the problem and the expected format.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let expected = "expected HOST:PORT, such as 10.0.0.1:9876, broker-a:9876 or [fd00::1]:9876";
         let Some((host, port)) = text.rsplit_once(':') else {
@@ -55,13 +56,13 @@ impl fmt::Display for Address {
     }
 }
 
-/// Refuses what is neither an IP address nor a host's name.
+/// Returns an error unless `host` is an IP address or a valid host name.
 pub(crate) fn check_host(host: &str) -> Result<(), String> {
     let bare = host.split('%').next().unwrap_or(host);
     if bare.parse::<IpAddr>().is_ok() {
         return Ok(());
     }
-    // Underscores are no part of the standard, and of many a container's name.
+    // The standard does not allow underscores, but container names often contain them.
     let letter = |char: &char| char.is_alphanumeric() || matches!(char, '-' | '.' | '_');
     match host.chars().find(|char| !letter(char)) {
         _ if host.is_empty() => Err("the host is missing".to_owned()),
@@ -70,10 +71,10 @@ pub(crate) fn check_host(host: &str) -> Result<(), String> {
     }
 }
 
-/// Reads addresses with semicolons between them, as RocketMQ writes `namesrvAddr`.
+/// Parses a semicolon-separated list of addresses, the format of RocketMQ's `namesrvAddr`.
 ///
 /// # Errors
-/// What is wrong with one of them.
+/// Returns a message that describes the first invalid address.
 pub(crate) fn list(text: &str) -> Result<Vec<String>, String> {
     let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
     let parsed = parts.map(|part| match part.find([',', ' ', '\t', '|', '，', '；', '、']) {
@@ -83,7 +84,8 @@ pub(crate) fn list(text: &str) -> Result<Vec<String>, String> {
     parsed.collect()
 }
 
-/// The name servers of `-n`, else of the environment.
+/// Returns the name servers given with `-n`, or else those in the `NAMESRV_ADDR` environment
+/// variable.
 pub(crate) fn namesrv_addresses(flag: Option<String>) -> Result<Vec<String>, Failure> {
     let (name, text) = match (flag, std::env::var("NAMESRV_ADDR")) {
         (Some(flag), _) => ("-n", flag),
@@ -93,13 +95,13 @@ pub(crate) fn namesrv_addresses(flag: Option<String>) -> Result<Vec<String>, Fai
     list(&text).map_err(|expected| Failure::new(format!("{name} {text}: {expected}")).could_not())
 }
 
-/// The address that a flag of the command line gives.
+/// Parses the address given as the value of the command-line option `flag`.
 pub(crate) fn of_flag(flag: &str, text: &str) -> Result<Address, Failure> {
     Address::parse(text.trim())
         .map_err(|wrong| Failure::new(format!("{flag} {text}: {wrong}")).could_not())
 }
 
-/// As [`of_flag`], of a flag that may be missing.
+/// Like [`of_flag`], for an option that may be absent.
 pub(crate) fn of_flag_if_given(
     flag: &str,
     text: Option<String>,
@@ -112,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_write_an_address_means_the_same_host_and_port() {
+    fn parses_names_ipv4_and_ipv6() {
         for (text, expected) in [
             ("10.0.0.1:9876", "10.0.0.1:9876"),
             ("name-server_1.example.org:9876", "name-server_1.example.org:9876"),
@@ -127,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused_with_what_is_missing() {
+    fn invalid_address_is_rejected_with_the_cause() {
         for (text, cause) in [
             ("10.0.0.1", "has no port"),
             ("::1", "has no port"),
@@ -143,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_separated_by_semicolons_and_nothing_else() {
+    fn only_semicolons_separate_addresses() {
         assert_eq!(list("a:1; b:2;").unwrap(), ["a:1", "b:2"]);
         assert_eq!(list(" ; ").unwrap(), [""; 0]);
         for wrong in ["a:1,b:2", "a:1 b:2", "a:1|b:2", "a:1，b:2", "a:1；b:2"] {

@@ -1,4 +1,4 @@
-//! From RocketMQ's keys to what a broker is told.
+//! Builds a `BrokerConfig` from RocketMQ's configuration keys.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -11,22 +11,25 @@ use crate::address::{Address, check_host};
 use crate::config::{ConfigError, Settings};
 use crate::machine;
 
-/// What the command line says above the settings.
+/// Addresses from the command line, which take precedence over the configuration keys.
 pub(crate) struct Place {
-    /// The address to listen on, when it was given.
+    /// The listen address, if one was given.
     pub(crate) listen: Option<Address>,
-    /// The host to listen on when only a port is known.
+    /// The host to listen on, together with `listenPort`, if `listen` is `None`.
     pub(crate) host_default: &'static str,
     /// The name servers to register with.
     pub(crate) namesrv: Vec<String>,
 }
 
-/// Bytes of a ConsumeQueue's entry; its files are sized in bytes and made of whole entries.
+/// The size of a ConsumeQueue entry in bytes. File sizes are configured in bytes and rounded up to
+/// whole entries.
 const QUEUE_ENTRY_LEN: u64 = 20;
-/// The silence of a leader is noticed after one to two seconds.
+/// The election tick. With this value, followers detect an unresponsive leader after one to two
+/// seconds.
 pub(crate) const ELECTION_TICK_MS: u64 = 100;
 
-/// The broker that the settings describe. Its store is the root of its disk.
+/// Builds the broker configuration from `settings`. The store is placed at the root of the
+/// runtime's disk.
 pub(crate) fn broker_config(
     settings: &Settings,
     place: Place,
@@ -39,9 +42,9 @@ pub(crate) fn broker_config(
     let listen = place.listen.unwrap_or_else(|| Address::new(place.host_default, &port));
     let advertised = advertised(settings, &listen)?;
     let peers = peers(settings, &name)?;
-    let (role, id) = if peers.is_some() { (Role::Slave, 0) } else { seat(settings)? };
+    let (role, id) = if peers.is_some() { (Role::Slave, 0) } else { role_and_id(settings)? };
     let ha_listen = match &peers {
-        Some(peers) => Some(listen_among(&listen, peers)),
+        Some(peers) => Some(peer_listen(&listen, peers)),
         None => ha_listen(settings, &listen)?,
     };
     Ok(BrokerConfig {
@@ -68,8 +71,8 @@ pub(crate) fn broker_config(
         namesrv: place.namesrv,
         auto_create_topic: settings.flag("autoCreateTopicEnable"),
         auto_create_group: settings.flag("autoCreateSubscriptionGroup"),
-        default_topic_queue_nums: small(settings, "defaultTopicQueueNums"),
-        permission: small(settings, "brokerPermission"),
+        default_topic_queue_nums: number_u32(settings, "defaultTopicQueueNums"),
+        permission: number_u32(settings, "brokerPermission"),
         duplicate_window_ms: settings.number("duplicateSendWindow"),
         reject_transactions: settings.flag("rejectTransactionMessage"),
         transaction_timeout_ms: settings.number("transactionTimeOut"),
@@ -92,8 +95,8 @@ pub(crate) fn broker_config(
         body_size_max: count(settings, "maxMessageSize"),
         query_count_max: count(settings, "maxMsgsNumBatch"),
         query_count_default: count(settings, "defaultQueryMaxNum"),
-        pull_count_max: small(settings, "maxTransferCountOnMessageInMemory"),
-        pull_bytes_max: small(settings, "maxTransferBytesOnMessageInMemory"),
+        pull_count_max: number_u32(settings, "maxTransferCountOnMessageInMemory"),
+        pull_bytes_max: number_u32(settings, "maxTransferBytesOnMessageInMemory"),
         sends_in_flight_max: count(settings, "sendThreadPoolQueueCapacity"),
         pulls_in_flight_max: count(settings, "pullThreadPoolQueueCapacity"),
         young_queue_bytes_max: young_queue_bytes_max(settings),
@@ -108,7 +111,7 @@ pub(crate) fn broker_config(
     })
 }
 
-/// Where Prometheus finds the broker.
+/// Returns the listen address of the Prometheus endpoint, or `None` if the endpoint is disabled.
 fn metrics_listen(settings: &Settings) -> Option<String> {
     let port = settings.number("metricsPromExporterPort").to_string();
     let host = match settings.text("metricsPromExporterHost") {
@@ -127,8 +130,8 @@ fn store_config(settings: &Settings) -> Result<StoreConfig, ConfigError> {
             .number("mappedFileSizeConsumeQueue")
             .div_ceil(QUEUE_ENTRY_LEN),
         index_enabled: settings.flag("messageIndexEnable"),
-        index_slots: small(settings, "maxHashSlotNum"),
-        index_entries: small(settings, "maxIndexNum"),
+        index_slots: number_u32(settings, "maxHashSlotNum"),
+        index_entries: number_u32(settings, "maxIndexNum"),
         flush: match settings.text("flushDiskType").as_str() {
             "SYNC_FLUSH" => FlushMode::Sync,
             _ => FlushMode::Async,
@@ -188,7 +191,7 @@ fn pool_config(settings: &Settings) -> PoolConfig {
     }
 }
 
-/// A ratio such as `0.85`, in percent.
+/// Parses a ratio such as `0.85` and returns it as a percentage.
 fn percent(settings: &Settings, name: &str) -> Result<u64, ConfigError> {
     match settings.text(name).parse::<f64>() {
         Ok(ratio) if ratio > 0.0 && ratio <= 1.0 => Ok((ratio * 100.0).round() as u64),
@@ -196,8 +199,8 @@ fn percent(settings: &Settings, name: &str) -> Result<u64, ConfigError> {
     }
 }
 
-/// How much of the log's end a new group reads from its beginning: the part of this machine's memory
-/// that RocketMQ takes for the messages that need no disk.
+/// Returns the size of the log tail within which a new consumer group starts at the beginning of a
+/// queue. As in RocketMQ, this is the share of memory that is assumed to cache the newest messages.
 fn young_queue_bytes_max(settings: &Settings) -> u64 {
     let Some(memory) = machine::memory_bytes() else {
         return BrokerConfig::new("", StoreConfig::default()).young_queue_bytes_max;
@@ -205,8 +208,8 @@ fn young_queue_bytes_max(settings: &Settings) -> u64 {
     memory / 100 * settings.number("accessMessageInMemoryMaxRatio")
 }
 
-/// What the broker is among those of its name, and its id.
-fn seat(settings: &Settings) -> Result<(Role, i64), ConfigError> {
+/// Returns the broker's replication role and `brokerId`, after checking that they are consistent.
+fn role_and_id(settings: &Settings) -> Result<(Role, i64), ConfigError> {
     let id = settings.number("brokerId") as i64;
     match (settings.text("brokerRole").as_str(), id) {
         ("SLAVE", 0) => Err(settings.refuse("brokerId", "expected 1 or more for a slave")),
@@ -220,7 +223,7 @@ fn seat(settings: &Settings) -> Result<(Role, i64), ConfigError> {
     }
 }
 
-/// The members of a name that elect their leader, if they do.
+/// Returns the replica group configuration, or `None` unless `enableDLegerCommitLog` is set.
 fn peers(settings: &Settings, name: &str) -> Result<Option<Peers>, ConfigError> {
     if !settings.flag("enableDLegerCommitLog") {
         return Ok(None);
@@ -242,7 +245,7 @@ fn peers(settings: &Settings, name: &str) -> Result<Option<Peers>, ConfigError> 
             );
         }
     }
-    // Whoever joins three that run is the fourth here.
+    // Even sizes are allowed, because a replica that joins a group of three lists four peers.
     if addresses.len() < 3 {
         let cause =
             format!("{expected}: 3 or 5 members, so that a majority is left when one is gone");
@@ -267,20 +270,22 @@ fn peers(settings: &Settings, name: &str) -> Result<Option<Peers>, ConfigError> 
     }))
 }
 
-/// The number of a member that RocketMQ calls `n0`: the `brokerId` that it has as a follower.
+/// Converts a DLedger ID such as `n0` to the `brokerId` that the replica has as a follower (`n0` is
+/// 1).
 pub(crate) fn member_number(name: &str) -> Option<u64> {
     let number: u64 = name.trim().strip_prefix(['n', 'N'])?.parse().ok()?;
     number.checked_add(1)
 }
 
-/// The host that the broker listens on, with the port of its address among the members.
-fn listen_among(listen: &Address, peers: &Peers) -> String {
+/// Returns the replication listen address: the broker's listen host with the port of its own
+/// `dLegerPeers` entry.
+fn peer_listen(listen: &Address, peers: &Peers) -> String {
     let own = peers.addresses.get(&peers.own).and_then(|own| own.rsplit_once(':'));
     Address::new(&listen.host, own.map_or("", |(_, port)| port)).to_string()
 }
 
-/// Where the broker listens for others of its name: beside its own port, as RocketMQ has it. Nowhere,
-/// when nothing that is set is about them.
+/// Returns the master/slave replication listen address. As in RocketMQ, the port defaults to the
+/// broker's port plus one. Returns `None` if neither `haListenPort` nor `brokerRole` is set.
 fn ha_listen(settings: &Settings, listen: &Address) -> Result<Option<String>, ConfigError> {
     let is_set = settings.is_set("haListenPort");
     if !is_set && !settings.is_set("brokerRole") {
@@ -299,16 +304,16 @@ fn ha_listen(settings: &Settings, listen: &Address) -> Result<Option<String>, Co
     }
 }
 
-/// What others know a broker by.
+/// The address that a broker advertises to clients.
 struct Advertised {
-    /// What message ids carry, and routes when there is no name.
+    /// The address encoded in message IDs. Routes also use it if `name` is `None`.
     address: SocketAddr,
-    /// What routes carry instead of the IP address.
+    /// The host name that routes use instead of the IP address.
     name: Option<String>,
 }
 
-/// `brokerIP1`, or, when the broker listens on every address, the one by which others most likely
-/// reach it. `None`: the address that it listens on.
+/// Returns the advertised address: `brokerIP1` if set, or this machine's primary address if the
+/// broker listens on all interfaces. `None` means that the listen address is advertised.
 fn advertised(settings: &Settings, listen: &Address) -> Result<Option<Advertised>, ConfigError> {
     let port = listen.port.parse().unwrap_or(0);
     let configured = settings.text("brokerIP1");
@@ -336,14 +341,14 @@ fn advertised(settings: &Settings, listen: &Address) -> Result<Option<Advertised
     check_host(&host).map_err(|wrong| refuse(&wrong))?;
     let found = (host.as_str(), port).to_socket_addrs();
     let mut found: Vec<SocketAddr> = found.map_err(|error| refuse(&error.to_string()))?.collect();
-    // RocketMQ's clients read IPv4 in message ids of every version.
+    // Prefer IPv4, because every RocketMQ client version can decode it from a message ID.
     found.sort_by_key(SocketAddr::is_ipv6);
     let address = *found.first().ok_or_else(|| refuse("the name has no address"))?;
     Ok(Some(Advertised { address, name: Some(host) }))
 }
 
-/// A number that its key's bounds, or common sense, keep below 2³².
-fn small(settings: &Settings, name: &str) -> u32 {
+/// Returns a numeric setting as a `u32`, saturating at the maximum.
+fn number_u32(settings: &Settings, name: &str) -> u32 {
     u32::try_from(settings.number(name)).unwrap_or(u32::MAX)
 }
 
@@ -351,7 +356,7 @@ fn count(settings: &Settings, name: &str) -> usize {
     usize::try_from(settings.number(name)).unwrap_or(usize::MAX)
 }
 
-/// The length of the ring for direct I/O; 0 without.
+/// Returns the size of the direct I/O ring buffer, or 0 if `directIo` is disabled.
 fn ring_len(settings: &Settings) -> Result<u64, ConfigError> {
     if !settings.flag("directIo") {
         return Ok(0);
@@ -380,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn without_settings_a_broker_is_as_rocketmq_has_it() {
+    fn defaults_match_rocketmq() {
         let (config, plain) =
             (config(None, &[]).unwrap(), BrokerConfig::new("any", StoreConfig::default()));
         assert_eq!(config.listen, "0.0.0.0:10911");
@@ -403,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn where_a_new_group_begins_depends_on_this_machines_memory() {
+    fn new_group_start_window_scales_with_memory() {
         let young = |set: &[&str]| config(None, set).unwrap().young_queue_bytes_max;
         let memory = machine::memory_bytes().expect("Linux says it");
         assert_eq!(young(&[]), memory / 100 * 40);
@@ -411,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_is_there_if_it_is_enabled_with_rocketmqs_numbers() {
+    fn transient_store_pool_uses_rocketmq_defaults() {
         assert_eq!(config(None, &[]).unwrap().store.pool, None);
         let set = ["transientStorePoolEnable=true", "commitIntervalCommitLog=50"];
         let config = config(None, &set).unwrap();
@@ -420,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn delay_levels_are_as_configured_and_what_is_none_is_refused() {
+    fn delay_levels_are_parsed_and_validated() {
         let levels = config(None, &["messageDelayLevel=1s 3d"]).unwrap().store.delay_levels;
         assert_eq!((levels.max(), levels.delay_ms(2)), (2, Some(259_200_000)));
         let error = config(None, &["messageDelayLevel=1s soon"]).unwrap_err();
@@ -447,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hosts_name_stands_in_routes_and_its_address_in_message_ids() {
+    fn routes_use_the_host_name_and_message_ids_its_address() {
         let config = config(Some("0.0.0.0:7"), &["brokerIP1=localhost"]).unwrap();
         assert_eq!(config.advertise_host.as_deref(), Some("localhost"));
         let address: SocketAddr = config.advertise.unwrap().parse().unwrap();
@@ -461,22 +466,22 @@ mod tests {
     }
 
     #[test]
-    fn a_role_and_an_id_belong_together() {
-        let seat = |set: &[&str]| config(None, set).map(|config| (config.role, config.id));
-        assert_eq!(seat(&[]).unwrap(), (broker::Role::AsyncMaster, 0));
-        assert_eq!(seat(&["brokerRole=SYNC_MASTER"]).unwrap(), (broker::Role::SyncMaster, 0));
-        assert_eq!(seat(&["brokerRole=SLAVE", "brokerId=2"]).unwrap(), (broker::Role::Slave, 2));
+    fn role_and_broker_id_must_be_consistent() {
+        let role_and_id = |set: &[&str]| config(None, set).map(|config| (config.role, config.id));
+        assert_eq!(role_and_id(&[]).unwrap(), (broker::Role::AsyncMaster, 0));
+        assert_eq!(role_and_id(&["brokerRole=SYNC_MASTER"]).unwrap(), (broker::Role::SyncMaster, 0));
+        assert_eq!(role_and_id(&["brokerRole=SLAVE", "brokerId=2"]).unwrap(), (broker::Role::Slave, 2));
         for (set, expected) in [
             (&["brokerId=1"][..], "--set: brokerId: expected 0, the master; a slave has"),
             (&["brokerRole=SLAVE"], "--set: brokerId: expected 1 or more for a slave"),
         ] {
-            let error = seat(set).unwrap_err().to_string();
+            let error = role_and_id(set).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
     }
 
     #[test]
-    fn members_that_elect_are_read_as_rocketmq_writes_them() {
+    fn parses_dledger_peers() {
         let three = "dLegerPeers=n0-127.0.0.1:40911; n1-127.0.0.1:40912;n2-127.0.0.1:40913;";
         let base = ["enableDLegerCommitLog=true", three, "brokerName=b"];
         let set = [&base[..], &["dLegerSelfId=n1", "preferredLeaderId=n2"]].concat();
@@ -496,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_a_port_for_slaves_when_something_is_said_about_them() {
+    fn replication_port_opens_only_when_configured() {
         let port = |listen, set: &[&str]| config(Some(listen), set).map(|config| config.ha_listen);
         let at = |port: u16| Some(format!("127.0.0.1:{port}"));
         assert_eq!(port("127.0.0.1:7", &[]).unwrap(), None);

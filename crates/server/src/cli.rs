@@ -1,4 +1,4 @@
-//! The command line.
+//! The top-level command line: global options and the list of subcommands.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,33 +10,33 @@ use crate::logging::LogFormat;
 use text::Position;
 use text::duration;
 
-/// Where help texts show what every command has.
+/// The display order that puts the global options at the end of every help page.
 const LAST: usize = 900;
 
-/// A message broker with RocketMQ's model and wire protocol.
+/// A message broker compatible with RocketMQ's model and wire protocol.
 #[derive(Debug, Parser)]
 #[command(name = "hotfire", version, arg_required_else_help = true)]
 pub(crate) struct Cli {
-    /// What to log: a level, or a filter such as `store=debug,info` [default: info for servers,
-    /// warn for tools]
+    /// Set the log level, or a filter such as `store=debug,info` [default: info for servers, warn
+    /// for other commands]
     #[arg(long, global = true, value_name = "FILTER", display_order = LAST)]
     pub(crate) log: Option<String>,
-    /// The shape of log lines on the standard error
+    /// Set the format of the log lines written to standard error
     #[arg(long, global = true, value_enum, default_value = "plain", value_name = "FORMAT",
           display_order = LAST)]
     pub(crate) log_format: LogFormat,
-    /// Connects to servers with TLS
+    /// Connect to servers with TLS
     #[arg(long, global = true, display_order = LAST)]
     pub(crate) tls: bool,
-    /// The same, with the keys of tls.client in this file: which servers are trusted, and who this is
+    /// Connect to servers with TLS, using the tls.client.* settings (trusted CAs, client
+    /// certificate) in this file
     #[arg(long, global = true, value_name = "FILE", display_order = LAST)]
     pub(crate) tls_config: Option<PathBuf>,
-    /// What to do
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-/// The verbs.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a name server and a broker in one process
@@ -45,67 +45,67 @@ pub(crate) enum Command {
     Namesrv(NamesrvArgs),
     /// Run a broker
     Broker(BrokerArgs),
-    /// Serve the console: the cluster as web pages
+    /// Serve the web console for a cluster
     Console(ConsoleArgs),
-    /// Send each line of the standard input as a message, or a file as one
+    /// Send each line of standard input as a message, or send a file as a single message
     Produce(ProduceArgs),
-    /// Write messages to the standard output, one per line
+    /// Consume messages and print each on its own line
     Consume(ConsumeArgs),
-    /// Find messages by key or by id
+    /// Find messages by key or by message ID
     Query(QueryArgs),
-    /// Show which topics there are, create, change or delete them
+    /// List, inspect, create, update or delete topics
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// Show how far consumer groups are, move or delete them
+    /// List, inspect or delete consumer groups, or reset their offsets
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Show which consumer groups are behind, the furthest first
+    /// Show the lag of consumer groups, largest first
     Lag(LagArgs),
-    /// Show clusters and brokers, and what passes through them
+    /// List brokers with their throughput and disk usage
     Cluster(ClusterCommandArgs),
-    /// Show what passes through a cluster and who is behind, again and again
+    /// Monitor broker throughput and consumer lag continuously
     Top(TopArgs),
-    /// Show which producers and consumers are connected
+    /// List connected producers and consumers
     Clients(ClientsArgs),
-    /// Show, count or cancel messages that wait for their time
+    /// List, count or cancel pending delayed messages
     #[command(subcommand)]
     Delayed(DelayedCommand),
-    /// Show transactions that nobody has decided, or decide them
+    /// Inspect, commit or roll back pending transactions
     #[command(subcommand)]
     Tx(TxCommand),
-    /// Show the dead letters of a group, or send them again
+    /// List or resend the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DlqCommand),
-    /// Say what an account may do, by the file of the accounts (plain_acl.yml)
+    /// Test account permissions against an ACL file (plain_acl.yml)
     #[command(subcommand)]
     Acl(AclCommand),
-    /// Show masters and slaves, and how far each slave is
+    /// List masters and slaves with their replication lag
     Replicas(ReplicasArgs),
-    /// Make a slave the master of its broker name: the one with the longest log
+    /// Promote the slave with the longest log to master
     Promote(PromoteArgs),
-    /// Measure how fast a cluster takes and gives messages
+    /// Benchmark the throughput and latency of a cluster
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Check, show or repair the files of a store, hotfire's or RocketMQ's
+    /// Check, dump or repair a hotfire or RocketMQ store
     #[command(subcommand)]
     Store(StoreCommand),
-    /// Let something fail on purpose, in a cluster of its own on this machine
+    /// Run a failure drill in a temporary cluster on this machine
     #[command(subcommand)]
     Drill(DrillCommand),
-    /// Look at what this machine lacks for a broker, and how to mend it; changes nothing
+    /// Check whether this machine is set up to run a broker, and suggest fixes
     Doctor(DoctorArgs),
-    /// List every configuration key with its default and what it does here, or check a file
+    /// List all configuration keys with their defaults, or check a configuration file
     Config(ConfigCommandArgs),
-    /// Write what a shell needs to complete these commands
+    /// Print a shell completion script
     Completion(CompletionArgs),
-    /// Write these helps as pages of the manual
+    /// Generate man pages
     Man(ManArgs),
 }
 
 /// Arguments of `man`.
 #[derive(Debug, Args)]
 pub(crate) struct ManArgs {
-    /// Where to; one file for each command
+    /// Write one man page per command to this directory
     #[arg(value_name = "DIR")]
     pub(crate) directory: PathBuf,
 }
@@ -113,50 +113,48 @@ pub(crate) struct ManArgs {
 /// Arguments of `completion`.
 #[derive(Debug, Args)]
 pub(crate) struct CompletionArgs {
-    /// The shell; for bash: source <(hotfire completion bash)
+    /// Generate the script for this shell. In bash, load it with: source <(hotfire completion bash)
     #[arg(value_enum)]
     pub(crate) shell: Shell,
 }
 
-/// What to do with topics.
+/// Subcommands of `topic`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
-    /// Show them with their queues
+    /// List topics with their queue counts and permissions
     List(TopicListArgs),
-    /// Show where the queues of one begin and end, and who consumes it
+    /// Show a topic's queue offsets and consumer groups
     Show(TopicNameArgs),
-    /// Create one
+    /// Create a topic
     Create(TopicPutArgs),
-    /// Change one that is there
+    /// Update an existing topic
     Update(TopicPutArgs),
-    /// Delete one with all its messages
+    /// Delete a topic and all its messages
     Delete(TopicDeleteArgs),
 }
 
 /// Arguments of `topic list`.
 #[derive(Debug, Args)]
 pub(crate) struct TopicListArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Also the brokers' own, retries and dead letters
+    /// Include system, retry and dead-letter topics
     #[arg(long)]
     pub(crate) all: bool,
-    /// Writes each as a JSON object
+    /// Print one JSON object per topic
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// One topic.
+/// Arguments that select a single topic.
 #[derive(Debug, Args)]
 pub(crate) struct TopicNameArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The topic
+    /// Topic name
     #[arg(value_name = "TOPIC")]
     pub(crate) topic: String,
-    /// Writes a JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -164,22 +162,21 @@ pub(crate) struct TopicNameArgs {
 /// Arguments of `topic create` and `topic update`.
 #[derive(Debug, Args)]
 pub(crate) struct TopicPutArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The topic
+    /// Topic name
     #[arg(value_name = "TOPIC")]
     pub(crate) topic: String,
-    /// Queues at each broker [default for a new topic: 8]
+    /// Set the number of queues per broker [default for a new topic: 8]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=16_384))]
     pub(crate) queues: Option<u32>,
-    /// What clients may do: r, w, rw, or - for nothing
+    /// Set client permissions: r (read), w (write), rw, or - (none)
     #[arg(long, value_name = "LETTERS", value_parser = permission)]
     pub(crate) permission: Option<u32>,
-    /// The kind of messages it is for (RocketMQ 5): normal, fifo, delay, transaction or mixed
+    /// Set the RocketMQ 5 message type: normal, fifo, delay, transaction or mixed
     #[arg(long, value_name = "TYPE")]
     pub(crate) message_type: Option<String>,
-    /// Only at this broker
+    /// Apply the change to this broker only
     #[arg(long, value_name = "NAME")]
     pub(crate) broker: Option<String>,
 }
@@ -187,92 +184,88 @@ pub(crate) struct TopicPutArgs {
 /// Arguments of `topic delete`.
 #[derive(Debug, Args)]
 pub(crate) struct TopicDeleteArgs {
-    /// Which
     #[command(flatten)]
     pub(crate) name: TopicNameArgs,
-    /// Does not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,
 }
 
-/// What to do with consumer groups, and with brokers that elect their leader.
+/// Subcommands of `group`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
-    /// Show them with how many messages each is behind
+    /// List consumer groups with their total lag
     List(GroupListArgs),
-    /// Show how far one is in each queue, and its members
+    /// Show a consumer group's offsets per queue and its connected consumers
     Show(GroupShowArgs),
-    /// Let one go on somewhere else in a topic
+    /// Reset a consumer group's offsets for a topic
     Reset(GroupResetArgs),
-    /// Delete one, and forget how far it is
+    /// Delete a consumer group and its committed offsets
     Delete(GroupDeleteArgs),
-    /// Of brokers that elect their leader: show who belongs to them, and how far each is
+    /// Same as `hotfire replica status`
     Status(ReplicasArgs),
-    /// Of brokers that elect their leader: let another one lead
+    /// Same as `hotfire replica transfer`
     Transfer(GroupTransferArgs),
-    /// Of brokers that elect their leader: take one in, or say where one is that was replaced
+    /// Same as `hotfire replica add`
     Add(GroupAddArgs),
-    /// Of brokers that elect their leader: take one out
+    /// Same as `hotfire replica remove`
     Remove(GroupRemoveArgs),
-    /// Of brokers that elect their leader: go on without a majority that is lost for good
+    /// Same as `hotfire replica accept-loss`
     AcceptLoss(GroupAcceptLossArgs),
 }
 
-/// Arguments of `group transfer`.
+/// Arguments of `replica transfer`.
 #[derive(Debug, Args)]
 pub(crate) struct GroupTransferArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The broker name
+    /// Broker name of the replica group
     #[arg(value_name = "BROKER")]
     pub(crate) name: String,
-    /// Who shall lead, as dLegerPeers calls it (n1); without it the one that is furthest
+    /// ID of the new leader in dLegerPeers, such as n1 [default: the follower with the longest log]
     #[arg(value_name = "MEMBER", value_parser = crate::members::number)]
     pub(crate) member: Option<u64>,
 }
 
-/// Arguments of `group add`.
+/// Arguments of `replica add`.
 #[derive(Debug, Args)]
 pub(crate) struct GroupAddArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The broker name
+    /// Broker name of the replica group
     #[arg(value_name = "BROKER")]
     pub(crate) name: String,
-    /// The member, as its own dLegerPeers says: n3-HOST:PORT
+    /// ID and address of the replica, as listed in its own dLegerPeers: n3-HOST:PORT
     #[arg(value_name = "MEMBER", value_parser = crate::members::peer)]
     pub(crate) member: (u64, String),
-    /// It copies all messages and never counts: for reads, or far away
+    /// Add the replica as a learner, which replicates the log but never votes or counts toward the
+    /// quorum (for read or remote replicas)
     #[arg(long)]
     pub(crate) learner: bool,
 }
 
-/// Arguments of `group remove`.
+/// Arguments of `replica remove`.
 #[derive(Debug, Args)]
 pub(crate) struct GroupRemoveArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The broker name
+    /// Broker name of the replica group
     #[arg(value_name = "BROKER")]
     pub(crate) name: String,
-    /// The member, as dLegerPeers calls it: n1
+    /// ID of the replica in dLegerPeers, such as n1
     #[arg(value_name = "MEMBER", value_parser = crate::members::number)]
     pub(crate) member: u64,
 }
 
-/// Arguments of `group accept-loss`.
+/// Arguments of `replica accept-loss`.
 #[derive(Debug, Args)]
 pub(crate) struct GroupAcceptLossArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The broker name
+    /// Broker name of the replica group
     #[arg(value_name = "BROKER")]
     pub(crate) name: String,
-    /// Does not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,
 }
@@ -280,13 +273,12 @@ pub(crate) struct GroupAcceptLossArgs {
 /// Arguments of `group list`.
 #[derive(Debug, Args)]
 pub(crate) struct GroupListArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Also those of tools
+    /// Include system consumer groups
     #[arg(long)]
     pub(crate) all: bool,
-    /// Writes each as a JSON object
+    /// Print one JSON object per consumer group
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -294,13 +286,12 @@ pub(crate) struct GroupListArgs {
 /// Arguments of `group show`.
 #[derive(Debug, Args)]
 pub(crate) struct GroupShowArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The group
+    /// Consumer group name
     #[arg(value_name = "GROUP")]
     pub(crate) group: String,
-    /// Writes a JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -308,23 +299,22 @@ pub(crate) struct GroupShowArgs {
 /// Arguments of `group reset`.
 #[derive(Debug, Args)]
 pub(crate) struct GroupResetArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The group
+    /// Consumer group name
     #[arg(value_name = "GROUP")]
     pub(crate) group: String,
-    /// The topic
+    /// Reset the offsets for this topic
     #[arg(short, long)]
     pub(crate) topic: String,
-    /// Where it goes on: first, last, how long ago (15m, 1h, 2d), or a time
+    /// Reset to this position: first, last, a time ago (15m, 1h, 2d), or a timestamp
     /// (2026-12-17T09:00:00+08:00)
     #[arg(long, value_name = "first|last|TIME")]
     pub(crate) to: Position,
-    /// Shows what would move, and moves nothing
+    /// Show the new offsets without applying them
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Writes a JSON object for each queue
+    /// Print one JSON object per queue
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -332,13 +322,12 @@ pub(crate) struct GroupResetArgs {
 /// Arguments of `group delete`.
 #[derive(Debug, Args)]
 pub(crate) struct GroupDeleteArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The group
+    /// Consumer group name
     #[arg(value_name = "GROUP")]
     pub(crate) group: String,
-    /// Does not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,
 }
@@ -346,16 +335,15 @@ pub(crate) struct GroupDeleteArgs {
 /// Arguments of `lag`.
 #[derive(Debug, Args)]
 pub(crate) struct LagArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Only this group
+    /// Show only this consumer group
     #[arg(short, long)]
     pub(crate) group: Option<String>,
-    /// Also those that are not behind
+    /// Include consumer groups that have no lag
     #[arg(long)]
     pub(crate) all: bool,
-    /// Writes each as a JSON object
+    /// Print one JSON object per consumer group and topic
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -363,13 +351,12 @@ pub(crate) struct LagArgs {
 /// Arguments of `top`.
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The time between two pictures
+    /// Refresh at this interval
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "2s")]
     pub(crate) every: Duration,
-    /// Ends after so many pictures [default: none on a terminal, else 1]
+    /// Exit after this many refreshes [default: unlimited on a terminal, otherwise 1]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) count: Option<u64>,
 }
@@ -377,10 +364,9 @@ pub(crate) struct TopArgs {
 /// Arguments of `cluster`.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterCommandArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Writes each broker as a JSON object, with all its figures
+    /// Print one JSON object per broker, including all its runtime statistics
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -388,37 +374,35 @@ pub(crate) struct ClusterCommandArgs {
 /// Arguments of `clients`.
 #[derive(Debug, Args)]
 pub(crate) struct ClientsArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Only this group
+    /// Show only the clients of this producer or consumer group
     #[arg(short, long)]
     pub(crate) group: Option<String>,
-    /// Writes each as a JSON object
+    /// Print one JSON object per client
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// What to do with brokers that run.
+/// Subcommands of `broker`, which administer running brokers.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BrokerCommand {
-    /// Show the settings of brokers that run, or change some of them
+    /// Show or change the configuration of running brokers
     Config(BrokerSettingsArgs),
 }
 
 /// Arguments of `broker config`.
 #[derive(Debug, Args)]
 pub(crate) struct BrokerSettingsArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Only this broker
+    /// Show or change this broker only
     #[arg(long, value_name = "NAME")]
     pub(crate) broker: Option<String>,
-    /// Settings to change at once; they hold after a restart, too
+    /// Settings to change. The changes apply immediately and persist across restarts
     #[arg(value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) set: Vec<(String, String)>,
-    /// Writes a JSON object for each broker
+    /// Print one JSON object per broker
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -426,16 +410,15 @@ pub(crate) struct BrokerSettingsArgs {
 /// Arguments of `doctor`.
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
-    /// Name servers, with ; between [default: namesrvAddr of the file, then $NAMESRV_ADDR]
+    /// Check these name servers, separated by semicolons [default: namesrvAddr, then $NAMESRV_ADDR]
     #[arg(short, long, value_name = "HOST:PORT[;…]")]
     pub(crate) namesrv: Option<String>,
-    /// Directory of the store (RocketMQ's storePathRootDir) [default: ./hotfire-data]
+    /// Check this store directory (RocketMQ's storePathRootDir) [default: ./hotfire-data]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Writes each finding as a JSON object
+    /// Print one JSON object per check
     #[arg(long)]
     pub(crate) json: bool,
-    /// The broker's settings
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
 }
@@ -443,37 +426,39 @@ pub(crate) struct DoctorArgs {
 /// Arguments of `config`.
 #[derive(Debug, Args)]
 pub(crate) struct ConfigCommandArgs {
-    /// What to do instead of listing the keys
     #[command(subcommand)]
     pub(crate) command: Option<ConfigCommand>,
 }
 
-/// What to do with a configuration.
+/// Subcommands of `config`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Show what a configuration file sets, line by line, and what of it has no effect; starts
-    /// nothing. Exit code: 0 it would be taken, 2 it would be refused
+    /// Validate a configuration file and list its effective and ignored settings, without starting
+    /// a server. Exit code: 0 valid, 2 invalid
     Check(ConfigCheckArgs),
 }
 
 /// Arguments of `config check`.
 #[derive(Debug, Args)]
 pub(crate) struct ConfigCheckArgs {
-    /// The file: RocketMQ's broker.conf (Java properties), or the same keys as .toml
+    /// Configuration file: RocketMQ's broker.conf (Java properties), or a .toml file with the same
+    /// keys
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// It is a name server's file
+    /// Validate the file as a name server configuration
     #[arg(long)]
     pub(crate) namesrv: bool,
 }
 
-/// Where the settings come from.
+/// The sources of a server's configuration: an optional file, and overrides that take precedence.
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArgs {
-    /// A configuration file: RocketMQ's broker.conf (Java properties), or the same keys as .toml
+    /// Read the configuration from this file: RocketMQ's broker.conf (Java properties), or a .toml
+    /// file with the same keys
     #[arg(short = 'c', long = "config", value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// Sets one key, above the file; may be repeated. See `hotfire config`
+    /// Set a configuration key, overriding the file. Can be repeated. `hotfire config` lists the
+    /// keys
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
 }
@@ -481,32 +466,32 @@ pub(crate) struct ConfigArgs {
 /// Arguments of `standalone`.
 #[derive(Debug, Args)]
 pub(crate) struct StandaloneArgs {
-    /// Directory of the store (RocketMQ's storePathRootDir) [default: ./hotfire-data]
+    /// Keep the store in this directory (RocketMQ's storePathRootDir) [default: ./hotfire-data]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Address the name server listens on
+    /// Bind the name server to this address
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9876")]
     pub(crate) namesrv: String,
-    /// Address the broker listens on [default: 127.0.0.1:10911]
+    /// Bind the broker to this address [default: 127.0.0.1:10911]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
-    /// Address the console listens on, or off
+    /// Bind the web console to this address, or disable it with off
     #[arg(long, value_name = "HOST:PORT|off", default_value = "127.0.0.1:8082")]
     pub(crate) console: String,
-    /// With 2, a slave runs beside the master: its store below the master's, its port 10 above
+    /// Run this many replicas. 2 adds a slave, with its store in a subdirectory of the master's and
+    /// its ports 10 higher
     #[arg(long, value_name = "COUNT", default_value_t = 1,
           value_parser = clap::value_parser!(u16).range(1..=2))]
     pub(crate) replicas: u16,
-    /// So many brokers that elect their leader: 3 or 5, each with its store below the first one's and its
-    /// ports 10 above the one before
+    /// Run a replica group of 3 or 5 brokers that elect a leader. Each additional broker has its
+    /// store in a subdirectory of the first broker's, and ports 10 higher than the previous broker
     #[arg(long, value_name = "COUNT", conflicts_with = "replicas", value_parser = members)]
     pub(crate) cluster: Option<u16>,
-    /// Settings
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
 }
 
-/// How many brokers may elect a leader.
+/// Parses the size of a replica group, which must be 3 or 5.
 fn members(text: &str) -> Result<u16, String> {
     match text {
         "3" => Ok(3),
@@ -515,20 +500,21 @@ fn members(text: &str) -> Result<u16, String> {
     }
 }
 
-/// What to let fail.
+/// Subcommands of `drill`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DrillCommand {
-    /// Kill the leader of brokers that elect it, while messages are sent; shows how long none succeeds
+    /// Kill the leader of a replica group while sending messages, and measure how long sends are
+    /// unavailable
     KillLeader(DrillArgs),
 }
 
-/// Arguments of `drill`.
+/// Arguments of `drill kill-leader`.
 #[derive(Debug, Args)]
 pub(crate) struct DrillArgs {
-    /// How many brokers there are
+    /// Start this many brokers: 3 or 5
     #[arg(long, value_name = "COUNT", default_value = "3", value_parser = members)]
     pub(crate) members: u16,
-    /// How often the leader is killed
+    /// Kill the leader this many times
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) rounds: u32,
 }
@@ -536,14 +522,14 @@ pub(crate) struct DrillArgs {
 /// Arguments of `console`.
 #[derive(Debug, Args)]
 pub(crate) struct ConsoleArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Address to listen on. Elsewhere than on this machine's own (127.0.0.1) it is read-only until the
-    /// brokers have accounts
+    /// Listen on this address. On a non-loopback address the console is read-only unless the
+    /// brokers have ACLs enabled
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8082")]
     pub(crate) listen: String,
-    /// A name by which browsers may ask for it, besides addresses and localhost; may be repeated
+    /// Accept this host name in browser requests, in addition to IP addresses and localhost. Can be
+    /// repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) host: Vec<String>,
 }
@@ -551,13 +537,12 @@ pub(crate) struct ConsoleArgs {
 /// Arguments of `namesrv`.
 #[derive(Debug, Args)]
 pub(crate) struct NamesrvArgs {
-    /// Directory of what the name server keeps [default: ./hotfire-namesrv]
+    /// Keep the name server's data in this directory [default: ./hotfire-namesrv]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Address to listen on [default: 0.0.0.0:9876]
+    /// Listen on this address [default: 0.0.0.0:9876]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
-    /// Settings
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
 }
@@ -566,38 +551,37 @@ pub(crate) struct NamesrvArgs {
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct BrokerArgs {
-    /// What to do instead of running one
     #[command(subcommand)]
     pub(crate) command: Option<BrokerCommand>,
-    /// Name servers, with ; between [default: namesrvAddr of the file, then $NAMESRV_ADDR]
+    /// Register with these name servers, separated by semicolons [default: namesrvAddr, then
+    /// $NAMESRV_ADDR]
     #[arg(short, long, value_name = "HOST:PORT[;…]")]
     pub(crate) namesrv: Option<String>,
-    /// Directory of the store (RocketMQ's storePathRootDir) [default: ./hotfire-data]
+    /// Keep the store in this directory (RocketMQ's storePathRootDir) [default: ./hotfire-data]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Address to listen on [default: 0.0.0.0:10911]
+    /// Listen on this address [default: 0.0.0.0:10911]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
-    /// Settings
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
 }
 
-/// How a tool finds the cluster.
+/// The name servers that a client command connects to.
 #[derive(Debug, Args)]
 pub(crate) struct NameServers {
-    /// Name servers, with ; between [default: $NAMESRV_ADDR, then 127.0.0.1:9876]
+    /// Connect to these name servers, separated by semicolons [default: $NAMESRV_ADDR, then
+    /// 127.0.0.1:9876]
     #[arg(short, long, value_name = "HOST:PORT[;…]")]
     pub(crate) namesrv: Option<String>,
 }
 
-/// The topic that a tool works on, and where.
+/// A topic, and the name servers of its cluster.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Topic; a broker may create it with its first message
+    /// Use this topic. Brokers may create it automatically on the first send
     #[arg(short, long)]
     pub(crate) topic: String,
 }
@@ -605,85 +589,82 @@ pub(crate) struct ClusterArgs {
 /// Arguments of `produce`.
 #[derive(Debug, Args)]
 pub(crate) struct ProduceArgs {
-    /// The cluster
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
-    /// Tag of every message
+    /// Set this tag on every message
     #[arg(long)]
     pub(crate) tag: Option<String>,
-    /// Key of every message; may be repeated
+    /// Add this key to every message. Can be repeated
     #[arg(long = "key", visible_alias = "keys", value_name = "KEY")]
     pub(crate) keys: Vec<String>,
-    /// Producer group
+    /// Send as this producer group
     #[arg(long, default_value = "hotfire-produce")]
     pub(crate) group: String,
-    /// Sends this file as one message instead of lines
+    /// Send this file as a single message instead of reading standard input
     #[arg(long, value_name = "FILE")]
     pub(crate) body_file: Option<PathBuf>,
-    /// What consumers get in the order in which it was sent: all lines of the input, messages of the
-    /// same --key (also of several runs), or nothing: lines are spread over all queues then
+    /// Choose the ordering guarantee: input keeps all lines in order, key keeps messages with the
+    /// same --key in order (also across runs), and nothing spreads lines over all queues
     #[arg(long, value_enum, default_value = "input", value_name = "WHAT")]
     pub(crate) ordered_by: OrderedBy,
-    /// The queue to send to: its number, or BROKER:NUMBER where several brokers have the topic
+    /// Send to this queue: a queue ID, or BROKER:ID if several brokers host the topic
     #[arg(long, value_name = "QUEUE", conflicts_with = "ordered_by")]
     pub(crate) queue: Option<String>,
-    /// Delivers every message this much later than it is sent: 90s, 5m, 12h or 30d
+    /// Delay the delivery of every message by this long, such as 90s, 5m, 12h or 30d
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) delay: Option<Duration>,
-    /// Delivers every message at this time: 2027-01-01, '2027-01-01 09:00',
-    /// 2027-01-01T09:00:00+08:00, or milliseconds since 1970
+    /// Deliver every message at this time: 2027-01-01, '2027-01-01 09:00',
+    /// 2027-01-01T09:00:00+08:00, or Unix time in milliseconds
     #[arg(long, value_name = "TIME", conflicts_with = "delay", value_parser = point_in_time)]
     pub(crate) at: Option<u64>,
 }
 
-/// What keeps its order: messages of one queue do.
+/// The ordering guarantee of `produce`. Order is preserved only within a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OrderedBy {
-    // All lines go to one queue.
+    // All lines go to a single queue.
     Input,
-    // Each key has its queue.
+    // The hash of the key selects the queue.
     Key,
-    // Lines go to all queues in turn.
+    // Lines go to all queues, round-robin.
     Nothing,
 }
 
-/// Which waiting messages are meant.
+/// Arguments that select pending delayed messages.
 #[derive(Debug, Args)]
 pub(crate) struct DelayedSelection {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Only messages meant for this topic
+    /// Select only messages for this topic
     #[arg(short, long)]
     pub(crate) topic: Option<String>,
 }
 
-/// What to do with messages that wait.
+/// Subcommands of `delayed`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DelayedCommand {
-    /// Show them in the order in which they are due
+    /// List pending delayed messages in order of delivery time
     List(DelayedListArgs),
-    /// Count them, by broker and topic
+    /// Count pending delayed messages by broker and topic
     Count(DelayedCountArgs),
-    /// Take them back: they will not be delivered
+    /// Cancel delayed messages so that they are never delivered
     Cancel(DelayedCancelArgs),
 }
 
 /// Arguments of `delayed list`.
 #[derive(Debug, Args)]
 pub(crate) struct DelayedListArgs {
-    /// Which
     #[command(flatten)]
     pub(crate) selection: DelayedSelection,
-    /// Not due before this time: 2027-01-01, '2027-01-01 09:00', 2027-01-01T09:00:00+08:00, or
-    /// milliseconds since 1970
+    /// List only messages due at or after this time: 2027-01-01, '2027-01-01 09:00',
+    /// 2027-01-01T09:00:00+08:00, or Unix time in milliseconds
     #[arg(long, value_name = "TIME", value_parser = point_in_time)]
     pub(crate) from: Option<u64>,
-    /// At most this many
+    /// List at most this many messages
     #[arg(long, value_name = "COUNT", default_value_t = 32,
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) max: u32,
-    /// Writes each message as a JSON object
+    /// Print one JSON object per message
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -691,10 +672,9 @@ pub(crate) struct DelayedListArgs {
 /// Arguments of `delayed count`.
 #[derive(Debug, Args)]
 pub(crate) struct DelayedCountArgs {
-    /// Which
     #[command(flatten)]
     pub(crate) selection: DelayedSelection,
-    /// Writes a JSON object for each broker
+    /// Print one JSON object per broker
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -702,43 +682,42 @@ pub(crate) struct DelayedCountArgs {
 /// Arguments of `delayed cancel`.
 #[derive(Debug, Args)]
 pub(crate) struct DelayedCancelArgs {
-    /// Which
     #[command(flatten)]
     pub(crate) selection: DelayedSelection,
-    /// The message's id, or the recall handle that its producer was told
+    /// Message IDs, or the recall handles that were returned to the producer
     #[arg(value_name = "ID", required = true)]
     pub(crate) ids: Vec<String>,
 }
 
-/// What to do with undecided transactions.
+/// Subcommands of `tx`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TxCommand {
-    /// Show them with age, producer group and checks done, the oldest first
+    /// List pending transactions with their age, producer group and check count, oldest first
     List(TxListArgs),
-    /// Show one
+    /// Show a pending transaction
     Show(TxShowArgs),
-    /// Deliver their messages, as if their producers had committed
+    /// Commit pending transactions on behalf of their producers, which delivers the messages
     Commit(TxIdsArgs),
-    /// Drop their messages, as if their producers had rolled back
+    /// Roll back pending transactions on behalf of their producers, which discards the messages
     Rollback(TxIdsArgs),
-    /// Check those again that were set aside in TRANS_CHECK_MAX_TIME_TOPIC, by their offsetMsgId
+    /// Resume checks for transactions that were moved to TRANS_CHECK_MAX_TIME_TOPIC, identified by
+    /// offsetMsgId
     Resume(TxIdsArgs),
 }
 
 /// Arguments of `tx list`.
 #[derive(Debug, Args)]
 pub(crate) struct TxListArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Only those of this producer group
+    /// List only the transactions of this producer group
     #[arg(short, long)]
     pub(crate) group: Option<String>,
-    /// At most this many
+    /// List at most this many transactions
     #[arg(long, value_name = "COUNT", default_value_t = 32,
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) max: u32,
-    /// Writes each as a JSON object
+    /// Print one JSON object per transaction
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -746,38 +725,35 @@ pub(crate) struct TxListArgs {
 /// Arguments of `tx show`.
 #[derive(Debug, Args)]
 pub(crate) struct TxShowArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The message's id
+    /// Message ID of the transaction
     #[arg(value_name = "ID")]
     pub(crate) id: String,
-    /// Writes a JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Arguments of what is done to some transactions.
+/// Arguments of `tx commit`, `tx rollback` and `tx resume`.
 #[derive(Debug, Args)]
 pub(crate) struct TxIdsArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The messages' ids
+    /// Message IDs of the transactions
     #[arg(value_name = "ID", required = true)]
     pub(crate) ids: Vec<String>,
 }
 
-/// Arguments of `replicas`.
+/// Arguments of `replicas` and `replica status`.
 #[derive(Debug, Args)]
 pub(crate) struct ReplicasArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Only this broker name
+    /// Broker name to show [default: all]
     #[arg(value_name = "BROKER")]
     pub(crate) name: Option<String>,
-    /// Writes each as a JSON object
+    /// Print one JSON object per replica
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -785,48 +761,47 @@ pub(crate) struct ReplicasArgs {
 /// Arguments of `promote`.
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The broker name
+    /// Broker name that the master and its slaves share
     #[arg(value_name = "BROKER")]
     pub(crate) name: String,
-    /// Also when the master answers. What it alone has is not in the new master's log then
+    /// Promote even if the master is reachable. Its unreplicated messages will be missing from the
+    /// new master
     #[arg(long)]
     pub(crate) force: bool,
 }
 
-/// Whose dead letters are meant.
+/// Arguments that select a dead-letter queue.
 #[derive(Debug, Args)]
 pub(crate) struct DlqSelection {
-    /// Where the name servers are
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// The consumer group
+    /// Use the dead-letter queue of this consumer group
     #[arg(short, long)]
     pub(crate) group: String,
 }
 
-/// What to do with dead letters.
+/// Subcommands of `dlq`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DlqCommand {
-    /// Show them, the oldest first
+    /// List dead letters, oldest first
     List(DlqListArgs),
-    /// Send them again to the topics they come from; they stay among the dead letters, too
+    /// Resend dead letters to their original topics. The messages also remain in the dead-letter
+    /// queue
     Resend(DlqResendArgs),
 }
 
 /// Arguments of `dlq list`.
 #[derive(Debug, Args)]
 pub(crate) struct DlqListArgs {
-    /// Whose
     #[command(flatten)]
     pub(crate) selection: DlqSelection,
-    /// At most this many, the newest
+    /// List at most this many of the newest dead letters
     #[arg(long, value_name = "COUNT", default_value_t = 32,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) max: u32,
-    /// Writes each message as a JSON object
+    /// Print one JSON object per message
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -835,42 +810,42 @@ pub(crate) struct DlqListArgs {
 #[derive(Debug, Args)]
 #[group(id = "which", required = true, multiple = false)]
 pub(crate) struct DlqResendArgs {
-    /// Whose
     #[command(flatten)]
     pub(crate) selection: DlqSelection,
-    /// Those with these ids
+    /// Message IDs of the dead letters to resend
     #[arg(value_name = "ID", group = "which")]
     pub(crate) ids: Vec<String>,
-    /// All of them
+    /// Resend all dead letters of the group
     #[arg(long, group = "which")]
     pub(crate) all: bool,
 }
 
-/// What to do with accounts.
+/// Subcommands of `acl`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AclCommand {
-    /// Say whether an account has a right, and why; exit code 1 when it has not
+    /// Test whether an account has a permission, and show the reason. Exit code: 0 allowed, 1
+    /// denied
     Test(AclTestArgs),
 }
 
 /// Arguments of `acl test`.
 #[derive(Debug, Args)]
 pub(crate) struct AclTestArgs {
-    /// The account's access key
+    /// Access key of the account
     pub(crate) access_key: String,
-    /// The topic
+    /// Topic name, or consumer group name with --group
     #[arg(value_name = "TOPIC")]
     pub(crate) name: String,
-    /// To send or to receive
+    /// Permission to test: PUB to send, SUB to consume
     #[arg(ignore_case = true, value_parser = ["PUB", "SUB"])]
     pub(crate) right: String,
-    /// It is a group's name, not a topic's
+    /// Treat TOPIC as a consumer group name
     #[arg(long)]
     pub(crate) group: bool,
-    /// From where it asks: some rights are for some addresses only
+    /// Test access from this client IP address, since permissions can be restricted by address
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) from: Option<std::net::IpAddr>,
-    /// The file of the accounts; those in the directory acl beside it count, too
+    /// Read accounts from this ACL file, and from the acl directory next to it
     #[arg(short, long, default_value = "plain_acl.yml")]
     pub(crate) file: PathBuf,
 }
@@ -878,25 +853,24 @@ pub(crate) struct AclTestArgs {
 /// Arguments of `consume`.
 #[derive(Debug, Args)]
 pub(crate) struct ConsumeArgs {
-    /// The cluster
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
-    /// Consume as a member of this group, whose progress the broker keeps. Without it every
-    /// message is read, and nothing is kept
+    /// Consume as a member of this consumer group and commit offsets. Without a group, all queues
+    /// are read and no offsets are committed
     #[arg(short, long)]
     pub(crate) group: Option<String>,
-    /// Only these tags: A, or A||B
+    /// Consume only messages with these tags, such as A or A||B
     #[arg(long, default_value = "*")]
     pub(crate) tag: String,
-    /// Where to begin (a group: only in queues it has no progress in): first, last, how long ago
-    /// (15m, 1h, 2d), a date or time (2026-11-20, '2026-11-20 09:30', 2026-11-20T09:30:00Z), or
-    /// seconds or milliseconds since 1970
+    /// Start at this position (with --group, only in queues without a committed offset): first,
+    /// last, a time ago (15m, 1h, 2d), a date or time (2026-11-20, '2026-11-20 09:30',
+    /// 2026-11-20T09:30:00Z), or Unix time in seconds or milliseconds
     #[arg(long, default_value = "last", value_name = "first|last|TIME")]
     pub(crate) from: Position,
-    /// Ends after this many messages
+    /// Exit after this many messages
     #[arg(long, value_name = "COUNT")]
     pub(crate) max: Option<u64>,
-    /// Writes each message as a JSON object with its keys, tag, queue and offset
+    /// Print each message as a JSON object, including its keys, tag, queue and offset
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -905,93 +879,93 @@ pub(crate) struct ConsumeArgs {
 #[derive(Debug, Args)]
 #[group(id = "what", required = true, multiple = false)]
 pub(crate) struct QueryArgs {
-    /// The cluster
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
-    /// Messages that have this key: one word of their KEYS
+    /// Find messages with this key (a single word of the KEYS property)
     #[arg(short, long, group = "what")]
     pub(crate) key: Option<String>,
-    /// The message with this id: the one its producer was told (msgId), or offsetMsgId
+    /// Find the message with this ID: the msgId returned to the producer, or the offsetMsgId
     #[arg(long, group = "what")]
     pub(crate) id: Option<String>,
-    /// Not stored before this time, written as for `consume`: 1h, 2026-11-20, …
+    /// Match only messages stored at or after this time, in the format of `consume --from`, such as
+    /// 1h or 2026-11-20
     #[arg(long, value_name = "TIME", conflicts_with = "id")]
     pub(crate) from: Option<Position>,
-    /// Not stored after this time
+    /// Match only messages stored at or before this time
     #[arg(long, value_name = "TIME", conflicts_with = "id")]
     pub(crate) to: Option<Position>,
-    /// At most this many, the newest
+    /// Show at most this many of the newest matches
     #[arg(long, value_name = "COUNT", default_value_t = 32,
           value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(crate) max: u32,
-    /// Writes each message as a JSON object with its keys, tag, queue and offset
+    /// Print each message as a JSON object, including its keys, tag, queue and offset
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// What to measure.
+/// Subcommands of `bench`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BenchCommand {
-    /// Send messages as fast as they are taken, or at a rate
+    /// Measure send throughput and latency, at maximum speed or at a fixed rate
     Produce(BenchProduceArgs),
-    /// Read a topic from its beginning as fast as it is given
+    /// Measure read throughput by consuming a topic from the beginning
     Consume(BenchConsumeArgs),
-    /// Send messages at a rate and measure how long each takes to a waiting consumer
+    /// Measure end-to-end latency from producer to consumer at a fixed rate
     Latency(BenchProduceArgs),
-    /// Send delayed messages and measure how late each comes
+    /// Measure how late delayed messages are delivered
     Delay(BenchDelayArgs),
-    /// Send half messages and commit each
+    /// Measure transaction throughput by sending and committing half messages
     Transactions(BenchTransactionsArgs),
 }
 
-/// What both measurements have.
+/// Arguments shared by all benchmarks.
 #[derive(Debug, Args)]
 pub(crate) struct BenchArgs {
-    /// Name servers, with ; between [default: $NAMESRV_ADDR, then 127.0.0.1:9876]
+    /// Connect to these name servers, separated by semicolons [default: $NAMESRV_ADDR, then
+    /// 127.0.0.1:9876]
     #[arg(short, long, value_name = "HOST:PORT[;…]")]
     pub(crate) namesrv: Option<String>,
-    /// Topic
+    /// Use this topic
     #[arg(short, long, default_value = "hotfire-bench")]
     pub(crate) topic: String,
-    /// Connections at the same time
+    /// Open this many concurrent connections
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) connections: u32,
-    /// Ends after this time [default: produce 10s, unless --count is
-    /// given; consume at the end of the topic]
+    /// Stop after this long [default: 10s when sending, unless --count is given; the end of the
+    /// topic when consuming]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) duration: Option<Duration>,
-    /// Ends after this many messages
+    /// Stop after this many messages
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) count: Option<u64>,
-    /// Writes the result as one JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Arguments of `bench produce`.
+/// Arguments of `bench produce`, which the other sending benchmarks also accept.
 #[derive(Debug, Args)]
 pub(crate) struct BenchProduceArgs {
-    /// What both have
     #[command(flatten)]
     pub(crate) bench: BenchArgs,
-    /// Requests without an answer yet, per connection
+    /// Allow this many requests in flight per connection
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub(crate) in_flight: u32,
-    /// Bytes of a body
+    /// Set the message body size in bytes
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=4 << 20))]
     pub(crate) size: u32,
-    /// Messages in one request
+    /// Send this many messages per request
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub(crate) batch: u32,
-    /// Messages per second, all connections together; latency then counts from when a message was
-    /// due [default: as fast as they are taken]
+    /// Send this many messages per second across all connections, and measure latency from each
+    /// scheduled send time [default: unlimited]
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
-    /// How the requests are written: as RocketMQ's clients do unless told otherwise, or in its binary
-    /// form
+    /// Serialize request headers as JSON (the default of RocketMQ clients) or in RocketMQ's binary
+    /// format
     #[arg(long, value_enum, default_value = "json")]
     pub(crate) headers: Headers,
-    /// Each message has this tag
+    /// Set this tag on every message
     #[arg(long)]
     pub(crate) tag: Option<String>,
 }
@@ -999,19 +973,18 @@ pub(crate) struct BenchProduceArgs {
 /// Arguments of `bench delay`.
 #[derive(Debug, Args)]
 pub(crate) struct BenchDelayArgs {
-    /// What it has in common with other sends
     #[command(flatten)]
     pub(crate) produce: BenchProduceArgs,
-    /// How long each message waits
+    /// Delay each message by this long
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     pub(crate) delay: Duration,
-    /// They wait up to this much longer, spread evenly
+    /// Add an extra delay of up to this long, distributed evenly across messages
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "level")]
     pub(crate) spread: Option<Duration>,
-    /// Asks for the delay by this level, as RocketMQ 4 needs it; --delay must say the level's time
+    /// Use this delay level, as RocketMQ 4 requires. --delay must equal the level's duration
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) level: Option<u32>,
-    /// Only sends: ends without waiting until the messages come
+    /// Exit after sending, without waiting for delivery
     #[arg(long)]
     pub(crate) no_wait: bool,
 }
@@ -1019,16 +992,15 @@ pub(crate) struct BenchDelayArgs {
 /// Arguments of `bench transactions`.
 #[derive(Debug, Args)]
 pub(crate) struct BenchTransactionsArgs {
-    /// What it has in common with other sends
     #[command(flatten)]
     pub(crate) produce: BenchProduceArgs,
-    /// Leaves this many of --count undecided, then joins their producer group and measures how
-    /// long the broker takes to ask about them
+    /// Leave this many of the --count transactions pending, then join their producer group and
+    /// measure how long the broker takes to check them
     #[arg(long, value_name = "COUNT", requires = "count")]
     pub(crate) undecided: Option<u64>,
 }
 
-/// How the requests of a measurement are written.
+/// The serialization format of request headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Headers {
     Json,
@@ -1038,49 +1010,49 @@ pub(crate) enum Headers {
 /// Arguments of `bench consume`.
 #[derive(Debug, Args)]
 pub(crate) struct BenchConsumeArgs {
-    /// What both have
     #[command(flatten)]
     pub(crate) bench: BenchArgs,
-    /// Messages asked for in one pull
+    /// Request this many messages per pull
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub(crate) batch: u32,
-    /// Only these tags: A, or A||B
+    /// Consume only messages with these tags, such as A or A||B
     #[arg(long)]
     pub(crate) tags: Option<String>,
-    /// Only messages for whose properties this condition is true
+    /// Consume only messages whose properties match this SQL92 expression
     #[arg(long, value_name = "CONDITION", conflicts_with = "tags")]
     pub(crate) sql: Option<String>,
 }
 
-/// What to do with a store's files.
+/// Subcommands of `store`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum StoreCommand {
-    /// Verify CommitLog, ConsumeQueues, index, checkpoint and configuration against each other;
-    /// changes nothing. Exit code: 0 sound, 1 errors found, 2 could not check
+    /// Verify that the CommitLog, ConsumeQueues, index, checkpoint and configuration files are
+    /// consistent, without modifying them. Exit code: 0 valid, 1 errors found, 2 check could not
+    /// run
     Check(StoreCheckArgs),
-    /// Show messages, in the order of the CommitLog or of a queue
+    /// Print stored messages in CommitLog order or in queue order
     Dump(StoreDumpArgs),
-    /// Rebuild or remove what the CommitLog shows to be wrong, after asking; never touches the
-    /// CommitLog itself
+    /// Rebuild or remove files that are inconsistent with the CommitLog, after confirmation. The
+    /// CommitLog is never modified
     Repair(StoreRepairArgs),
 }
 
 /// Arguments of `store check`.
 #[derive(Debug, Args)]
 pub(crate) struct StoreCheckArgs {
-    /// The store's root directory (storePathRootDir)
+    /// Root directory of the store (storePathRootDir)
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
-    /// The broker's configuration, which says what of the store is elsewhere
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
-    /// Read it though a broker has it; what is found about the newest messages may be wrong
+    /// Check the store even if a broker is running on it. Findings about the newest messages may be
+    /// inaccurate
     #[arg(long)]
     pub(crate) live: bool,
-    /// Slots of an IndexFile (maxHashSlotNum), where its length does not tell
+    /// Assume this many hash slots per IndexFile (maxHashSlotNum) if the file size is ambiguous
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) index_slots: Option<u64>,
-    /// Writes the result as one JSON object
+    /// Print the result as a JSON object
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -1088,31 +1060,30 @@ pub(crate) struct StoreCheckArgs {
 /// Arguments of `store dump`.
 #[derive(Debug, Args)]
 pub(crate) struct StoreDumpArgs {
-    /// The store's root directory (storePathRootDir)
+    /// Root directory of the store (storePathRootDir)
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
-    /// The broker's configuration, which says what of the store is elsewhere
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
-    /// Only this topic
+    /// Print only messages of this topic
     #[arg(short, long)]
     pub(crate) topic: Option<String>,
-    /// Only this queue of the topic, read through its ConsumeQueue
+    /// Print only this queue of the topic, reading through its ConsumeQueue
     #[arg(long, value_name = "NUMBER", requires = "topic")]
     pub(crate) queue: Option<u32>,
-    /// The first queue offset
+    /// Start at this queue offset
     #[arg(long, value_name = "QUEUE_OFFSET", requires = "topic")]
     pub(crate) from: Option<u64>,
-    /// The queue offset to stop before
+    /// Stop before this queue offset
     #[arg(long, value_name = "QUEUE_OFFSET", requires = "topic")]
     pub(crate) to: Option<u64>,
-    /// The offset in the CommitLog to begin at, where a record starts
+    /// Start at this CommitLog offset, which must be the start of a record
     #[arg(long, value_name = "PHYSICAL_OFFSET")]
     pub(crate) offset: Option<u64>,
-    /// Ends after this many messages
+    /// Stop after this many messages
     #[arg(long, value_name = "COUNT")]
     pub(crate) count: Option<u64>,
-    /// Writes each message as a JSON object with its properties and its body
+    /// Print each message as a JSON object, including its properties and body
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -1120,21 +1091,20 @@ pub(crate) struct StoreDumpArgs {
 /// Arguments of `store repair`.
 #[derive(Debug, Args)]
 pub(crate) struct StoreRepairArgs {
-    /// The store's root directory (storePathRootDir)
+    /// Root directory of the store (storePathRootDir)
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
-    /// The broker's configuration, which says what of the store is elsewhere
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
-    /// Does not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Slots of an IndexFile (maxHashSlotNum), where its length does not tell
+    /// Assume this many hash slots per IndexFile (maxHashSlotNum) if the file size is ambiguous
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) index_slots: Option<u64>,
 }
 
-/// A permission in letters.
+/// Parses `r`, `w`, `rw` or `-` into RocketMQ's permission bits.
 fn permission(text: &str) -> Result<u32, String> {
     match text {
         "r" => Ok(message::permission::READ),
@@ -1145,18 +1115,19 @@ fn permission(text: &str) -> Result<u32, String> {
     }
 }
 
-/// A setting and its value.
+/// Parses a `KEY=VALUE` argument.
 fn setting(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(name, _)| !name.trim().is_empty());
     let (name, value) = pair.ok_or("expected KEY=VALUE")?;
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
-/// A point in time as [`Position`] has it.
+/// Parses an absolute time in any format that [`Position`] accepts, and returns Unix time in
+/// milliseconds.
 fn point_in_time(text: &str) -> Result<u64, String> {
     const EXPECTED: &str = "expected a point in time, such as 2027-01-01T09:00:00+08:00";
     if duration(text).is_ok() {
-        // A position would take it for how long ago.
+        // `Position` would interpret a duration as a time in the past.
         return Err(format!("{EXPECTED}; to send with a delay of {text}: --delay {text}"));
     }
     match text.parse::<Position>()? {
@@ -1176,12 +1147,12 @@ mod tests {
     }
 
     #[test]
-    fn the_definition_has_no_contradictions() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn help_is_one_screen_whichever_way_it_is_asked_for() {
+    fn short_and_long_help_are_identical() {
         fn check(command: &clap::Command, path: &[&str]) {
             let help = |flag| {
                 let asked = Cli::try_parse_from(path.iter().copied().chain([flag]));
@@ -1196,7 +1167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_commands_of_the_readme_parse() {
+    fn documented_commands_parse() {
         for line in [
             "hotfire standalone",
             "hotfire standalone --data d --namesrv a:1 --listen b:2 -c f.conf --set a=1 --set b=2",
@@ -1249,7 +1220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_a_usage_error() {
+    fn invalid_arguments_are_usage_errors() {
         for line in [
             "hotfire produce",
             "hotfire produce --topic t --delay 1s --at 1",
@@ -1276,7 +1247,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_have_units() {
+    fn durations_require_a_unit() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
         for bad in ["", "5", "s", "0s", "5 s", "99999999999999999999s", "18446744073709551615h"] {

@@ -1,10 +1,10 @@
-//! Colours, where there is a terminal that wants them.
+//! ANSI colours for terminal output.
 
 use std::io::IsTerminal;
 
 use store::inspect::Severity;
 
-/// The sequences to write; empty where nobody sees them.
+/// ANSI escape sequences. All of them are empty if colour is disabled.
 #[derive(Clone, Copy)]
 pub(crate) struct Colours {
     pub(crate) red: &'static str,
@@ -15,12 +15,13 @@ pub(crate) struct Colours {
 }
 
 impl Colours {
-    /// Those of the standard output.
+    /// Returns the colours for standard output, enabled if it is a terminal and `NO_COLOR` is
+    /// unset.
     pub(crate) fn of_stdout() -> Self {
         Self::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none())
     }
 
-    /// All of them, or none.
+    /// Returns real escape sequences if `wanted` is set, and empty strings otherwise.
     pub(crate) fn new(wanted: bool) -> Self {
         match wanted {
             true => Self {
@@ -34,7 +35,7 @@ impl Colours {
         }
     }
 
-    /// That of a severity.
+    /// Returns the colour for a finding's severity.
     pub(crate) fn of(&self, severity: Severity) -> &'static str {
         match severity {
             Severity::Error => self.red,

@@ -1,4 +1,4 @@
-//! `hotfire config`: every key, its default, and what it does here; and what a file would do.
+//! `hotfire config`: lists the configuration keys, or validates a configuration file.
 
 use std::io::Write;
 
@@ -9,7 +9,7 @@ use crate::config::{self, Effect, Role, known};
 use crate::failure::Failure;
 use crate::output;
 
-/// Lists the keys, or checks a file.
+/// Lists the keys, or runs `config check`.
 pub(crate) fn run(args: &ConfigCommandArgs) -> Result<(), Failure> {
     match &args.command {
         None => list(),
@@ -17,7 +17,7 @@ pub(crate) fn run(args: &ConfigCommandArgs) -> Result<(), Failure> {
     }
 }
 
-/// Writes the tables of both roles.
+/// Prints the keys of the broker and of the name server.
 fn list() -> Result<(), Failure> {
     let mut text = Vec::new();
     for role in [Role::Broker, Role::Namesrv] {
@@ -39,7 +39,8 @@ fn list() -> Result<(), Failure> {
     output::write(&text).map(drop)
 }
 
-/// Writes what a file sets, each with its line: first what acts, then what does not.
+/// Validates a file and prints its settings with line numbers: first the effective settings, then
+/// the ignored settings.
 fn check(args: &ConfigCheckArgs) -> Result<(), Failure> {
     let role = if args.namesrv { Role::Namesrv } else { Role::Broker };
     let settings = config::load(role, Some(&args.file), &[])?;
@@ -47,26 +48,26 @@ fn check(args: &ConfigCheckArgs) -> Result<(), Failure> {
         let configured = settings.text("namesrvAddr");
         let namesrv = address::list(&configured)
             .map_err(|wrong| settings.refuse("namesrvAddr", &format!("{configured}: {wrong}")))?;
-        // Some values are only wrong beside others.
+        // Building the broker configuration detects conflicts between settings.
         broker_config(&settings, Place { listen: None, host_default: "0.0.0.0", namesrv })?;
     }
-    let (acting, idle): (Vec<_>, Vec<_>) = settings
+    let (effective, ignored): (Vec<_>, Vec<_>) = settings
         .set()
         .into_iter()
         .partition(|(key, ..)| matches!(key.effect, Effect::Acts | Effect::Promise));
     let mut text = Vec::new();
-    for (key, value, origin) in &acting {
+    for (key, value, origin) in &effective {
         let line = origin.line().unwrap_or(0);
         writeln!(text, "{line:>5}  {}={value}", key.name).expect("memory takes it");
     }
-    if !idle.is_empty() {
+    if !ignored.is_empty() {
         writeln!(text, "without effect:").expect("memory takes it");
     }
-    for (key, value, origin) in &idle {
+    for (key, value, origin) in &ignored {
         let (line, instead) = (origin.line().unwrap_or(0), known::instead(key.name));
         writeln!(text, "{line:>5}  {}={value}  ({instead})", key.name).expect("memory takes it");
     }
-    if acting.is_empty() && idle.is_empty() {
+    if effective.is_empty() && ignored.is_empty() {
         writeln!(text, "{} sets nothing", args.file.display()).expect("memory takes it");
     }
     for name in settings.renamed() {

@@ -1,4 +1,5 @@
-//! `hotfire console`, and the console that `standalone` brings: the cluster as web pages.
+//! `hotfire console`: serves the web console. `hotfire standalone` also starts the console through
+//! this module.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -15,17 +16,17 @@ use crate::output::announce;
 use crate::tls_settings;
 use crate::tool::{NAMESRV_DEFAULT, credentials};
 
-/// What `--console` says when there shall be none.
+/// The value of `--console` that disables the console.
 const OFF: &str = "off";
 
-/// Serves the console of a cluster that runs elsewhere.
+/// Serves the console for an existing cluster until the process is signalled to stop.
 pub(crate) async fn run(args: ConsoleArgs, stop: &StopSignals) -> Result<(), Failure> {
     let listen = address::of_flag("--listen", &args.listen)?.to_string();
     let mut namesrv = namesrv_addresses(args.servers.namesrv)?;
     if namesrv.is_empty() {
         namesrv.push(NAMESRV_DEFAULT.to_owned());
     }
-    // It keeps no files.
+    // The console stores no files, so the root directory is irrelevant.
     let mut runtime = TokioRuntime::open(Path::new("."))
         .map_err(|error| Failure::from_error("cannot start", &error))?;
     tls_settings::connect(&mut runtime)?;
@@ -49,7 +50,8 @@ pub(crate) async fn run(args: ConsoleArgs, stop: &StopSignals) -> Result<(), Fai
     Ok(())
 }
 
-/// Starts the console of `standalone`. That there is none never stops the brokers: gives what to say of it.
+/// Starts the console of `hotfire standalone`, and returns it with a status for the startup banner.
+/// A console that fails to start is not an error, so that the brokers keep running.
 pub(crate) async fn beside(
     runtime: &Runtime,
     listen: &str,
@@ -72,7 +74,7 @@ pub(crate) async fn beside(
     }
 }
 
-/// Refuses what `--console` cannot mean.
+/// Validates and normalizes the value of `--console`.
 pub(crate) fn check(listen: &str) -> Result<String, Failure> {
     match listen {
         OFF => Ok(OFF.to_owned()),
@@ -90,7 +92,7 @@ fn config(
     ConsoleConfig { listen, names, client }
 }
 
-/// Where a browser on this machine finds it.
+/// Returns the console's URL, replacing a wildcard address with this machine's address.
 fn url(address: SocketAddr) -> String {
     let mut shown = address;
     if address.ip().is_unspecified() {

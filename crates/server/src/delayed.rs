@@ -1,4 +1,4 @@
-//! `hotfire delayed`: messages that wait for their time.
+//! `hotfire delayed`: lists, counts and cancels pending delayed messages.
 
 use hotfire_client::DelayedQuery;
 use protocol::RecallHandle;
@@ -12,10 +12,10 @@ use crate::table::table;
 use crate::tool::Tool;
 use text::{grouped, preview, utc};
 
-/// Characters of a tag or a key that the table shows.
+/// The maximum number of characters of a tag or key shown in the table.
 const SHOWN_MAX: usize = 40;
 
-/// Lists, counts or cancels.
+/// Runs a `delayed` subcommand.
 pub(crate) async fn run(command: DelayedCommand) -> Result<(), Failure> {
     let selection = match &command {
         DelayedCommand::List(args) => &args.selection,
@@ -32,7 +32,7 @@ pub(crate) async fn run(command: DelayedCommand) -> Result<(), Failure> {
     output::write(result?.as_bytes()).map(drop)
 }
 
-async fn ask(tool: &Tool, query: &DelayedQuery) -> Result<Vec<(String, DelayedList)>, Failure> {
+async fn fetch(tool: &Tool, query: &DelayedQuery) -> Result<Vec<(String, DelayedList)>, Failure> {
     let asked = tool.client.delayed(query).await;
     asked.map_err(|error| tool.failed("cannot tell which messages wait", &error))
 }
@@ -41,7 +41,7 @@ async fn list(tool: &Tool, args: &DelayedListArgs) -> Result<String, Failure> {
     let topic = args.selection.topic.clone();
     let from_ms = args.from.unwrap_or(0);
     let query = DelayedQuery { topic, from_ms, count_max: args.max, id: None };
-    let mut found: Vec<_> = ask(tool, &query)
+    let mut found: Vec<_> = fetch(tool, &query)
         .await?
         .into_iter()
         .flat_map(|(broker, list)| {
@@ -90,7 +90,7 @@ async fn list(tool: &Tool, args: &DelayedListArgs) -> Result<String, Failure> {
 
 async fn count(tool: &Tool, selection: &DelayedSelection, json: bool) -> Result<String, Failure> {
     let query = DelayedQuery { topic: selection.topic.clone(), ..DelayedQuery::default() };
-    let lists = ask(tool, &query).await?;
+    let lists = fetch(tool, &query).await?;
     if json {
         let line = |(broker, list): &(String, DelayedList)| {
             json!({
@@ -108,7 +108,8 @@ async fn count(tool: &Tool, selection: &DelayedSelection, json: bool) -> Result<
     let mut rows = Vec::new();
     for (broker, list) in &lists {
         for (topic, count) in &list.by_topic {
-            // A broker does not look at all of millions.
+            // The broker scans a limited number of messages, so per-topic counts can be lower
+            // bounds.
             let at_least = if list.is_complete { "" } else { "at least " };
             rows.push(vec![
                 broker.clone(),
@@ -139,9 +140,9 @@ async fn cancel(
             from_ms: 0,
             count_max: 1,
         };
-        let found = ask(tool, &query).await?;
+        let found = fetch(tool, &query).await?;
         let found = found.into_iter().flat_map(|(_, list)| list.messages).next();
-        // The handle that the answer to the send named will do as well.
+        // If no message has this ID, treat the argument as a recall handle from a send response.
         let handle = found.map_or_else(|| id.clone(), |message| message.recall_handle);
         let remedy = "see what waits: hotfire delayed list";
         if RecallHandle::decode(&handle).is_err() {
@@ -152,7 +153,7 @@ async fn cancel(
         tool.client.recall(&handle).await.map_err(|error| {
             Failure::from_error(format!("{id} was not cancelled"), &error).remedy(remedy)
         })?;
-        // At once: the next one may fail.
+        // Print each result immediately, because the next cancellation may fail.
         output::write(format!("cancelled {id}\n").as_bytes())?;
     }
     Ok(String::new())

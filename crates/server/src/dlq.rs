@@ -1,4 +1,4 @@
-//! `hotfire dlq`: the dead letters of a group.
+//! `hotfire dlq`: lists and resends the dead letters of a consumer group.
 
 use hotfire_client::DeadLetter;
 
@@ -10,9 +10,9 @@ use crate::table::table;
 use crate::tool::Tool;
 use text::{preview, utc};
 
-/// Characters of a body or a key that the table shows.
+/// The maximum number of characters of a body or key shown in the table.
 const SHOWN_MAX: usize = 40;
-/// Lists them or sends them again.
+/// Runs a `dlq` subcommand.
 pub(crate) async fn run(command: DlqCommand) -> Result<(), Failure> {
     let selection = match &command {
         DlqCommand::List(args) => &args.selection,
@@ -33,8 +33,8 @@ async fn list(tool: &Tool, args: &DlqListArgs) -> Result<String, Failure> {
         return Ok(dead
             .iter()
             .map(|DeadLetter { queue, message }| {
-                let place = format!("{}:{}", queue.broker_name, queue.queue_id);
-                as_json(&place, message) + "\n"
+                let queue = format!("{}:{}", queue.broker_name, queue.queue_id);
+                as_json(&queue, message) + "\n"
             })
             .collect());
     }

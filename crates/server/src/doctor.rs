@@ -1,5 +1,5 @@
-//! `hotfire doctor`: what of this machine would keep a broker from doing well, and the command that
-//! mends it. It changes nothing.
+//! `hotfire doctor`: checks the operating system settings that affect a broker and suggests fixes.
+//! It changes nothing.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -20,28 +20,28 @@ use crate::output;
 use crate::serve::data_dir;
 use crate::store_paths::store_paths;
 
-/// Queue files and connections are never short with so many open files.
+/// An open-file limit that is high enough for ConsumeQueue files and connections.
 const OPEN_FILES_WANTED: u64 = 65_536;
-/// Mappings that a process has besides those of its log.
+/// The number of memory mappings that the process needs in addition to the CommitLog segments.
 const OTHER_MAPS: u64 = 1_000;
-/// Above this the kernel moves a broker's memory to the disk in favour of files that were read.
+/// Above this swappiness, the kernel swaps out the broker's memory in favour of the page cache.
 const SWAPPINESS_MAX: u64 = 10;
-/// `vm.overcommit_memory`: no memory is promised that might not be there.
+/// The value of `vm.overcommit_memory` that disables overcommit.
 const OVERCOMMIT_NEVER: u64 = 2;
-/// Segments that should find room besides what is stored.
+/// The minimum free space, in CommitLog segments.
 const SEGMENTS_FREE_MIN: u64 = 2;
-/// How long an address may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// The timeout for connecting to a broker or name server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How bad it is.
+/// The outcome of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Good,
-    /// It works, and worse than it could.
+    /// The broker works, but with reduced performance or safety.
     Poor,
-    /// Messages are refused or lost, or clients cannot connect.
+    /// Messages can be rejected or lost, or clients cannot connect.
     Bad,
-    /// The system does not tell.
+    /// The information is unavailable.
     Unknown,
 }
 
@@ -56,13 +56,13 @@ impl Verdict {
     }
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Debug, PartialEq, Eq)]
 struct Finding {
     what: String,
     verdict: Verdict,
     found: String,
-    /// What to do; a command where one does it.
+    /// The suggested fix, as a shell command where possible.
     cure: Option<String>,
 }
 
@@ -77,7 +77,7 @@ impl Finding {
     }
 }
 
-/// Looks at the machine for the broker that these settings describe.
+/// Runs all checks for the broker that the settings describe, and prints the results.
 pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     let settings = config::load(Role::Broker, args.config.file.as_deref(), &args.config.set)?;
     let data = data_dir(args.data, &settings);
@@ -152,7 +152,7 @@ fn render(findings: &[Finding], colours: Colours) -> String {
     text
 }
 
-/// A setting of the kernel.
+/// Reads a numeric kernel setting from `/proc/sys`.
 fn kernel_number(name: &str) -> io::Result<u64> {
     let text = std::fs::read_to_string(Path::new("/proc/sys").join(name))?;
     text.trim().parse().map_err(io::Error::other)
@@ -162,7 +162,8 @@ fn unknown(what: &str, error: &io::Error) -> Finding {
     Finding::new(what, Verdict::Unknown, format!("the system does not tell: {error}"))
 }
 
-/// The soft limit is raised to the hard one by every server, so the hard one counts.
+/// Checks the open-file limit. Servers raise the soft limit to the hard limit, so only the hard
+/// limit matters.
 fn open_files(limit: io::Result<u64>) -> Finding {
     let what = "open files";
     match limit {
@@ -178,7 +179,7 @@ fn open_files(limit: io::Result<u64>) -> Finding {
     }
 }
 
-/// Each segment of the log is a mapping.
+/// Checks that `vm.max_map_count` allows one mapping per CommitLog segment on a full disk.
 fn maps(limit: io::Result<u64>, space: &io::Result<DiskSpace>, segment: u64) -> Finding {
     let what = "memory maps";
     let needed = space.as_ref().map_or(0, |space| space.total / segment.max(1)) + OTHER_MAPS;
@@ -198,7 +199,7 @@ fn maps(limit: io::Result<u64>, space: &io::Result<DiskSpace>, segment: u64) -> 
 
 fn swappiness(set: io::Result<u64>, swaps: io::Result<String>) -> Finding {
     let what = "swapping";
-    // The first line has the headings.
+    // The first line of `/proc/swaps` is a header.
     if swaps.is_ok_and(|swaps| swaps.lines().count() <= 1) {
         return Finding::new(what, Verdict::Good, "this machine has no swap space");
     }
@@ -226,15 +227,17 @@ fn overcommit(set: io::Result<u64>) -> Finding {
     }
 }
 
-/// Of `/proc/self/mountinfo`: the type of the file system that a path is on.
+/// Returns the type of the file system that contains `path`, given the contents of
+/// `/proc/self/mountinfo`.
 fn mounted<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
     let mounts = mounts.lines().filter_map(|line| {
         let (place, kind) = line.split_once(" - ")?;
-        // Blanks and others are written as \040; a path with them is found by its parent.
+        // Special characters are escaped (a space is `\040`), so a path under such a mount point
+        // matches the parent mount instead.
         Some((Path::new(place.split(' ').nth(4)?), kind.split(' ').next()?))
     });
     let holding = mounts.filter(|(place, _)| path.starts_with(place));
-    // Of several at one place the last covers the others.
+    // If several file systems share a mount point, the last one hides the others.
     holding.max_by_key(|(place, _)| place.components().count()).map(|(_, kind)| kind)
 }
 
@@ -306,13 +309,13 @@ fn clock(synchronised: io::Result<bool>) -> Finding {
     }
 }
 
-/// Whether somebody accepts a connection.
+/// Tests whether `address` accepts TCP connections.
 async fn connects(runtime: &Runtime, address: &str) -> io::Result<()> {
-    runtime.net.connect(address, ANSWER_MAX).await.map(drop)
+    runtime.net.connect(address, CONNECT_TIMEOUT).await.map(drop)
 }
 
-/// The address that clients are told, and whether a broker answers there.
-fn advertised_address(address: &str, answer: io::Result<()>) -> Finding {
+/// Checks that the advertised address is reachable from other machines and accepts connections.
+fn advertised_address(address: &str, connected: io::Result<()>) -> Finding {
     let what = "address for clients";
     let ip = address.parse::<SocketAddr>().map(|address| address.ip());
     if ip.as_ref().is_ok_and(IpAddr::is_loopback) {
@@ -320,7 +323,7 @@ fn advertised_address(address: &str, answer: io::Result<()>) -> Finding {
         let cure = "set brokerIP1 to an address that clients can dial";
         return Finding::new(what, Verdict::Bad, found).cure(cure);
     }
-    match answer {
+    match connected {
         Ok(()) => Finding::new(what, Verdict::Good, format!("{address}, a server answers there")),
         Err(error) => {
             let found = format!("{address}, where nobody answers now: {error}");
@@ -331,9 +334,9 @@ fn advertised_address(address: &str, answer: io::Result<()>) -> Finding {
     }
 }
 
-fn name_server(address: &str, answer: io::Result<()>) -> Finding {
+fn name_server(address: &str, connected: io::Result<()>) -> Finding {
     let what = "name server";
-    match answer {
+    match connected {
         Ok(()) => Finding::new(what, Verdict::Good, format!("{address} answers")),
         Err(error) => Finding::new(what, Verdict::Bad, format!("{address}: {error}"))
             .cure("start it (`hotfire namesrv`), or correct namesrvAddr"),
@@ -347,7 +350,7 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     #[test]
-    fn each_setting_is_judged_by_what_a_broker_needs() {
+    fn checks_give_the_expected_verdicts() {
         use Verdict::{Bad, Good, Poor, Unknown};
         let lost = || io::Error::other("no");
         let disk = |total: u64, available: u64| {
@@ -387,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_on_the_file_system_that_is_mounted_nearest_above_it() {
+    fn longest_mount_point_prefix_wins() {
         let mounts = "22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw\n\
                       23 22 0:21 / /srv rw - nfs4 server:/ rw\n\
                       24 23 0:22 / /srv/fast rw shared:3 master:1 - xfs /dev/vdb rw\n\
@@ -407,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn what_to_do_stands_below_what_was_found() {
+    fn fix_is_printed_below_the_finding() {
         let findings = [
             Finding::new("clock", Verdict::Good, "right"),
             Finding::new("open files", Verdict::Poor, "few").cure("raise them"),

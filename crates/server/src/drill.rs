@@ -1,7 +1,7 @@
-//! `hotfire drill`: a failure on purpose, in a cluster of its own, to see what clients notice.
+//! `hotfire drill`: injects a failure into a temporary cluster and measures the impact on clients.
 //!
-//! The members are processes of this program with ports and directories of their own, so that one of them
-//! can be killed as an operating system does it.
+//! Each broker is a child process with its own ports and directory, so that it can be killed with
+//! SIGKILL.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -21,14 +21,15 @@ use crate::tool::Tool;
 
 const NAME: &str = "drill";
 const TOPIC: &str = "drill";
-/// How long the cluster may take until all members follow a leader.
+/// How long to wait for all replicas to follow a leader.
 const READY_MAX: Duration = Duration::from_secs(60);
-/// The pause between two messages.
-const PAUSE: Duration = Duration::from_millis(5);
-/// How long messages are sent before the leader is killed, and after the first one that succeeds then.
-const CALM: Duration = Duration::from_secs(2);
+/// The interval between sends.
+const SEND_INTERVAL: Duration = Duration::from_millis(5);
+/// How long to send messages before killing the leader, and again after the first successful send
+/// that follows.
+const STEADY_PERIOD: Duration = Duration::from_secs(2);
 
-/// The processes, which end with this value, and their directory, which goes with it.
+/// A temporary cluster. Dropping it kills its processes and deletes its directory.
 struct Cluster {
     root: PathBuf,
     namesrv: String,
@@ -41,7 +42,7 @@ struct Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.members.iter_mut().chain([&mut self.first]).flatten() {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -53,9 +54,9 @@ impl Cluster {
     fn start(members: usize) -> Result<Self, Failure> {
         let root = std::env::temp_dir().join(format!("hotfire-drill-{}", std::process::id()));
         let ports = free_ports(1 + 2 * members)?;
-        let (listens, elects) = ports[1..].split_at(members);
+        let (listens, peer_ports) = ports[1..].split_at(members);
         let address = |(number, port): (usize, &u16)| format!("n{number}-127.0.0.1:{port}");
-        let peers: Vec<String> = elects.iter().enumerate().map(address).collect();
+        let peers: Vec<String> = peer_ports.iter().enumerate().map(address).collect();
         let mut cluster = Self {
             namesrv: format!("127.0.0.1:{}", ports[0]),
             listens: listens.to_vec(),
@@ -89,7 +90,7 @@ impl Cluster {
         spawn(&self.root, &format!("n{member}"), &args)
     }
 
-    /// The leader, once `followers` follow it.
+    /// Waits for a leader with at least `followers` followers, and returns its index.
     async fn leader(&self, tool: &Tool, followers: usize) -> Result<usize, Failure> {
         let until = tool.runtime.clock.monotonic() + READY_MAX;
         while tool.runtime.clock.monotonic() < until {
@@ -111,7 +112,7 @@ impl Cluster {
     }
 }
 
-/// Starts this program again; what it says goes into a file.
+/// Starts this executable as a child process, with its output redirected to a log file.
 fn spawn(root: &Path, name: &str, args: &[String]) -> Result<Child, Failure> {
     let start = || {
         let data = root.join(name);
@@ -130,7 +131,7 @@ fn spawn(root: &Path, name: &str, args: &[String]) -> Result<Child, Failure> {
     start().map_err(|error| Failure::from_error(format!("{name} cannot be started"), &error))
 }
 
-/// Ports that nobody uses, all held at once so that no two are the same.
+/// Returns `count` unused loopback ports. All are bound at the same time, so they are distinct.
 fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
     let bound: Result<Vec<TcpListener>, _> =
         (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
@@ -138,7 +139,7 @@ fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
     ports.map_err(|error| Failure::from_error("there are no free ports", &error))
 }
 
-/// What one round showed.
+/// The results of one failover.
 struct Round {
     killed: usize,
     leader: usize,
@@ -147,18 +148,19 @@ struct Round {
     gap: Duration,
 }
 
-/// Kills the leader again and again while messages are sent.
+/// Kills the leader repeatedly while sending messages, then verifies that no acknowledged message
+/// was lost.
 pub(crate) async fn kill_leader(args: DrillArgs) -> Result<(), Failure> {
     let members = usize::from(args.members);
     let mut cluster = Cluster::start(members)?;
     output::tell(&format!("{members} brokers start on this machine, with a name server"));
     let tool = Tool::start(Some(cluster.namesrv.clone()))?;
-    let (mut rounds, mut answered) = (Vec::new(), BTreeSet::new());
+    let (mut rounds, mut acknowledged) = (Vec::new(), BTreeSet::new());
     let producer = Producer::start(&tool.client, "drill", ProducerConfig::default())
         .map_err(|error| tool.failed("no producer", &error))?;
     for _ in 0..args.rounds {
         let leader = cluster.leader(&tool, members - 1).await?;
-        let round = round(&mut cluster, &tool, &producer, (leader, &mut answered)).await?;
+        let round = round(&mut cluster, &tool, &producer, (leader, &mut acknowledged)).await?;
         output::tell(&format!(
             "n{} killed with SIGKILL; n{} leads; {} ms without a successful send",
             round.killed,
@@ -168,7 +170,7 @@ pub(crate) async fn kill_leader(args: DrillArgs) -> Result<(), Failure> {
         cluster.members[leader] = Some(cluster.spawn_member(leader)?);
         rounds.push(round);
     }
-    let missing = missing(&tool, answered.clone()).await?;
+    let missing = missing(&tool, acknowledged.clone()).await?;
     producer.shutdown().await;
     tool.client.shutdown().await;
     let rows = rounds.iter().map(|round| {
@@ -185,7 +187,7 @@ pub(crate) async fn kill_leader(args: DrillArgs) -> Result<(), Failure> {
     output::write(text.as_bytes())?;
     let lost = missing.len();
     output::write(
-        format!("{} messages were acknowledged, {lost} of them lost\n", answered.len()).as_bytes(),
+        format!("{} messages were acknowledged, {lost} of them lost\n", acknowledged.len()).as_bytes(),
     )?;
     match lost {
         0 => Ok(()),
@@ -197,15 +199,15 @@ async fn round(
     cluster: &mut Cluster,
     tool: &Tool,
     producer: &Producer,
-    (leader, answered): (usize, &mut BTreeSet<String>),
+    (leader, acknowledged): (usize, &mut BTreeSet<String>),
 ) -> Result<Round, Failure> {
     let clock = &tool.runtime.clock;
     let begun = clock.monotonic();
     let (mut last, mut gap) = (begun, Duration::ZERO);
     let (mut sent, mut failed) = (0, 0);
-    let (mut killed_at, mut again_at) = (None, None);
-    while again_at.is_none_or(|again| clock.monotonic().since(again) < CALM) {
-        if killed_at.is_none() && clock.monotonic().since(begun) >= CALM {
+    let (mut killed_at, mut recovered_at) = (None, None);
+    while recovered_at.is_none_or(|again| clock.monotonic().since(again) < STEADY_PERIOD) {
+        if killed_at.is_none() && clock.monotonic().since(begun) >= STEADY_PERIOD {
             if let Some(mut child) = cluster.members[leader].take() {
                 let killed = child.kill().and_then(|()| child.wait());
                 killed
@@ -217,10 +219,10 @@ async fn round(
         sent += 1;
         match producer.send(Message::new(TOPIC, body.clone().into_bytes())).await {
             Ok(_) => {
-                answered.insert(body);
+                acknowledged.insert(body);
                 let now = clock.monotonic();
                 (gap, last) = (gap.max(now.since(last)), now);
-                again_at = again_at.or(killed_at.map(|_| now));
+                recovered_at = recovered_at.or(killed_at.map(|_| now));
             }
             Err(error) => {
                 failed += 1;
@@ -230,13 +232,13 @@ async fn round(
         if clock.monotonic().since(last) > READY_MAX {
             return Err(Failure::new("no message could be sent for a minute"));
         }
-        clock.sleep(PAUSE).await;
+        clock.sleep(SEND_INTERVAL).await;
     }
     let now_leads = cluster.leader(tool, 1).await?;
     Ok(Round { killed: leader, leader: now_leads, sent, failed, gap })
 }
 
-/// Reads the topic, and gives what is not in it.
+/// Reads the whole topic and returns the bodies in `wanted` that were not found.
 async fn missing(tool: &Tool, mut wanted: BTreeSet<String>) -> Result<BTreeSet<String>, Failure> {
     let failed = |error| tool.failed("the messages cannot be read back", &error);
     let consumer = PullConsumer::new(&tool.client, "drill").map_err(failed)?;

@@ -1,4 +1,4 @@
-//! How a command ends badly: what, why, and what to do about it.
+//! The error type of all commands: a summary, its causes, a suggested fix and an exit code.
 
 use std::error::Error;
 use std::io::{IsTerminal, Write};
@@ -6,12 +6,12 @@ use std::process::ExitCode;
 
 use crate::config::ConfigError;
 
-/// The exit code of a command that was asked for something it refuses; clap uses it too.
+/// The exit code for invalid input, which clap also uses.
 const USAGE: u8 = 2;
-/// The exit code of a command that failed.
+/// The exit code for a failed operation.
 const FAILED: u8 = 1;
 
-/// The end of a command that did not do what it was asked to.
+/// An error that ends a command, formatted for the user.
 #[derive(Debug)]
 pub(crate) struct Failure {
     what: String,
@@ -21,18 +21,18 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// A failure with nothing behind it.
+    /// Creates a failure without a cause.
     pub(crate) fn new(what: impl Into<String>) -> Self {
         Self { what: what.into(), causes: Vec::new(), remedy: None, code: FAILED }
     }
 
-    /// A failure and the error that it comes from.
+    /// Creates a failure whose causes are `error` and its chain of sources.
     pub(crate) fn from_error(what: impl Into<String>, error: &dyn Error) -> Self {
         let mut failure = Self::new(what);
         let mut next = Some(error);
         while let Some(error) = next {
             let cause = error.to_string();
-            // Many errors repeat the one below them in their own sentence.
+            // Skip a source whose message is already included in its parent's message.
             if !failure.causes.last().is_some_and(|above| above.contains(&cause)) {
                 failure.causes.push(cause);
             }
@@ -41,37 +41,37 @@ impl Failure {
         failure
     }
 
-    /// The same failure, with a cause.
+    /// Appends a cause.
     pub(crate) fn because(mut self, cause: impl Into<String>) -> Self {
         self.causes.push(cause.into());
         self
     }
 
-    /// The same failure, with what to do about it.
+    /// Sets the suggested fix.
     pub(crate) fn remedy(self, remedy: impl Into<String>) -> Self {
         Self { remedy: Some(remedy.into()), ..self }
     }
 
-    /// The same failure, of a command that could not find out what it was asked.
+    /// Sets exit code 2, which means that the input was invalid or the command could not run.
     pub(crate) fn could_not(self) -> Self {
         Self { code: USAGE, ..self }
     }
 
-    /// The end of a command that has already said what is wrong.
+    /// Creates a failure that prints nothing, for a command that has already reported the problem.
     pub(crate) fn told() -> Self {
         Self::new("")
     }
 
-    /// Tells the operator on the standard error, in colour when that is a terminal.
+    /// Prints the failure to standard error, in colour on a terminal, and returns the exit code.
     pub(crate) fn tell(&self) -> ExitCode {
         let stderr = std::io::stderr();
         let text = self.render(stderr.is_terminal() && std::env::var_os("NO_COLOR").is_none());
-        // Nobody is left to tell when this fails.
+        // There is nowhere to report a failed write to standard error.
         let _ = stderr.lock().write_all(text.as_bytes());
         ExitCode::from(self.code)
     }
 
-    /// The same as a text.
+    /// Formats the failure as `error:`, `cause:` and `try:` lines.
     pub(crate) fn render(&self, colour: bool) -> String {
         let (red, dim, green, off) = match colour {
             true => ("\x1b[1;31m", "\x1b[2m", "\x1b[32m", "\x1b[0m"),
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_tells_what_why_and_what_to_do() {
+    fn renders_summary_cause_and_fix() {
         let error = io::Error::other("the disk is gone");
         let failure = Failure::from_error("cannot open the store", &error).remedy("look for it");
         assert_eq!(

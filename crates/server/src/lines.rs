@@ -1,22 +1,22 @@
-//! The lines of the standard input.
+//! Reads standard input line by line.
 
 use std::io::{self, BufRead, BufReader, Read};
 
 use encoding_rs_io::DecodeReaderBytes;
 use tokio::sync::mpsc;
 
-/// Lines that wait to be sent.
+/// The maximum number of lines buffered ahead of the consumer.
 const LINES_MAX: usize = 1024;
 
-/// A line without its end, and its number from 1.
+/// A line number, starting at 1, and the line's bytes without the line ending.
 pub(crate) type Line = (u64, Vec<u8>);
 
-/// Reads the standard input on a thread of its own: a read of a terminal cannot be cancelled.
+/// Reads standard input on a dedicated thread, because a read from a terminal cannot be cancelled.
 pub(crate) fn read_lines() -> mpsc::Receiver<io::Result<Line>> {
     let (to, lines) = mpsc::channel(LINES_MAX);
     std::thread::spawn(move || {
-        let input = without_mark(BufReader::new(io::stdin().lock()));
-        // Whoever took the lines may be gone.
+        let input = strip_byte_order_mark(BufReader::new(io::stdin().lock()));
+        // A send fails only if the receiver was dropped, which ends the thread.
         input
             .and_then(|input| each(input, |line| to.blocking_send(Ok(line)).is_ok()))
             .unwrap_or_else(|error| {
@@ -26,11 +26,11 @@ pub(crate) fn read_lines() -> mpsc::Receiver<io::Result<Line>> {
     lines
 }
 
-/// The input without its byte-order mark; UTF-16 becomes UTF-8. Bytes without a mark stay as they
-/// are, whatever they mean.
-fn without_mark<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
-    // Only a first byte that begins a mark is worth to wait for the next: a terminal or a slow
-    // program may send a line of one letter.
+/// Strips a byte-order mark and converts UTF-16 to UTF-8. Input without a byte-order mark is passed
+/// through unchanged.
+fn strip_byte_order_mark<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+    // Wait for more bytes only if the first byte can start a byte-order mark, because a terminal or
+    // a slow program may send a one-character line.
     let first = input.fill_buf()?.first().copied();
     Ok(match first {
         Some(0xef | 0xfe | 0xff) => Box::new(BufReader::new(decoded(input))),
@@ -46,7 +46,7 @@ fn decoded(input: impl Read) -> impl Read {
         .build(input) as DecodeReaderBytes<_, _>
 }
 
-/// Hands over every line until the end or until `take` says no.
+/// Calls `take` for each line, until the input ends or `take` returns false.
 fn each(mut input: impl BufRead, mut take: impl FnMut(Line) -> bool) -> io::Result<()> {
     for number in 1.. {
         let mut line = Vec::new();
@@ -72,7 +72,7 @@ mod tests {
 
     fn lines(input: &[u8]) -> Vec<String> {
         let mut lines = Vec::new();
-        each(without_mark(input).unwrap(), |(_, line)| {
+        each(strip_byte_order_mark(input).unwrap(), |(_, line)| {
             lines.push(String::from_utf8_lossy(&line).into_owned());
             true
         })
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_is_no_text_and_utf_16_is_read() {
+    fn strips_byte_order_mark_and_decodes_utf_16() {
         let text = "alpha one\nbeta café\r\n\ngamma 你好\n";
         let expected = ["alpha one", "beta café", "", "gamma 你好"];
         let utf16 = |bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
@@ -98,9 +98,9 @@ mod tests {
     }
 
     #[test]
-    fn bytes_without_a_mark_stay_as_they_are() {
+    fn input_without_byte_order_mark_is_unchanged() {
         let mut seen = Vec::new();
-        each(without_mark(&b"\xffA\xfe\nb"[..]).unwrap(), |line| {
+        each(strip_byte_order_mark(&b"\xffA\xfe\nb"[..]).unwrap(), |line| {
             seen.push(line);
             true
         })

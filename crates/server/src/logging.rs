@@ -1,4 +1,4 @@
-//! Logs on the standard error, for people or for machines.
+//! Sets up logging to standard error, as plain text or JSON.
 
 use std::io::IsTerminal;
 
@@ -7,19 +7,19 @@ use tracing_subscriber::EnvFilter;
 
 use crate::failure::Failure;
 
-/// The shape of a log line.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    // For people.
+    // Human-readable text.
     Plain,
-    // One object per line.
+    // One JSON object per line.
     Json,
 }
 
-/// Starts logging; panics are logged too.
+/// Installs the global logger and a panic hook that logs panics.
 ///
 /// # Errors
-/// The filter is not one.
+/// Returns an error if `filter` is not a valid log filter.
 pub(crate) fn start(format: LogFormat, filter: &str) -> Result<(), Failure> {
     let filter = EnvFilter::try_new(filter).map_err(|error| {
         Failure::from_error(format!("--log {filter}: not a log filter"), &error)

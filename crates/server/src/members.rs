@@ -1,5 +1,6 @@
-//! `hotfire group status`, `transfer`, `add`, `remove` and `accept-loss`: who belongs to brokers that elect
-//! their leader.
+//! `hotfire replica`: inspects replica groups and changes their leader and membership.
+//!
+//! The subcommands are also available under `hotfire group` as hidden aliases.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,20 +20,20 @@ use crate::replicas::{Found, ask};
 use crate::table::table;
 use crate::tool::Tool;
 
-/// How long the members may take to decide.
-const DECIDE_MAX: Duration = Duration::from_secs(20);
-/// How often they are asked for a change meanwhile.
-const CHANGES: u32 = 5;
-/// Between two looks at them.
-const PAUSE: Duration = Duration::from_millis(200);
+/// How long to wait for a leadership or membership change to take effect.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How many times a membership change is submitted within `CHANGE_TIMEOUT`.
+const CHANGE_ATTEMPTS: u32 = 5;
+/// The interval between status polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A member as `dLegerPeers` calls it: `n0`.
+/// Parses a replica ID in `dLegerPeers` format, such as `n0`.
 pub(crate) fn number(name: &str) -> Result<u64, String> {
     member_number(name)
         .ok_or_else(|| "expected a member as dLegerPeers calls it, such as n1".into())
 }
 
-/// A member with its address: `n3-HOST:PORT`.
+/// Parses a replica ID with its address, such as `n3-HOST:PORT`.
 pub(crate) fn peer(text: &str) -> Result<(u64, String), String> {
     let expected = "expected n3-HOST:PORT, as the member's own dLegerPeers says";
     let (name, address) = text.trim().split_once('-').ok_or(expected)?;
@@ -44,7 +45,7 @@ fn name(number: u64) -> String {
     format!("n{}", number.saturating_sub(1))
 }
 
-fn called(row: &Row) -> &'static str {
+fn standing(row: &Row) -> &'static str {
     match row.standing {
         Some(Standing::Member) => "member",
         Some(Standing::Joining) => "joining",
@@ -54,25 +55,26 @@ fn called(row: &Row) -> &'static str {
     }
 }
 
-/// One member, as the others and itself say.
+/// The state of one replica, combined from its own status and its peers' statuses.
 #[derive(Clone, Debug, Default)]
 struct Row {
     address: String,
-    /// Whether another one counts it among the members, whatever it says of it.
+    /// True if any replica lists this replica as a member, regardless of its standing.
     is_known: bool,
     standing: Option<Standing>,
     status: Option<Status>,
-    /// As the leader knows, or whoever else answers.
+    /// The time since the last contact, as reported by the leader or else by another reachable
+    /// replica.
     silent_ms: Option<u64>,
     behind_bytes: Option<u64>,
 }
 
-/// Who belongs to a broker name, by number.
+/// Merges the statuses of a replica group's brokers into one row per replica number.
 fn rows(found: &[Found]) -> BTreeMap<u64, Row> {
     let mut rows: BTreeMap<u64, Row> = BTreeMap::new();
-    let answers = || found.iter().filter_map(|(_, status)| status.as_ref().ok());
-    // The leader last: it knows the latest.
-    let mut all: Vec<&Status> = answers().filter(|status| status.number.is_some()).collect();
+    let statuses = || found.iter().filter_map(|(_, status)| status.as_ref().ok());
+    // Apply the leader's status last, because it has the most recent membership.
+    let mut all: Vec<&Status> = statuses().filter(|status| status.number.is_some()).collect();
     all.sort_by_key(|status| (status.leads, status.epoch));
     for status in &all {
         for member in &status.members {
@@ -86,15 +88,15 @@ fn rows(found: &[Found]) -> BTreeMap<u64, Row> {
         let Some(number) = status.number else { continue };
         let row = rows.entry(number).or_default();
         (row.status, row.silent_ms) = (Some(status.clone()), Some(0));
-        let leader = answers().find(|other| other.leads);
-        let copies = leader.map_or(&[][..], |leader| &leader.replicas);
-        let copy = copies.iter().find(|copy| copy.address == status.address);
-        row.behind_bytes = copy.map(|copy| copy.behind_bytes);
+        let leader = statuses().find(|other| other.leads);
+        let replicas = leader.map_or(&[][..], |leader| &leader.replicas);
+        let replica = replicas.iter().find(|replica| replica.address == status.address);
+        row.behind_bytes = replica.map(|replica| replica.behind_bytes);
     }
     rows
 }
 
-/// Shows who belongs to each broker name that elects its leader.
+/// Formats the status of every replica in the selected replica groups.
 pub(crate) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
     let found = ask(tool, args.name.as_deref()).await?;
     let mut names: Vec<&String> = found.iter().map(|(member, _)| &member.name).collect();
@@ -112,7 +114,7 @@ pub(crate) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, F
                     "broker": broker,
                     "member": name(number),
                     "address": row.address,
-                    "standing": called(&row),
+                    "standing": standing(&row),
                     "leads": leads,
                     "epoch": status.map(|status| status.epoch),
                     "end": status.map(|status| status.end),
@@ -128,12 +130,12 @@ pub(crate) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, F
                 (Some(false), None) => "follower".to_owned(),
                 (Some(false), Some(trouble)) => format!("does not follow: {trouble}"),
             };
-            let or_dash = |figure: Option<u64>| figure.map_or("-".to_owned(), grouped);
+            let or_dash = |value: Option<u64>| value.map_or("-".to_owned(), grouped);
             cells.push(vec![
                 broker.clone(),
                 name(number),
                 row.address.clone(),
-                called(&row).to_owned(),
+                standing(&row).to_owned(),
                 or_dash(status.map(|status| status.end)),
                 or_dash(row.behind_bytes),
                 or_dash(row.silent_ms),
@@ -152,7 +154,7 @@ pub(crate) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, F
     Ok(table(&names, cells))
 }
 
-/// The members of one name, of which at least one answers.
+/// Fetches the replicas of one replica group. Fails if no replica responds.
 async fn members(tool: &Tool, broker: &str) -> Result<(Vec<Found>, BTreeMap<u64, Row>), Failure> {
     let found = ask(tool, Some(broker)).await?;
     let rows = rows(&found);
@@ -167,13 +169,13 @@ async fn members(tool: &Tool, broker: &str) -> Result<(Vec<Found>, BTreeMap<u64,
     Ok((found, rows))
 }
 
-/// Whom to ask: the leader, or else anybody.
+/// Returns the replica to send a request to: the leader, or else any reachable replica.
 fn asked(rows: &BTreeMap<u64, Row>) -> Option<&Status> {
-    let answering = || rows.values().filter_map(|row| row.status.as_ref());
-    answering().find(|status| status.leads).or_else(|| answering().next())
+    let reachable = || rows.values().filter_map(|row| row.status.as_ref());
+    reachable().find(|status| status.leads).or_else(|| reachable().next())
 }
 
-/// Lets another one lead.
+/// Transfers leadership to the requested follower, or else to the follower with the longest log.
 pub(crate) async fn transfer(tool: &Tool, args: &GroupTransferArgs) -> Result<String, Failure> {
     let (_, rows) = members(tool, &args.name).await?;
     let followers = rows.iter().filter_map(|(number, row)| {
@@ -184,7 +186,7 @@ pub(crate) async fn transfer(tool: &Tool, args: &GroupTransferArgs) -> Result<St
     let furthest = wanted.max_by_key(|(_, status)| (status.epoch, status.end));
     let (number, status) = furthest.ok_or_else(|| {
         let who = args.member.map_or("nobody".to_owned(), name);
-        Failure::new(format!("{who} is no member that follows and answers"))
+        Failure::new(format!("{who} is no member that follows and statuses"))
             .remedy(format!("see `hotfire group status {}`", args.name))
     })?;
     let promoted = tool.client.promote(&status.address).await;
@@ -192,28 +194,28 @@ pub(crate) async fn transfer(tool: &Tool, args: &GroupTransferArgs) -> Result<St
     let leads = |rows: &BTreeMap<u64, Row>| {
         rows.get(&number).and_then(|row| row.status.as_ref()).is_some_and(|status| status.leads)
     };
-    if decided(tool, &args.name, leads, DECIDE_MAX).await {
+    if decided(tool, &args.name, leads, CHANGE_TIMEOUT).await {
         return Ok(format!("{} leads {}\n", name(number), args.name));
     }
-    Err(Failure::new(format!("{} does not lead within {} s", name(number), DECIDE_MAX.as_secs()))
+    Err(Failure::new(format!("{} does not lead within {} s", name(number), CHANGE_TIMEOUT.as_secs()))
         .because("another one leads as long as it has messages that this one lacks"))
 }
 
-/// Whether the members come to that.
+/// Polls the replica group until `condition` is true. Returns false on timeout.
 async fn decided(
     tool: &Tool,
     broker: &str,
-    is_so: impl Fn(&BTreeMap<u64, Row>) -> bool,
+    condition: impl Fn(&BTreeMap<u64, Row>) -> bool,
     within: Duration,
 ) -> bool {
-    let rounds = within.as_millis() / PAUSE.as_millis();
+    let rounds = within.as_millis() / POLL_INTERVAL.as_millis();
     for _ in 0..rounds {
         if let Ok((_, rows)) = members(tool, broker).await
-            && is_so(&rows)
+            && condition(&rows)
         {
             return true;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     false
 }
@@ -225,40 +227,41 @@ async fn change(
     is_done: impl Fn(&BTreeMap<u64, Row>) -> bool,
 ) -> Result<(), Failure> {
     let (_, rows) = members(tool, broker).await?;
-    let answering = rows.values().filter_map(|row| row.status.as_ref());
-    let older = answering.flat_map(|it| &it.members).any(|member| member.standing.is_none());
+    let reachable = rows.values().filter_map(|row| row.status.as_ref());
+    let older = reachable.flat_map(|it| &it.members).any(|member| member.standing.is_none());
     if older {
         return Err(Failure::new("nothing was changed")
             .because("a member runs an older version, which would not understand it")
             .remedy("upgrade all members first"));
     }
     let member = asked(&rows).map(|status| status.address.clone()).unwrap_or_default();
-    // The members forget it when they cannot agree for some seconds.
-    for _ in 0..CHANGES {
+    // Resubmit the change, because the replicas discard it if they cannot commit it within a few
+    // seconds.
+    for _ in 0..CHANGE_ATTEMPTS {
         let asked = tool.client.change_members(&member, &change).await;
         asked.map_err(|error| tool.failed("nothing was changed", &error))?;
-        if decided(tool, broker, &is_done, DECIDE_MAX / CHANGES).await {
+        if decided(tool, broker, &is_done, CHANGE_TIMEOUT / CHANGE_ATTEMPTS).await {
             return Ok(());
         }
     }
-    Err(Failure::new(format!("the members have not decided within {} s", DECIDE_MAX.as_secs()))
+    Err(Failure::new(format!("the members have not decided within {} s", CHANGE_TIMEOUT.as_secs()))
         .because("a majority of them must be there, and have copied what the leader holds")
         .remedy(format!("see `hotfire group status {broker}`, and give the command again")))
 }
 
-/// Takes a member in, or says where one is.
+/// Adds a replica, or updates the address of an existing replica.
 pub(crate) async fn add(tool: &Tool, args: &GroupAddArgs) -> Result<String, Failure> {
     let (number, address) = &args.member;
     let add =
         MemberChange::Add { number: *number, address: address.clone(), learner: args.learner };
-    let is_there = |rows: &BTreeMap<u64, Row>| {
+    let is_added = |rows: &BTreeMap<u64, Row>| {
         rows.get(number).is_some_and(|row| row.address == *address && row.standing.is_some())
     };
-    change(tool, &args.name, add, is_there).await?;
+    change(tool, &args.name, add, is_added).await?;
     let member = name(*number);
     let becomes = match args.learner {
-        true => "copies the log, and never counts",
-        false => "copies the log, and counts once it has all of it",
+        true => "replicas the log, and never counts",
+        false => "replicas the log, and counts once it has all of it",
     };
     Ok(format!(
         "{member} {becomes}. Its dLegerPeers names all members, itself among them as {member}-{address}. \
@@ -267,37 +270,37 @@ pub(crate) async fn add(tool: &Tool, args: &GroupAddArgs) -> Result<String, Fail
     ))
 }
 
-/// Takes a member out.
+/// Removes a replica from its replica group.
 pub(crate) async fn remove(tool: &Tool, args: &GroupRemoveArgs) -> Result<String, Failure> {
     let (_, rows) = members(tool, &args.name).await?;
     if !rows.contains_key(&args.member) {
         return Err(Failure::new(format!("{} is no member of {}", name(args.member), args.name)));
     }
-    let leader_knows = |rows: &BTreeMap<u64, Row>| {
+    let is_removed = |rows: &BTreeMap<u64, Row>| {
         asked(rows).is_some_and(|status| {
             status.leads
                 && status.number != Some(args.member)
                 && status.members.iter().all(|member| member.id != args.member)
         })
     };
-    change(tool, &args.name, MemberChange::Remove { number: args.member }, leader_knows).await?;
+    change(tool, &args.name, MemberChange::Remove { number: args.member }, is_removed).await?;
     Ok(format!("{} belongs to {} no more; stop it\n", name(args.member), args.name))
 }
 
-/// What it means to go on without a majority.
-pub(crate) struct Loss {
-    /// In words that follow "this will".
+/// A plan for recovering a replica group that has permanently lost its quorum.
+pub(crate) struct RecoveryPlan {
+    /// The consequences of the plan, phrased to follow "This will".
     pub(crate) what: String,
     member: u64,
     address: String,
 }
 
-/// Finds the member that goes on, and says what is lost.
-pub(crate) async fn plan_loss(tool: &Tool, args: &GroupAcceptLossArgs) -> Result<Loss, Failure> {
+/// Selects the reachable replica with the longest log as the survivor, and describes the data loss.
+pub(crate) async fn plan_recovery(tool: &Tool, args: &GroupAcceptLossArgs) -> Result<RecoveryPlan, Failure> {
     let (_, rows) = members(tool, &args.name).await?;
-    let answering = rows.iter().filter_map(|(number, row)| Some((*number, row.status.as_ref()?)));
+    let reachable = rows.iter().filter_map(|(number, row)| Some((*number, row.status.as_ref()?)));
     if let Some((leader, _)) =
-        answering.clone().find(|(_, status)| status.leads && status.trouble.is_none())
+        reachable.clone().find(|(_, status)| status.leads && status.trouble.is_none())
     {
         return Err(Failure::new("nothing is lost").because(format!(
             "{} leads {}, and a majority follows it",
@@ -305,8 +308,8 @@ pub(crate) async fn plan_loss(tool: &Tool, args: &GroupAcceptLossArgs) -> Result
             args.name
         )));
     }
-    let longest = answering.clone().max_by_key(|(_, status)| (status.epoch, status.end));
-    let (member, status) = longest.ok_or_else(|| Failure::new("no member answers"))?;
+    let longest = reachable.clone().max_by_key(|(_, status)| (status.epoch, status.end));
+    let (member, status) = longest.ok_or_else(|| Failure::new("no member statuses"))?;
     let others = rows.iter().filter(|(number, _)| **number != member).map(|(number, row)| {
         let at = row.status.as_ref().map_or("does not answer".to_owned(), |status| {
             format!("holds messages up to {}", grouped(status.end))
@@ -316,20 +319,20 @@ pub(crate) async fn plan_loss(tool: &Tool, args: &GroupAcceptLossArgs) -> Result
     let others = others.collect::<Vec<_>>().join(", ");
     let what = format!(
         "let {} go on alone with its messages, up to {}, as {}. What only others hold is lost, also where \
-         it was acknowledged ({others}); they copy this one if they come back. Be sure that they are off: a \
+         it was acknowledged ({others}); they replica this one if they come back. Be sure that they are off: a \
          majority that lives where this machine cannot see it goes on, and what it takes is lost when they meet",
         name(member),
         grouped(status.end),
         args.name
     );
-    Ok(Loss { what, member, address: status.address.clone() })
+    Ok(RecoveryPlan { what, member, address: status.address.clone() })
 }
 
-/// Goes on without a majority.
+/// Forces the surviving replica to become the leader without a quorum.
 pub(crate) async fn accept_loss(
     tool: &Tool,
     args: &GroupAcceptLossArgs,
-    loss: &Loss,
+    loss: &RecoveryPlan,
 ) -> Result<String, Failure> {
     let asked = tool.client.change_members(&loss.address, &MemberChange::AcceptLoss).await;
     asked.map_err(|error| tool.failed("nothing was changed", &error))?;
@@ -337,7 +340,7 @@ pub(crate) async fn accept_loss(
         let status = rows.get(&loss.member).and_then(|row| row.status.as_ref());
         status.is_some_and(|status| status.leads && status.trouble.is_none())
     };
-    if !decided(tool, &args.name, leads, DECIDE_MAX).await {
+    if !decided(tool, &args.name, leads, CHANGE_TIMEOUT).await {
         return Err(Failure::new(format!("{} does not lead yet", name(loss.member)))
             .remedy(format!("see `hotfire group status {}`", args.name)));
     }
@@ -354,7 +357,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_named_as_in_the_configuration() {
+    fn parses_replica_ids_in_dledger_format() {
         assert_eq!(number("n0"), Ok(1));
         assert_eq!(peer(" n3-10.0.0.4:40911"), Ok((4, "10.0.0.4:40911".into())));
         for wrong in ["", "3", "n3", "n3-10.0.0.4", "x-1:2"] {

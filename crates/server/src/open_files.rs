@@ -1,16 +1,17 @@
-//! Who may have how many of the files that this process may open.
+//! Divides the process's open-file limit between ConsumeQueue files and client connections.
 
 use broker::BrokerConfig;
 
-/// Of all files one in so many is kept for the log, the index, tables and connections of our own …
+/// One in this many file descriptors is reserved for the CommitLog, the index, metadata files and
+/// outbound connections.
 const RESERVE_PART: u64 = 8;
-/// … but at least so many.
+/// The minimum number of reserved file descriptors.
 const RESERVE_MIN: u64 = 64;
-/// Nobody is warned while more connections than this are possible.
+/// A reduced connection limit causes a warning only if it is below this value.
 const CONNECTIONS_USUAL_MAX: usize = 8_192;
 
-/// Lets a broker have no more queue files and connections than fit into `limit`, the reserve left
-/// out. What is configured stays where it fits.
+/// Lowers the broker's limits on open ConsumeQueue files and connections so that both fit within
+/// `limit`, minus the reserve. Limits that already fit are unchanged.
 pub(crate) fn share(limit: u64, config: &mut BrokerConfig) {
     let left = limit.saturating_sub(RESERVE_MIN.max(limit / RESERVE_PART)).max(2);
     let queues = config.store.queue_files_open_max.min(left / 2);
@@ -43,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn few_files_are_shared_and_many_are_enough_for_all() {
+    fn limits_are_lowered_only_when_descriptors_are_scarce() {
         let wanted = BrokerConfig::new("b", StoreConfig::default());
         let wanted = (wanted.store.queue_files_open_max, wanted.connections_max);
         assert_eq!(shared(1 << 20), wanted);

@@ -1,35 +1,36 @@
-//! The standard output of a command.
+//! Writes command output to standard output and status messages to standard error.
 
 use std::io::{self, ErrorKind, Write};
 
 use crate::failure::Failure;
 
-/// Writes all of it; false when the reader has closed the pipe, which has seen enough.
+/// Writes `text` to standard output and flushes it. Returns false if the reader has closed the
+/// pipe, which is not an error.
 ///
 /// # Errors
-/// The text could not be written, for example because the disk is full.
+/// Returns an error if the write fails, for example because the disk is full.
 pub(crate) fn write(text: &[u8]) -> Result<bool, Failure> {
     let mut out = io::stdout().lock();
     written(out.write_all(text).and_then(|()| out.flush()))
 }
 
-/// Says something on the standard error; whether anybody reads it does not matter.
+/// Prints a status line to standard error, ignoring write errors.
 pub(crate) fn tell(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// Tells the operator on the standard output, in one piece.
+/// Prints a server's startup banner to standard output in a single write.
 pub(crate) fn announce(lines: &[String]) {
     let text = lines.join("\n") + "\n";
     let mut out = std::io::stdout().lock();
-    // A server goes on when nobody reads what it says.
+    // A server must keep running even if its standard output is closed.
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// What became of a write: true when it was done, false when the reader has closed the pipe.
+/// Interprets the result of a write: true on success, false if the reader has closed the pipe.
 ///
 /// # Errors
-/// Any other reason why it was not done.
+/// Returns an error if the write failed for any other reason.
 pub(crate) fn written(result: io::Result<()>) -> Result<bool, Failure> {
     match result {
         Ok(()) => Ok(true),
@@ -44,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_closed_pipe_ends_quietly() {
+    fn only_a_closed_pipe_is_not_an_error() {
         assert!(written(Ok(())).unwrap());
         assert!(!written(Err(ErrorKind::BrokenPipe.into())).unwrap());
         assert!(written(Err(ErrorKind::StorageFull.into())).is_err());

@@ -1,4 +1,5 @@
-//! `hotfire produce`: each line of the standard input becomes a message, or a file becomes one.
+//! `hotfire produce`: sends each line of standard input as a message, or a file as a single
+//! message.
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
@@ -15,19 +16,19 @@ use crate::lines::{Line, read_lines};
 use crate::output;
 use crate::tool::Tool;
 
-/// Lines sent in one request, when so many are waiting.
+/// The maximum number of lines per request.
 const BATCH_LINES_MAX: usize = 64;
-/// Bytes sent in one request.
+/// The maximum total body size per request, in bytes.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// The longest body that fits into a frame of the protocol. What a broker takes is its own matter.
+/// The largest body that fits in a protocol frame. The broker enforces its own limit.
 const BODY_SIZE_MAX: usize = (16 << 20) - (64 << 10);
 
-/// Sends every line until the end of the input.
+/// Sends messages until the input ends or the process is interrupted.
 pub(crate) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.cluster.servers.namesrv.clone())?;
     let config = ProducerConfig {
         body_size_max: BODY_SIZE_MAX,
-        // A blank line is a line.
+        // An empty line is sent as an empty message.
         empty_bodies: true,
         ..ProducerConfig::default()
     };
@@ -61,13 +62,13 @@ pub(crate) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     result
 }
 
-/// Which queue the next messages go to.
+/// The strategy for selecting the destination queue.
 enum Target {
-    /// Every request to the next one in turn.
+    /// Use all queues, round-robin.
     Any,
-    /// This one and no other.
+    /// Always use this queue.
     Only(MessageQueue),
-    /// The one that took the first message, for as long as its broker answers.
+    /// Keep using the queue that accepted the first message, as long as its broker is available.
     Same(Option<MessageQueue>),
 }
 
@@ -104,7 +105,7 @@ impl Target {
             }
             (OrderedBy::Key, keys) => {
                 let queues = queues.await?;
-                // RocketMQ's selector by hash chooses the same one.
+                // This matches RocketMQ's hash-based queue selector.
                 let hash = message::java_hash(&keys).unsigned_abs() as usize;
                 Ok(Self::Only(queues[hash % queues.len()].clone()))
             }
@@ -148,10 +149,10 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Sends the lines in their order, as many in one request as fit.
+    /// Sends the lines in order, batching as many per request as fit.
     async fn send_all(&mut self, mut waiting: Vec<Line>) -> Result<(), Failure> {
         let mut batches = VecDeque::new();
-        // A RocketMQ broker minds no delay in a batch.
+        // RocketMQ brokers do not support delays in batches.
         let is_delayed = self.args.delay.is_some() || self.args.at.is_some();
         while !waiting.is_empty() {
             let len = if is_delayed { 1 } else { batch_len(&waiting) };
@@ -165,7 +166,8 @@ impl Sender<'_> {
                 }
                 Err(error) => error,
             };
-            // The broker's limit is for a request: what it refuses together may pass alone.
+            // The broker's size limit applies per request, so split a rejected batch and retry each
+            // half.
             if let SendError::Rejected { code: ResponseCode::MESSAGE_ILLEGAL, .. } = error
                 && batch.len() > 1
             {
@@ -197,9 +199,10 @@ impl Sender<'_> {
         let result = match to {
             None => send_anywhere(self.producer, messages()).await?,
             Some(queue) => match send_to(self.producer, queue, messages()).await {
-                // Its broker may be gone: the others take over, as for every producer.
+                // The queue's broker may be down, so fail over to another broker as a regular
+                // producer does.
                 Err(error)
-                    if matches!(self.target, Target::Same(_)) && is_of_the_broker(&error) =>
+                    if matches!(self.target, Target::Same(_)) && is_retriable(&error) =>
                 {
                     let result = send_anywhere(self.producer, messages()).await?;
                     if result.queue != *queue {
@@ -244,8 +247,8 @@ async fn send_to(
     }
 }
 
-/// Whether another broker, or the same one a little later, may take the message.
-fn is_of_the_broker(error: &SendError) -> bool {
+/// Returns true if a retry, on another broker or later on the same broker, could succeed.
+fn is_retriable(error: &SendError) -> bool {
     match error {
         SendError::Rejected { code, .. } => *code != ResponseCode::MESSAGE_ILLEGAL,
         SendError::Unknown { .. } => true,
@@ -253,7 +256,7 @@ fn is_of_the_broker(error: &SendError) -> bool {
     }
 }
 
-/// How many of the waiting lines go into the next request.
+/// Returns how many of the pending lines fit in the next request. The result is at least 1.
 fn batch_len(waiting: &[Line]) -> usize {
     let mut bytes = 0;
     let fits = waiting.iter().take_while(|(_, line)| {
@@ -286,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_ends_at_its_bytes_but_takes_one_line_always() {
+    fn batch_respects_the_size_limit_but_is_never_empty() {
         let lines = |lens: &[usize]| -> Vec<Line> {
             lens.iter().map(|len| (1, vec![b'x'; *len])).collect()
         };

@@ -1,4 +1,4 @@
-//! `hotfire query`: messages by key or by id.
+//! `hotfire query`: finds messages by key or by message ID.
 
 use hotfire_client::KeyQuery;
 use message::MessageExt;
@@ -12,12 +12,13 @@ use crate::tool::Tool;
 use text::Position;
 use text::{preview, utc};
 
-/// Characters of a body, a tag or a key that the table shows.
+/// The maximum number of characters of a body, tag or key shown in the table.
 const SHOWN_MAX: usize = 40;
-/// The latest time that the protocol can say, in ms.
+/// The largest timestamp that the protocol can represent, in milliseconds.
 const END_OF_TIME_MS: u64 = i64::MAX.unsigned_abs();
 
-/// Shows the messages that match, oldest first; none is a failure, so that a script can tell.
+/// Prints the matching messages, oldest first. Fails if there are none, so that scripts can test
+/// the exit code.
 pub(crate) async fn run(args: QueryArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.cluster.servers.namesrv.clone())?;
     let found = find(&tool, &args).await;
@@ -36,7 +37,7 @@ pub(crate) async fn run(args: QueryArgs) -> Result<(), Failure> {
     }
     let text = match args.json {
         true => found.iter().map(|message| as_json(&queue_of(message), message) + "\n").collect(),
-        false => for_people(&found),
+        false => as_table(&found),
     };
     output::write(text.as_bytes()).map(drop)
 }
@@ -62,7 +63,7 @@ async fn find(tool: &Tool, args: &QueryArgs) -> Result<Vec<MessageExt>, Failure>
     Ok(found.split_off(surplus))
 }
 
-/// A bound of the time that is searched; `otherwise` where none is given.
+/// Converts a bound of the time range to milliseconds, or returns `otherwise` if there is no bound.
 fn time(bound: Option<Position>, otherwise: u64) -> u64 {
     match bound {
         Some(Position::Time(ms)) => ms,
@@ -72,12 +73,12 @@ fn time(bound: Option<Position>, otherwise: u64) -> u64 {
     }
 }
 
-/// Where it is stored: the broker's address and the queue's number there.
+/// Formats a message's location as the broker address and the queue ID.
 fn queue_of(message: &MessageExt) -> String {
     format!("{}:{}", message.store_host, message.queue_id)
 }
 
-fn for_people(found: &[MessageExt]) -> String {
+fn as_table(found: &[MessageExt]) -> String {
     let shown = |text: Option<&str>| {
         text.map_or_else(|| "-".into(), |it| preview(it.as_bytes(), SHOWN_MAX))
     };
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bound_is_a_time_or_an_end() {
+    fn converts_time_range_bounds() {
         assert_eq!(time(None, 7), 7);
         assert_eq!(time(Some(Position::Time(9)), 7), 9);
         assert_eq!(time(Some(Position::First), 7), 0);

@@ -1,5 +1,4 @@
-//! A bar on the terminal while a store takes long to open. Where there is no terminal the log says
-//! how far it is.
+//! A progress bar for slow store recovery. Without a terminal, progress appears only in the log.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -8,18 +7,19 @@ use indicatif::{ProgressBar, ProgressStyle};
 use runtime::{Runtime, Task};
 use store::RecoveryWatch;
 
-/// A start that is shorter shows nothing.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// How often it is drawn.
+/// The bar appears only if startup takes longer than this.
+const SHOW_AFTER: Duration = Duration::from_secs(1);
+/// The redraw interval.
 const INTERVAL: Duration = Duration::from_millis(200);
 const TEMPLATE: &str = "recovering {elapsed:>4} {wide_bar} {decimal_bytes} of at most \
                         {decimal_total_bytes}  {decimal_bytes_per_sec}";
 
-/// The bar and what moves it; nothing where there is no terminal.
+/// The progress bar and the task that draws it, or `None` if no bar is shown.
 pub(crate) struct Recovering(Option<(ProgressBar, Task)>);
 
 impl Recovering {
-    /// Begins to watch; gives what the store is to tell it.
+    /// Starts the bar if `enabled` is set and standard error is a terminal. Also returns the handle
+    /// to which the store reports its progress.
     pub(crate) fn watch(runtime: &Runtime) -> (Self, RecoveryWatch) {
         if !std::io::stderr().is_terminal() {
             return (Self(None), RecoveryWatch::default());
@@ -28,7 +28,7 @@ impl Recovering {
         let (bar, watch) = (ProgressBar::hidden().with_style(style), RecoveryWatch::watched());
         let (clock, drawn, seen) = (runtime.clock.clone(), bar.clone(), watch.clone());
         let task = runtime.tasks.spawn("recovery's bar", async move {
-            clock.sleep(PATIENCE).await;
+            clock.sleep(SHOW_AFTER).await;
             drawn.set_draw_target(indicatif::ProgressDrawTarget::stderr());
             loop {
                 if let Some((read, total)) = seen.seen() {
@@ -41,7 +41,7 @@ impl Recovering {
         (Self(Some((bar, task))), watch)
     }
 
-    /// Takes the bar away.
+    /// Stops drawing and clears the bar.
     pub(crate) async fn finish(self) {
         if let Some((bar, task)) = self.0 {
             task.cancel();

@@ -1,4 +1,4 @@
-//! `hotfire replicas` and `hotfire promote`: who has how much, and who is to lead.
+//! `hotfire replicas`: lists masters and slaves with their replication lag.
 
 use ha::Status;
 use hotfire_client::Member;
@@ -10,10 +10,10 @@ use crate::output;
 use crate::table::table;
 use crate::tool::Tool;
 
-/// What a member says, or why it says nothing.
+/// A broker with its replication status, or the error from requesting the status.
 pub(crate) type Found = (Member, Result<Status, String>);
 
-/// Lists the members of each broker name.
+/// Prints the replicas of each broker name.
 pub(crate) async fn list(args: ReplicasArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.servers.namesrv.clone())?;
     let found = ask(&tool, args.name.as_deref()).await;
@@ -45,8 +45,8 @@ pub(crate) async fn ask(tool: &Tool, name: Option<&str>) -> Result<Vec<Found>, F
     }
 }
 
-/// What the master of its name says of a slave.
-fn followed<'a>(found: &'a [Found], of: &Member) -> Option<&'a ha::Replica> {
+/// Returns the replication state that the master reports for the slave `of`.
+fn master_view<'a>(found: &'a [Found], of: &Member) -> Option<&'a ha::Replica> {
     let masters = found.iter().filter(|(member, _)| member.name == of.name);
     let mut replicas =
         masters.filter_map(|(_, status)| status.as_ref().ok()).flat_map(|it| &it.replicas);
@@ -66,7 +66,7 @@ fn as_table(found: &[Found]) -> String {
                 "-".into(),
             ],
             Ok(status) => {
-                let of = followed(found, member);
+                let of = master_view(found, member);
                 let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".into());
                 let role = match (status.leads, &status.trouble) {
                     (true, _) if status.sync => "SYNC_MASTER".into(),
@@ -105,7 +105,7 @@ fn as_json((member, status): &Found) -> Value {
     })
 }
 
-/// Makes the slave with the longest log the master.
+/// Promotes the slave with the longest log to master.
 pub(crate) async fn promote(args: PromoteArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.servers.namesrv.clone())?;
     let promoted = promote_longest(&tool, &args).await;
@@ -134,13 +134,14 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
     ))
 }
 
-/// The slave whose log is the longest of the newest epoch.
+/// Selects the slave with the longest log in the latest epoch. Fails if a static master is
+/// reachable, unless `force` is set.
 fn choose(found: &[Found], force: bool) -> Result<(&Member, &Status), Failure> {
     let known = found.iter().filter_map(|(member, status)| Some((member, status.as_ref().ok()?)));
     let master = known.clone().find(|(_, status)| status.leads);
-    // Where the members elect, nothing is lost.
-    let elects = known.clone().any(|(_, status)| !status.members.is_empty());
-    if let Some((master, _)) = master.filter(|_| !force && !elects) {
+    // In a replica group, promotion starts an election, which loses no acknowledged messages.
+    let is_replica_group = known.clone().any(|(_, status)| !status.members.is_empty());
+    if let Some((master, _)) = master.filter(|_| !force && !is_replica_group) {
         return Err(Failure::new(format!("{} is the master and answers", master.address))
             .remedy("stop it first, so that nothing is lost; or give --force"));
     }
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_log_of_the_newest_epoch_is_promoted_and_no_master_is_passed_over() {
+    fn picks_the_longest_log_and_protects_a_reachable_master() {
         let mut found =
             vec![member(1, false, (2, 90)), member(2, false, (3, 50)), member(3, false, (3, 60))];
         assert_eq!(choose(&found, false).ok().map(|(member, _)| member.id), Some(3));

@@ -1,4 +1,4 @@
-//! Where the parts of a store are, from RocketMQ's keys.
+//! Resolves the paths of the store's components and of the ACL file from RocketMQ's keys.
 
 use std::path::{Path, PathBuf};
 
@@ -6,8 +6,8 @@ use store::StorePaths;
 
 use crate::config::{ConfigError, Settings};
 
-/// The parts that a configuration puts elsewhere than below `root`. Paths are absolute, as one that
-/// is not counts from the directory in which the broker was started.
+/// Returns the paths of the components that are configured outside their default location under
+/// `root`. Relative paths are resolved against the working directory.
 pub(crate) fn store_paths(settings: &Settings, root: &Path) -> Result<StorePaths, ConfigError> {
     let path = |key: &str, name: &str| {
         let text = settings.text(key);
@@ -20,7 +20,7 @@ pub(crate) fn store_paths(settings: &Settings, root: &Path) -> Result<StorePaths
         }
         let refuse = |_| settings.refuse(key, "expected a path");
         let path = std::path::absolute(&text).map_err(refuse)?;
-        // What stands where it stands anyway needs no path of its own.
+        // A path that equals the default location needs no override.
         let is_below = std::path::absolute(root.join(name)).is_ok_and(|usual| usual == path);
         Ok((!is_below).then(|| path.to_string_lossy().into_owned()))
     };
@@ -33,8 +33,8 @@ pub(crate) fn store_paths(settings: &Settings, root: &Path) -> Result<StorePaths
     })
 }
 
-/// The file of the accounts, where they count: beside the configuration file, as in RocketMQ's own
-/// `conf/`, unless it is named.
+/// Returns the path of the ACL file, or `None` if ACLs are disabled. The default is `plain_acl.yml`
+/// next to the configuration file, as in RocketMQ's `conf/` directory.
 pub(crate) fn acl_file(settings: &Settings, config: Option<&Path>) -> Option<String> {
     let beside = || config.and_then(Path::parent).unwrap_or(Path::new("")).join("plain_acl.yml");
     let file = Some(settings.text("aclFile")).filter(|file| !file.is_empty());
@@ -43,7 +43,7 @@ pub(crate) fn acl_file(settings: &Settings, config: Option<&Path>) -> Option<Str
     settings.flag("aclEnable").then(|| file.to_string_lossy().into_owned())
 }
 
-/// The directories that the disk must take besides its root.
+/// Returns the directories outside the store's root that the runtime's disk must be able to access.
 pub(crate) fn directories(paths: &StorePaths, acl_file: &Option<String>) -> Vec<PathBuf> {
     let directories = [&paths.commit_log, &paths.queues, &paths.index].into_iter().flatten();
     let files = [&paths.checkpoint, &paths.abort, acl_file].into_iter().flatten();
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_elsewhere_only_if_its_path_is_another_one() {
+    fn only_non_default_paths_are_overrides() {
         assert_eq!(paths(&[]).unwrap(), StorePaths::default());
         let usual = ["storePathCommitLog=/srv/store/commitlog/", "abortFile=/srv/store/abort"];
         assert_eq!(paths(&usual).unwrap(), StorePaths::default());
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_paths_is_refused_by_the_name_of_its_key() {
+    fn path_list_is_rejected_with_the_key_name() {
         let refused = paths(&["storePathCommitLog=/a,/b"]).unwrap_err().to_string();
         assert!(refused.contains("storePathCommitLog"), "{refused}");
     }

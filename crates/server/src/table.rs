@@ -1,6 +1,6 @@
-//! Tables for people: aligned columns, two blanks apart.
+//! Formats text tables with aligned columns separated by two spaces.
 
-/// The rows below their headings; the last column is not filled up.
+/// Formats the headings and rows as a table. The last column is not padded.
 pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut all = vec![headings.iter().map(|heading| (*heading).to_owned()).collect::<Vec<_>>()];
     all.extend(rows);

@@ -1,4 +1,5 @@
-//! TLS: RocketMQ's settings of it, the files that they name, and that these may change.
+//! Configures TLS from RocketMQ's `tls.*` settings, and reloads the settings and certificates when
+//! they change.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -10,48 +11,49 @@ use tls::{ClientAuth, ClientTls, Identity, Mode, ServerTls, Tls};
 use crate::config::{ConfigError, Role, Settings};
 use crate::failure::Failure;
 
-/// How often the files are looked at.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between checks for changed files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a process was told, read once more whenever it is asked.
+/// The sources from which the TLS settings are reloaded.
 #[derive(Clone)]
-struct Told {
+struct ReloadSource {
     role: Role,
-    /// The file of the settings, and those of the command line.
+    /// The configuration file. The `--set` overrides in `set` take precedence.
     file: Option<PathBuf>,
     set: Vec<String>,
 }
 
-type Both = (ServerTls, Option<ClientTls>);
+type TlsSettings = (ServerTls, Option<ClientTls>);
 
-/// The TLS of a server, which follows its files from now on.
+/// Creates a server's TLS context, and starts a task that reloads it when its files change.
 pub(crate) fn start(
     runtime: &Runtime,
     settings: &Settings,
     args: &crate::cli::ConfigArgs,
 ) -> Result<Tls, Failure> {
-    let told = Told { role: settings.role(), file: args.file.clone(), set: args.set.clone() };
+    let source = ReloadSource { role: settings.role(), file: args.file.clone(), set: args.set.clone() };
     let first = read(settings)?;
     let tls = Tls::new(&first.0, first.1.as_ref()).map_err(refused)?;
-    let following = follow(tls.clone(), first, told, runtime.clock.clone());
-    runtime.tasks.detach("tls.files", following);
+    let reloading = reload_on_change(tls.clone(), first, source, runtime.clock.clone());
+    runtime.tasks.detach("tls.files", reloading);
     Ok(tls)
 }
 
-/// The same doors, with TLS over the network. Plain connections stay possible at the `open` addresses in
-/// any mode: their clients are browsers and Prometheus.
+/// Returns `runtime` with TLS layered over its network. The `open` addresses accept plaintext in
+/// every mode, because their clients are browsers and Prometheus.
 pub(crate) fn over(tls: &Tls, runtime: Runtime, open: &[&Option<String>]) -> Runtime {
     let open = open.iter().filter_map(|address| (*address).clone());
     let net = tls.over(runtime.net.clone(), open.collect());
     Runtime { net, ..runtime }
 }
 
-/// Looks at the files again and again. What cannot be used is told once, and what was there before stays.
-async fn follow(tls: Tls, first: Both, told: Told, clock: runtime::Clock) {
-    let (mut known, mut trouble) = (first, None);
+/// Polls the files and applies changes. If the new settings are invalid, logs the error once and
+/// keeps the previous settings.
+async fn reload_on_change(tls: Tls, first: TlsSettings, source: ReloadSource, clock: runtime::Clock) {
+    let (mut known, mut last_error) = (first, None);
     loop {
-        clock.sleep(LOOK_INTERVAL).await;
-        let now = told.read();
+        clock.sleep(RELOAD_INTERVAL).await;
+        let now = source.read();
         let renewed = match now {
             Ok(now) if now == known => continue,
             Ok(now) => match tls.renew(&now.0, now.1.as_ref()) {
@@ -65,15 +67,15 @@ async fn follow(tls: Tls, first: Both, told: Told, clock: runtime::Clock) {
             Err(error) => Err(error),
         };
         let now = renewed.err();
-        if let Some(why) = now.as_ref().filter(|_| now != trouble) {
+        if let Some(why) = now.as_ref().filter(|_| now != last_error) {
             tracing::warn!(why, "TLS stays as it was");
         }
-        trouble = now;
+        last_error = now;
     }
 }
 
-impl Told {
-    fn read(&self) -> Result<Both, String> {
+impl ReloadSource {
+    fn read(&self) -> Result<TlsSettings, String> {
         let settings = crate::config::load(self.role, self.file.as_deref(), &self.set);
         settings.and_then(|settings| read(&settings)).map_err(|error| error.to_string())
     }
@@ -86,8 +88,9 @@ fn refused(error: tls::TlsError) -> Failure {
     )
 }
 
-/// What a server is told, with the texts of the files.
-fn read(settings: &Settings) -> Result<Both, ConfigError> {
+/// Builds the server and client TLS settings, including the contents of the certificate and key
+/// files.
+fn read(settings: &Settings) -> Result<TlsSettings, ConfigError> {
     let more = more_settings(settings)?;
     let from = Source { settings, more: more.as_ref() };
     let mode = match settings.text("tls.server.mode").as_str() {
@@ -95,8 +98,8 @@ fn read(settings: &Settings) -> Result<Both, ConfigError> {
         "enforcing" => Mode::Enforcing,
         _ => Mode::Permissive,
     };
-    // RocketMQ's test mode ignores what certificates are given, and is on unless somebody says otherwise.
-    // Here it is on where none is given.
+    // RocketMQ enables test mode by default and then ignores any configured certificate. hotfire
+    // uses test mode only if it is enabled explicitly or no certificate is configured.
     let is_test = from.is_set("tls.test.mode.enable") && from.flag("tls.test.mode.enable");
     let identity = if is_test { None } else { from.identity("tls.server")? };
     let client_auth = match from.text("tls.server.need.client.auth").as_str() {
@@ -106,10 +109,10 @@ fn read(settings: &Settings) -> Result<Both, ConfigError> {
     };
     let trusted = from.trusted("tls.server.authClient", "tls.server.trustCertPath")?;
     let server = ServerTls { mode, identity, client_auth, trusted };
-    let is_told = ["tls.enable", "useTLS"].into_iter().any(|key| settings.is_set(key));
+    let is_explicit = ["tls.enable", "useTLS"].into_iter().any(|key| settings.is_set(key));
     let connects = settings.flag("tls.enable")
         || settings.flag("useTLS")
-        || !is_told && mode == Mode::Enforcing;
+        || !is_explicit && mode == Mode::Enforcing;
     Ok((server, connects.then(|| client(&from)).transpose()?))
 }
 
@@ -118,7 +121,8 @@ fn client(from: &Source<'_>) -> Result<ClientTls, ConfigError> {
     Ok(ClientTls { identity: from.identity("tls.client")?, trusted })
 }
 
-/// The settings of the file that `tls.config.file` names, where there is one.
+/// Loads the file named by `tls.config.file`. Returns `None` if the key is unset and the default
+/// file does not exist.
 fn more_settings(settings: &Settings) -> Result<Option<Settings>, ConfigError> {
     let path = PathBuf::from(settings.text("tls.config.file"));
     if !settings.is_set("tls.config.file") && !path.exists() {
@@ -127,7 +131,7 @@ fn more_settings(settings: &Settings) -> Result<Option<Settings>, ConfigError> {
     Ok(Some(crate::config::load(settings.role(), Some(&path), &[])?))
 }
 
-/// Settings, with those of a second file above them.
+/// The main settings, overlaid with the settings from `tls.config.file`.
 struct Source<'a> {
     settings: &'a Settings,
     more: Option<&'a Settings>,
@@ -150,7 +154,7 @@ impl Source<'_> {
         self.of(key).flag(key)
     }
 
-    /// The certificate and the key below `side`.
+    /// Loads the certificate and private key configured under the key prefix `side`.
     fn identity(&self, side: &str) -> Result<Option<Identity>, ConfigError> {
         let key = |name: &str| format!("{side}.{name}");
         let (certificates, private) = (self.file(&key("certPath"))?, self.file(&key("keyPath"))?);
@@ -167,7 +171,8 @@ impl Source<'_> {
         }
     }
 
-    /// The authorities of others, if they are checked.
+    /// Loads the trusted CA certificates from the key `path`, if the key `checks` enables
+    /// verification.
     fn trusted(&self, checks: &str, path: &str) -> Result<Option<String>, ConfigError> {
         if !self.flag(checks) {
             return Ok(None);
@@ -184,7 +189,8 @@ impl Source<'_> {
         }
         let bytes = std::fs::read(&path)
             .map_err(|error| self.refuse(key, &format!("{path} cannot be read: {error}")))?;
-        // By its byte-order mark, if there is one. Letters beyond ASCII stand in comments alone.
+        // A byte-order mark selects the encoding. Lossy decoding is safe, because PEM files contain
+        // non-ASCII characters only in comments.
         let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
         Ok(Some(text.into_owned()))
     }
@@ -194,26 +200,27 @@ impl Source<'_> {
     }
 }
 
-/// What the tools of this process say to servers.
+/// The TLS settings of client commands, set by `--tls` or `--tls-config`.
 static TOOLS: OnceLock<ClientTls> = OnceLock::new();
 
-/// Lets all tools of this process speak TLS, with the client's part of `file`.
+/// Enables TLS for all client commands in this process, using the `tls.client.*` settings in
+/// `file`.
 pub(crate) fn use_for_tools(file: Option<&Path>) -> Result<(), Failure> {
     let settings = crate::config::load(Role::Namesrv, file, &[])?;
     let _ = TOOLS.set(client(&Source { settings: &settings, more: None })?);
     Ok(())
 }
 
-/// Puts TLS over the network of a tool, if that is wanted.
+/// Layers TLS over a client command's network, if TLS is enabled.
 pub(crate) fn connect(runtime: &mut Runtime) -> Result<(), Failure> {
     let Some(client) = TOOLS.get() else { return Ok(()) };
-    let nobody = ServerTls {
+    let no_server = ServerTls {
         mode: Mode::Disabled,
         identity: None,
         client_auth: ClientAuth::None,
         trusted: None,
     };
-    let tls = Tls::new(&nobody, Some(client)).map_err(refused)?;
+    let tls = Tls::new(&no_server, Some(client)).map_err(refused)?;
     runtime.net = tls.over(runtime.net.clone(), Vec::new());
     Ok(())
 }
@@ -222,33 +229,33 @@ pub(crate) fn connect(runtime: &mut Runtime) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
-    fn told(set: &[&str]) -> Result<Both, String> {
+    fn source(set: &[&str]) -> Result<TlsSettings, String> {
         let set: Vec<String> = set.iter().map(ToString::to_string).collect();
         let settings = crate::config::load(Role::Broker, None, &set).unwrap();
         read(&settings).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn who_takes_only_tls_also_speaks_it_unless_told_otherwise() {
-        assert!(told(&[]).unwrap().1.is_none());
-        assert!(told(&["tls.server.mode=enforcing"]).unwrap().1.is_some());
-        assert!(told(&["tls.server.mode=ENFORCING", "tls.enable=false"]).unwrap().1.is_none());
-        assert!(told(&["useTLS=true"]).unwrap().1.is_some());
+    fn enforcing_mode_enables_outbound_tls_by_default() {
+        assert!(source(&[]).unwrap().1.is_none());
+        assert!(source(&["tls.server.mode=enforcing"]).unwrap().1.is_some());
+        assert!(source(&["tls.server.mode=ENFORCING", "tls.enable=false"]).unwrap().1.is_none());
+        assert!(source(&["useTLS=true"]).unwrap().1.is_some());
     }
 
     #[test]
-    fn half_of_an_identity_or_a_missing_file_is_refused_by_its_key() {
-        let missing = told(&["tls.server.certPath=/nowhere/server.pem"]).unwrap_err();
+    fn missing_file_is_rejected_with_the_key_name() {
+        let missing = source(&["tls.server.certPath=/nowhere/server.pem"]).unwrap_err();
         assert!(
             missing.contains("tls.server.certPath") && missing.contains("/nowhere"),
             "{missing}"
         );
-        let trusting = told(&["tls.server.authClient=true"]).unwrap_err();
+        let trusting = source(&["tls.server.authClient=true"]).unwrap_err();
         assert!(trusting.contains("tls.server.trustCertPath"), "{trusting}");
     }
 
     #[test]
-    fn a_second_file_counts_above_the_first_and_its_certificates_may_be_saved_in_any_way() {
+    fn tls_config_file_takes_precedence_and_accepts_utf_16() {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name).display().to_string();
         std::fs::write(path("key"), "key").unwrap();
@@ -264,8 +271,8 @@ mod tests {
         );
         std::fs::write(path("tls.properties"), lines).unwrap();
         let set = format!("tls.config.file={}", path("tls.properties"));
-        let identity = told(&[&set, "tls.server.certPath=/nowhere"]).unwrap().0.identity.unwrap();
+        let identity = source(&[&set, "tls.server.certPath=/nowhere"]).unwrap().0.identity.unwrap();
         assert_eq!((identity.certificates.as_str(), identity.key.as_str()), ("cert", "key"));
-        assert!(told(&[&set, "tls.test.mode.enable=true"]).unwrap().0.identity.is_none());
+        assert!(source(&[&set, "tls.test.mode.enable=true"]).unwrap().0.identity.is_none());
     }
 }

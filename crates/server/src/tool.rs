@@ -1,4 +1,5 @@
-//! What the tools share: a client of the cluster, and its failures in an operator's words.
+//! The cluster connection shared by all client commands, and the conversion of client errors into
+//! user-facing failures.
 
 use std::error::Error;
 use std::path::Path;
@@ -15,30 +16,31 @@ use crate::failure::Failure;
 use crate::output;
 use crate::tls_settings;
 
-/// The account's name …
+/// The environment variable that contains the ACL access key.
 const ACCESS_KEY: &str = "HOTFIRE_ACCESS_KEY";
-/// … and its secret key.
+/// The environment variable that contains the ACL secret key.
 const SECRET_KEY: &str = "HOTFIRE_SECRET_KEY";
-/// Where a cluster most likely is when nobody says.
+/// The default name server address.
 pub(crate) const NAMESRV_DEFAULT: &str = "127.0.0.1:9876";
 
-/// What to do about a broker that a route names and that cannot be reached.
-const BROKER_AWAY: &str = "the name server answers and the broker does not: is it running, and does \
+/// The suggested fix when a broker listed in a route is unreachable.
+const BROKER_UNREACHABLE: &str = "the name server answers and the broker does not: is it running, and does \
                            this machine reach the address that it advertises (brokerIP1)?";
-/// The pause between two looks for a topic that does not exist yet.
-const TOPIC_PAUSE: Duration = Duration::from_millis(200);
+/// The polling interval while waiting for a topic to be created.
+const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A tool's doors and its client.
+/// The runtime and cluster client of a command-line tool.
 pub(crate) struct Tool {
-    /// The doors.
+    /// The runtime that the client runs on.
     pub(crate) runtime: Runtime,
-    /// The client.
+    /// The cluster client.
     pub(crate) client: Client,
-    /// The name servers it asks.
+    /// The name server addresses, separated by semicolons.
     pub(crate) namesrv: String,
 }
 
-/// Who the tool is, for clusters that ask: not an argument, which all users of the machine could read.
+/// Reads the ACL credentials from the environment. They are not accepted as arguments, which every
+/// user of the machine could see.
 pub(crate) fn credentials() -> Result<Option<Credentials>, Failure> {
     let of = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     match (of(ACCESS_KEY), of(SECRET_KEY)) {
@@ -50,9 +52,9 @@ pub(crate) fn credentials() -> Result<Option<Credentials>, Failure> {
 }
 
 impl Tool {
-    /// Connects to nothing yet; the first request does.
+    /// Creates the client. Connections are opened by the first request.
     pub(crate) fn start(namesrv: Option<String>) -> Result<Self, Failure> {
-        // A tool keeps no files: the root is only there to open the other doors.
+        // Client commands store no files, so the root directory is irrelevant.
         let mut runtime = TokioRuntime::open(Path::new("."))
             .map_err(|error| Failure::from_error("cannot start", &error))?;
         tls_settings::connect(&mut runtime)?;
@@ -66,10 +68,10 @@ impl Tool {
         Ok(Self { runtime, client, namesrv })
     }
 
-    /// A failure of a request to the cluster.
+    /// Converts a failed request into a failure with a suggested fix.
     pub(crate) fn failed(&self, what: impl Into<String>, error: &ClientError) -> Failure {
         if let ClientError::TopicUnknown { topic } = error {
-            return self.nowhere(what, topic, "its first message creates it");
+            return self.topic_not_found(what, topic, "its first message creates it");
         }
         let failure = Failure::from_error(what, error);
         match error {
@@ -79,7 +81,8 @@ impl Tool {
             {
                 failure.remedy(format!("{address} is no name server; their usual port is 9876"))
             }
-            // No answer: of a name server, as long as no broker's address is known.
+            // The server did not respond. Until a broker's address is known, that server is a name
+            // server.
             ClientError::Remoting(_) | ClientError::RouteTimeout { .. } => failure.remedy(format!(
                 "is a cluster running at {}? give -n HOST:PORT, or start one: hotfire \
                      standalone",
@@ -89,11 +92,13 @@ impl Tool {
         }
     }
 
-    /// A failure because no broker has the topic; `remedy` is for one that runs.
-    fn nowhere(&self, what: impl Into<String>, topic: &str, remedy: &str) -> Failure {
+    /// Creates the failure for a topic that no broker hosts. `remedy` is the advice for the case
+    /// that a broker is running.
+    fn topic_not_found(&self, what: impl Into<String>, topic: &str, remedy: &str) -> Failure {
         let namesrv = &self.namesrv;
         let start = format!("start a broker: hotfire broker -n '{namesrv}'");
-        // Every broker has these.
+        // Every broker hosts the system topics, so a missing system topic means that no broker is
+        // registered.
         if topic::is_system(topic) {
             let cause = format!("no broker is registered at {namesrv}");
             return Failure::new(what).because(cause).remedy(start);
@@ -103,39 +108,40 @@ impl Tool {
             .remedy(format!("check its name; {remedy}. If no broker runs, {start}"))
     }
 
-    /// A failure to send.
+    /// Converts a failed send into a failure with a suggested fix.
     pub(crate) fn not_sent(&self, what: impl Into<String>, error: &SendError) -> Failure {
         let failure = match error {
-            // No broker offers to create it.
+            // No broker hosts the topic or allows creating it automatically.
             SendError::Route(ClientError::TopicUnknown { topic }) => {
-                return self.nowhere(what, topic, "create it, or set autoCreateTopicEnable=true");
+                return self.topic_not_found(what, topic, "create it, or set autoCreateTopicEnable=true");
             }
             SendError::Route(error) => return self.failed(what, error),
             _ => Failure::from_error(what, error),
         };
         match error.attempts().last().map(|attempt| &attempt.outcome) {
-            Some(AttemptOutcome::NotSent { .. }) => failure.remedy(BROKER_AWAY),
+            Some(AttemptOutcome::NotSent { .. }) => failure.remedy(BROKER_UNREACHABLE),
             _ => failure,
         }
     }
 
-    /// Waits until the topic exists; true when it did not at first. Nobody has to be quick: a topic
-    /// is known to the name servers a moment after its first message.
+    /// Waits until the topic has a route, and returns true if it had to wait. Name servers learn of
+    /// a topic shortly after its first message.
     ///
     /// # Errors
-    /// What kept the name servers from answering.
+    /// Returns an error if the first request to the name servers fails.
     pub(crate) async fn wait_for(&self, name: &str) -> Result<bool, ClientError> {
         let mut waited = false;
         loop {
             match self.client.route_to_read(name).await {
                 Ok(route) if !route.subscribe.is_empty() => return Ok(waited),
                 Ok(_) | Err(ClientError::TopicUnknown { .. }) => {}
-                // The cluster may be restarted while we wait.
+                // Keep waiting, because the cluster may be restarting.
                 Err(error) if waited => tracing::warn!(%error, "still waiting for {name}"),
                 Err(error) => return Err(error),
             }
             if !waited {
-                // Every broker has this topic.
+                // Every broker hosts this topic, so its route shows whether any broker is
+                // registered.
                 let has_broker = self.client.route_to_read(topic::SELF_TEST).await.is_ok();
                 output::tell(&match has_broker {
                     true => {
@@ -147,12 +153,12 @@ impl Tool {
                 });
             }
             waited = true;
-            self.runtime.clock.sleep(TOPIC_PAUSE).await;
+            self.runtime.clock.sleep(TOPIC_POLL_INTERVAL).await;
         }
     }
 }
 
-/// There is no connection to a broker that the name server named.
+/// Creates the failure for an unreachable broker that a route lists.
 pub(crate) fn broker_away(address: &str, error: &dyn Error) -> Failure {
-    Failure::from_error(format!("no connection to {address}"), error).remedy(BROKER_AWAY)
+    Failure::from_error(format!("no connection to {address}"), error).remedy(BROKER_UNREACHABLE)
 }

@@ -1,4 +1,4 @@
-//! `hotfire tx`: transactions that nobody has decided.
+//! `hotfire tx`: inspects, commits and rolls back pending transactions.
 
 use hotfire_client::TransactionState;
 use protocol::body::UndecidedTransaction;
@@ -11,10 +11,10 @@ use crate::table::table;
 use crate::tool::Tool;
 use text::{preview, utc};
 
-/// Characters of a key that the table shows.
+/// The maximum number of characters of a key or group name shown in the table.
 const SHOWN_MAX: usize = 40;
 
-/// Lists them, shows one, or decides in their producers' place.
+/// Runs a `tx` subcommand.
 pub(crate) async fn run(command: TxCommand) -> Result<(), Failure> {
     let servers = match &command {
         TxCommand::List(args) => &args.servers,
@@ -35,29 +35,29 @@ pub(crate) async fn run(command: TxCommand) -> Result<(), Failure> {
     output::write(result?.as_bytes()).map(drop)
 }
 
-/// What a broker says, with its name.
-type Found = (String, UndecidedTransaction);
+/// A broker name and a transaction that is pending on that broker.
+type Pending = (String, UndecidedTransaction);
 
-async fn ask(
+async fn fetch(
     tool: &Tool,
     group: Option<&str>,
     id: Option<&str>,
     max: u32,
-) -> Result<Vec<Found>, Failure> {
+) -> Result<Vec<Pending>, Failure> {
     let lists = tool.client.undecided(group, id, max).await;
     let lists = lists
         .map_err(|error| tool.failed("cannot tell which transactions are undecided", &error))?;
     let all = lists.into_iter().flat_map(|(broker, list)| {
         list.transactions.into_iter().map(move |transaction| (broker.clone(), transaction))
     });
-    let mut all: Vec<Found> = all.collect();
+    let mut all: Vec<Pending> = all.collect();
     all.sort_by_key(|(_, transaction)| transaction.stored_ms);
     all.truncate(max as usize);
     Ok(all)
 }
 
 async fn list(tool: &Tool, args: &TxListArgs) -> Result<String, Failure> {
-    let found = ask(tool, args.group.as_deref(), None, args.max).await?;
+    let found = fetch(tool, args.group.as_deref(), None, args.max).await?;
     if args.json {
         return Ok(found.iter().map(as_json).collect());
     }
@@ -99,8 +99,8 @@ async fn show(tool: &Tool, id: &str, is_json: bool) -> Result<String, Failure> {
         .concat())
 }
 
-async fn one(tool: &Tool, id: &str) -> Result<Found, Failure> {
-    let mut found = ask(tool, None, Some(id), 1).await?;
+async fn one(tool: &Tool, id: &str) -> Result<Pending, Failure> {
+    let mut found = fetch(tool, None, Some(id), 1).await?;
     found.pop().ok_or_else(|| {
         Failure::new(format!("{id}: no undecided transaction has this id"))
             .because("it was decided, or set aside after the last question to its producers")
@@ -116,7 +116,7 @@ async fn decide(tool: &Tool, ids: &[String], state: TransactionState) -> Result<
         let decided =
             decided.map_err(|error| Failure::from_error(format!("{id} was not {done}"), &error))?;
         let told = if decided { done } else { "was decided by its producer meanwhile" };
-        // At once: the next one may fail.
+        // Print each result immediately, because the next transaction may fail.
         output::write(format!("{told} {id}\n").as_bytes())?;
     }
     Ok(String::new())
@@ -135,7 +135,7 @@ async fn resume(tool: &Tool, ids: &[String]) -> Result<String, Failure> {
     Ok(String::new())
 }
 
-fn as_json((broker, transaction): &Found) -> String {
+fn as_json((broker, transaction): &Pending) -> String {
     json!({
         "broker": broker,
         "messageId": transaction.msg_id,
@@ -152,7 +152,7 @@ fn as_json((broker, transaction): &Found) -> String {
         + "\n"
 }
 
-/// A time for people: its largest unit, and the next.
+/// Formats a duration using its two largest units, such as `1h01m`.
 fn age(ms: u64) -> String {
     let seconds = ms / 1_000;
     match seconds {

@@ -1,4 +1,4 @@
-//! The binary as an operator meets it: processes, arguments, output and exit codes.
+//! End-to-end tests of the `hotfire` binary: its arguments, output and exit codes.
 
 #![expect(clippy::disallowed_methods, reason = "the tests stand where the operator does")]
 
@@ -10,7 +10,7 @@ use hotfire_client::{Client, ClientConfig, Producer, ProducerConfig};
 use message::Message;
 use runtime_tokio::TokioRuntime;
 
-/// The binary under test.
+/// Returns a command that runs the binary under test.
 fn hotfire() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hotfire"));
     command.env_remove("NAMESRV_ADDR");
@@ -38,12 +38,12 @@ fn text_of(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A standalone server on free ports, killed when dropped.
+/// A `hotfire standalone` process on free ports. It is killed when dropped.
 struct Standalone {
     child: Child,
     namesrv: String,
-    /// What it said when it was ready.
-    said: String,
+    /// The startup banner.
+    printed: String,
 }
 
 impl Standalone {
@@ -57,18 +57,18 @@ impl Standalone {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut said = String::new();
+        let mut printed = String::new();
         for line in BufReader::new(child.stdout.take().unwrap()).lines() {
-            said.push_str(&(line.unwrap() + "\n"));
-            if said.contains("Next, ") {
+            printed.push_str(&(line.unwrap() + "\n"));
+            if printed.contains("Next, ") {
                 break;
             }
         }
         let after = |label: &str| {
-            let (_, rest) = said.split_once(label).unwrap_or_else(|| panic!("no {label}: {said}"));
+            let (_, rest) = printed.split_once(label).unwrap_or_else(|| panic!("no {label}: {printed}"));
             rest.split_whitespace().next().unwrap().to_owned()
         };
-        Self { child, namesrv: after("name server"), said }
+        Self { child, namesrv: after("name server"), printed }
     }
 
     fn produce(&self, topic: &str, input: &str) {
@@ -76,7 +76,7 @@ impl Standalone {
         text_of(&output);
     }
 
-    /// What `--max` messages from the first on are.
+    /// Consumes the first `max` messages of the topic and returns their bodies.
     fn consume(&self, topic: &str, max: u64) -> Vec<String> {
         let max = max.to_string();
         let arguments =
@@ -102,7 +102,7 @@ impl Drop for Standalone {
 }
 
 #[test]
-fn lines_that_are_produced_are_consumed_also_after_a_clean_restart() {
+fn produced_lines_survive_a_graceful_restart() {
     let data = tempfile::tempdir().unwrap();
     let mut server = Standalone::start(data.path(), &[]);
     server.produce("demo", "one\ntwo\n\nthree\n");
@@ -114,25 +114,25 @@ fn lines_that_are_produced_are_consumed_also_after_a_clean_restart() {
 }
 
 #[test]
-fn a_console_that_cannot_listen_stops_no_broker() {
+fn console_bind_failure_does_not_stop_the_broker() {
     let data = tempfile::tempdir().unwrap();
     let holder = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = holder.local_addr().unwrap().to_string();
     let server = Standalone::start(data.path(), &["--console", &taken]);
-    assert!(server.said.contains("console      none: "), "{}", server.said);
-    assert!(server.said.contains("--console"), "{}", server.said);
+    assert!(server.printed.contains("console      none: "), "{}", server.printed);
+    assert!(server.printed.contains("--console"), "{}", server.printed);
     server.produce("demo", "one\n");
     assert_eq!(server.consume("demo", 1), ["one"]);
     drop((server, holder));
     let server = Standalone::start(data.path(), &["--console", "off"]);
-    assert!(server.said.contains("console      none\n"), "{}", server.said);
+    assert!(server.printed.contains("console      none\n"), "{}", server.printed);
     drop(server);
     let server = Standalone::start(data.path(), &["--console", "127.0.0.1:0"]);
-    assert!(server.said.contains("console      http://127.0.0.1:"), "{}", server.said);
+    assert!(server.printed.contains("console      http://127.0.0.1:"), "{}", server.printed);
 }
 
 #[test]
-fn what_was_produced_under_sync_flush_survives_a_kill() {
+fn sync_flush_messages_survive_sigkill() {
     let data = tempfile::tempdir().unwrap();
     let sync = ["--set", "flushDiskType=SYNC_FLUSH"];
     let mut server = Standalone::start(data.path(), &sync);
@@ -145,9 +145,9 @@ fn what_was_produced_under_sync_flush_survives_a_kill() {
 }
 
 #[test]
-fn a_server_that_is_stopped_while_it_starts_ends_cleanly() {
+fn signal_during_startup_shuts_down_gracefully() {
     for signal in ["-TERM", "-INT", "-HUP"] {
-        // Who starts the tests with `nohup` gives this to the server, too, which then minds no SIGHUP.
+        // Under `nohup`, the server inherits the ignored SIGHUP and does not react to it.
         if signal == "-HUP" && is_hangup_ignored() {
             continue;
         }
@@ -161,7 +161,8 @@ fn a_server_that_is_stopped_while_it_starts_ends_cleanly() {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        // The first thing it writes: from here on a kill would leave an unclean store.
+        // Wait for the server's first write. From then on, an unhandled signal would leave an
+        // unclean store.
         while !data.exists() {
             assert_eq!(child.try_wait().unwrap(), None, "it ended before it wrote anything");
             std::thread::yield_now();
@@ -173,7 +174,7 @@ fn a_server_that_is_stopped_while_it_starts_ends_cleanly() {
     }
 }
 
-/// Whether this process, and so each that it starts, ignores SIGHUP.
+/// Returns true if this process, and therefore its children, ignore SIGHUP.
 fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
@@ -181,7 +182,7 @@ fn is_hangup_ignored() -> bool {
 }
 
 #[test]
-fn a_start_without_its_address_writes_nothing() {
+fn unusable_address_fails_startup_before_any_write() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = taken.local_addr().unwrap().to_string();
     let dir = tempfile::tempdir().unwrap();
@@ -207,7 +208,7 @@ fn name_servers_with_a_comma_between_them_are_refused() {
 }
 
 #[test]
-fn a_group_goes_on_where_it_stopped() {
+fn consumer_group_resumes_at_its_committed_offsets() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     server.produce("demo", "a\nb\nc\nd\n");
@@ -233,10 +234,10 @@ fn keys_and_tags_are_carried_and_tags_are_selected() {
     }
     let mut arguments = vec!["consume", "-n", &server.namesrv, "--topic", "demo", "--json"];
     arguments.extend(["--from", "first", "--tag", "green||blue", "--max", "1"]);
-    let said: serde_json::Value = serde_json::from_str(&text_of(&run(&arguments, ""))).unwrap();
-    assert_eq!(said["body"], "green");
-    assert_eq!(said["tag"], "green");
-    assert_eq!(said["keys"], "k1 k2");
+    let printed: serde_json::Value = serde_json::from_str(&text_of(&run(&arguments, ""))).unwrap();
+    assert_eq!(printed["body"], "green");
+    assert_eq!(printed["tag"], "green");
+    assert_eq!(printed["keys"], "k1 k2");
 }
 
 #[test]
@@ -248,7 +249,7 @@ fn messages_are_found_by_key_and_by_id() {
     text_of(&run(&produce.concat(), "seventeen\n"));
     text_of(&run(&[&["produce", "--key", "o-18"], &on[..]].concat(), "eighteen\n"));
     let by = |more: &[&str]| run(&[&["query"], &on[..], more].concat(), "");
-    // What is acknowledged is indexed a moment later.
+    // Retry, because messages are indexed shortly after they are acknowledged.
     let mut tries = (0..100).map(|_| by(&["--key", "o-17", "--json"]));
     let found = text_of(&tries.find(|output| output.status.success()).expect("it is indexed"));
     let found: serde_json::Value = serde_json::from_str(found.trim()).unwrap();
@@ -274,7 +275,7 @@ fn a_delayed_message_is_listed_and_cancelled() {
         let text = text_of(&run(&[&["delayed", "list", "--json"], &on[..], more].concat(), ""));
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     };
-    // What is acknowledged is seen to a moment later.
+    // Retry, because delayed messages are scheduled shortly after they are acknowledged.
     let mut lists = (0..100).map(|_| list(&[]));
     let waiting = lists.find(|list| !list.is_empty()).expect("it waits");
     assert_eq!((waiting.len(), &waiting[0]["keys"]), (1, &"k".into()));
@@ -290,7 +291,7 @@ fn a_delayed_message_is_listed_and_cancelled() {
 }
 
 #[test]
-fn a_dead_letter_is_listed_and_sent_again() {
+fn dead_letter_is_listed_and_resent() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     let threads = tokio::runtime::Runtime::new().unwrap();
@@ -315,7 +316,7 @@ fn a_dead_letter_is_listed_and_sent_again() {
 }
 
 #[test]
-fn a_second_server_on_the_same_store_says_who_holds_it() {
+fn second_server_on_a_store_reports_the_lock_holder() {
     let data = tempfile::tempdir().unwrap();
     let first = Standalone::start(data.path(), &[]);
     let path = data.path().to_str().unwrap();
@@ -327,7 +328,7 @@ fn a_second_server_on_the_same_store_says_who_holds_it() {
 }
 
 #[test]
-fn a_measurement_writes_its_figures() {
+fn benchmarks_report_their_results() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     let bench = |verb: &str, more: &[&str]| {
@@ -339,7 +340,7 @@ fn a_measurement_writes_its_figures() {
     assert_eq!(bench("produce", &[&count[..], &["--size", "100"]].concat())["messages"], 500);
     assert_eq!(bench("produce", &[&count[..], &["--batch", "10"]].concat())["messages"], 500);
     assert_eq!(bench("produce", &[&count[..], &["--rate", "5000"]].concat())["messages"], 500);
-    // And the one message that each run begins with.
+    // Each of the three runs also sent one initial message to create the topic.
     let read = bench("consume", &[]);
     assert_eq!(read["messages"], 1503);
     assert!(read["latencyMicros"]["p50"].as_u64().unwrap() > 0);
@@ -370,7 +371,7 @@ fn a_measurement_writes_its_figures() {
 }
 
 #[test]
-fn an_output_that_cannot_be_written_is_a_failure_and_a_closed_pipe_is_none() {
+fn write_error_fails_but_closed_pipe_does_not() {
     let data = tempfile::tempdir().unwrap();
     let mut server = Standalone::start(data.path(), &[]);
     text_of(&run(&["produce", "-n", &server.namesrv, "-t", "demo", "--key", "k"], "hello\n"));
@@ -378,7 +379,7 @@ fn an_output_that_cannot_be_written_is_a_failure_and_a_closed_pipe_is_none() {
     let on = ["-n", &namesrv, "-t", "demo"];
     let consume = [&["consume"], &on[..], &["--from", "first", "--max", "1"]].concat();
     let query = [&["query"], &on[..], &["--key", "k"]].concat();
-    // What is acknowledged is indexed a moment later.
+    // Retry, because messages are indexed shortly after they are acknowledged.
     assert!((0..100).any(|_| run(&query, "").status.success()), "it is indexed");
     let ends = |arguments: &[&str], out: Stdio| {
         let mut child = hotfire();
@@ -425,17 +426,17 @@ fn a_consumer_that_is_started_first_waits_and_gets_the_first_message() {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let (mut said, mut errors) =
+        let (mut printed, mut errors) =
             (String::new(), BufReader::new(consumer.stderr.take().unwrap()));
-        errors.read_line(&mut said).unwrap();
-        assert!(said.contains(&format!("topic {topic} does not exist yet")), "{said}");
+        errors.read_line(&mut printed).unwrap();
+        assert!(printed.contains(&format!("topic {topic} does not exist yet")), "{printed}");
         server.produce(&topic, "hello\n");
         assert_eq!(text_of(&consumer.wait_with_output().unwrap()), "hello\n");
     }
 }
 
 #[test]
-fn a_new_group_begins_where_it_is_told_to() {
+fn new_group_starts_at_the_requested_position() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     server.produce("demo", "old\n");
@@ -448,18 +449,18 @@ fn a_new_group_begins_where_it_is_told_to() {
     let early = consume("early", "first", "1");
     assert_eq!(text_of(&early.wait_with_output().unwrap()), "old\n");
     let mut late = consume("late", "last", "1");
-    // It has asked where to begin once it says so.
-    let mut said = BufReader::new(late.stderr.take().unwrap()).lines();
+    // This log line shows that the consumer has resolved its start offset.
+    let mut printed = BufReader::new(late.stderr.take().unwrap()).lines();
     let begins = |line: String| line.contains("begins queue=demo@") && line.contains(":0 ");
-    assert!(said.any(|line| begins(line.unwrap() + " ")), "it never began");
-    std::thread::spawn(move || said.for_each(drop));
+    assert!(printed.any(|line| begins(line.unwrap() + " ")), "it never began");
+    std::thread::spawn(move || printed.for_each(drop));
     let arguments = ["produce", "-n", &server.namesrv, "-t", "demo", "--queue", "0"];
     text_of(&run(&arguments, "new\n"));
     assert_eq!(text_of(&late.wait_with_output().unwrap()), "new\n");
 }
 
 #[test]
-fn messages_go_to_the_queue_that_is_asked_for() {
+fn messages_go_to_the_requested_queue() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     let dir = tempfile::tempdir().unwrap();
@@ -486,7 +487,7 @@ fn messages_go_to_the_queue_that_is_asked_for() {
 }
 
 #[test]
-fn a_file_is_checked_line_by_line_without_a_start() {
+fn config_check_lists_settings_by_line() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("broker.conf");
     let file = path.to_str().unwrap();
@@ -502,7 +503,7 @@ fn a_file_is_checked_line_by_line_without_a_start() {
 }
 
 #[test]
-fn a_configuration_that_is_refused_says_why_and_starts_nothing() {
+fn invalid_configuration_is_reported_before_startup() {
     let data = tempfile::tempdir().unwrap();
     let conf = data.path().join("broker.conf");
     std::fs::write(&conf, "brokerName=a\nflushDiskTyp=SYNC_FLUSH\nlistenPort=x\n").unwrap();
@@ -517,7 +518,7 @@ fn a_configuration_that_is_refused_says_why_and_starts_nothing() {
 }
 
 #[test]
-fn a_cluster_that_is_not_there_is_a_failure_with_a_remedy() {
+fn unreachable_cluster_fails_with_a_suggested_fix() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
@@ -528,7 +529,7 @@ fn a_cluster_that_is_not_there_is_a_failure_with_a_remedy() {
 }
 
 #[test]
-fn a_broker_without_a_name_server_is_told_how_to_get_one() {
+fn broker_without_name_server_suggests_standalone() {
     let output = run(&["broker"], "");
     assert_eq!(output.status.code(), Some(1));
     assert!(error_of(&output).contains("hotfire standalone"), "{}", error_of(&output));

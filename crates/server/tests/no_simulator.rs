@@ -1,4 +1,4 @@
-//! The product holds nothing of the simulator, though one build tree serves both.
+//! Verifies that the binary contains no simulator code, even though both share one build tree.
 
 #![expect(clippy::disallowed_methods, reason = "it reads the binary under test")]
 
@@ -9,7 +9,7 @@ fn mentions(bytes: &[u8], name: &[u8]) -> bool {
 #[test]
 fn the_binary_links_no_symbol_of_madsim() {
     let binary = std::fs::read(env!("CARGO_BIN_EXE_hotfire")).unwrap();
-    // That the names of linked crates can be read in it at all.
+    // Confirm first that the names of linked crates are visible in the binary.
     assert!(mentions(&binary, b"runtime_tokio"));
     assert!(!mentions(&binary, b"madsim"));
 }

@@ -1,4 +1,4 @@
-//! `hotfire store` as an operator meets it, on a store that a broker has written.
+//! End-to-end tests of `hotfire store` on stores written by a real broker.
 
 #![expect(clippy::disallowed_methods, reason = "the tests stand where the operator does")]
 
@@ -29,14 +29,15 @@ fn err(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Runs `hotfire store` with its JSON result and exit code.
+/// Runs `hotfire store check --json` and returns its report and exit code.
 fn check(dir: &Path) -> (Value, Option<i32>) {
     let output = run(&["store", "check", dir.to_str().unwrap(), "--json"], "");
     let value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     (value, output.status.code())
 }
 
-/// A broker on free ports, killed when dropped.
+/// A `hotfire standalone` process on free ports, with its name server address. It is killed when
+/// dropped.
 struct Broker(Child, String);
 
 impl Broker {
@@ -48,14 +49,14 @@ impl Broker {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut said = String::new();
+        let mut banner = String::new();
         for line in BufReader::new(child.stdout.take().unwrap()).lines() {
-            said.push_str(&(line.unwrap() + "\n"));
-            if said.contains("Next, ") {
+            banner.push_str(&(line.unwrap() + "\n"));
+            if banner.contains("Next, ") {
                 break;
             }
         }
-        let (_, rest) = said.split_once("name server").unwrap();
+        let (_, rest) = banner.split_once("name server").unwrap();
         let namesrv = rest.split_whitespace().next().unwrap().to_owned();
         Self(child, namesrv)
     }
@@ -74,7 +75,7 @@ impl Drop for Broker {
     }
 }
 
-/// A store with so many messages in topic `demo`; the broker that wrote it still runs.
+/// Starts a broker, sends `count` messages to the topic `demo`, and returns the running broker.
 fn written(data: &Path, count: u32) -> Broker {
     let broker = Broker::start(data);
     let lines: String = (0..count).map(|number| format!("line {number}\n")).collect();
@@ -84,7 +85,7 @@ fn written(data: &Path, count: u32) -> Broker {
     broker
 }
 
-/// The one file of a directory and of those below it that is there first.
+/// Returns the first file under `dir` in name order, descending into subdirectories.
 fn first_file(dir: &Path) -> std::path::PathBuf {
     let mut names: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap()).collect();
     names.sort_by_key(|entry| entry.file_name());
@@ -99,7 +100,7 @@ fn flip(path: &Path, at: usize) {
 }
 
 #[test]
-fn a_sound_store_is_told_to_be_sound_and_one_in_use_is_refused() {
+fn valid_store_passes_and_running_store_requires_live() {
     let data = tempfile::tempdir().unwrap();
     let broker = written(data.path(), 50);
     let dir = data.path().to_str().unwrap();
@@ -120,7 +121,7 @@ fn a_sound_store_is_told_to_be_sound_and_one_in_use_is_refused() {
 }
 
 #[test]
-fn what_cannot_be_checked_is_another_exit_code() {
+fn missing_store_exits_with_code_2() {
     let data = tempfile::tempdir().unwrap();
     let missing = data.path().join("nowhere");
     for dir in [data.path(), &missing] {
@@ -132,7 +133,7 @@ fn what_cannot_be_checked_is_another_exit_code() {
 }
 
 #[test]
-fn damage_is_named_repaired_where_that_is_safe_and_found_no_more() {
+fn corrupt_consume_queue_is_reported_and_repaired() {
     let data = tempfile::tempdir().unwrap();
     written(data.path(), 50).stop();
     let dir = data.path().to_str().unwrap();
@@ -141,7 +142,7 @@ fn damage_is_named_repaired_where_that_is_safe_and_found_no_more() {
     assert_eq!(output.status.code(), Some(1));
     let text = out(&output);
     assert!(text.contains("[queue-entry]") && text.contains("hotfire store repair"), "{text}");
-    assert_eq!(err(&output), "", "everything was said before");
+    assert_eq!(err(&output), "", "everything was banner before");
 
     let asked = run(&["store", "repair", dir], "y\n");
     assert_eq!(asked.status.code(), Some(1), "it asks at a terminal only");
@@ -158,7 +159,7 @@ fn damage_is_named_repaired_where_that_is_safe_and_found_no_more() {
 }
 
 #[test]
-fn a_flipped_byte_of_a_body_is_an_error_that_no_repair_touches() {
+fn corrupt_body_is_reported_and_left_unmodified() {
     let data = tempfile::tempdir().unwrap();
     written(data.path(), 50).stop();
     let segment = first_file(&data.path().join("commitlog"));
@@ -191,20 +192,20 @@ fn messages_are_dumped_as_columns_or_as_json_lines() {
     assert_eq!(lines[7]["body"], "line 7");
     assert_eq!(lines[7]["properties"]["TAGS"], "a");
     let queue = lines[7]["queue"].to_string();
-    let place = lines[7]["queueOffset"].to_string();
+    let offset = lines[7]["queueOffset"].to_string();
     let arguments = ["store", "dump", dir, "--json", "--topic", "demo", "--queue", &queue];
-    let output = run(&[&arguments[..], &["--from", &place, "--count", "1"]].concat(), "");
+    let output = run(&[&arguments[..], &["--from", &offset, "--count", "1"]].concat(), "");
     assert_eq!(serde_json::from_str::<Value>(&out(&output)).unwrap(), lines[7]);
 
-    let astray = (lines[7]["offset"].as_u64().unwrap() + 1).to_string();
-    let output = run(&["store", "dump", dir, "--offset", &astray], "");
+    let misaligned = (lines[7]["offset"].as_u64().unwrap() + 1).to_string();
+    let output = run(&["store", "dump", dir, "--offset", &misaligned], "");
     assert_eq!(output.status.code(), Some(2));
     let next = lines[8]["offset"].to_string();
     assert!(err(&output).contains(&next), "{}", err(&output));
 }
 
 #[test]
-fn a_dump_whose_reader_leaves_ends_quietly() {
+fn dump_to_a_closed_pipe_succeeds() {
     let data = tempfile::tempdir().unwrap();
     written(data.path(), 2_000).stop();
     let mut child = hotfire(&["store", "dump", data.path().to_str().unwrap()]).spawn().unwrap();

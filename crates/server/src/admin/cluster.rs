@@ -1,4 +1,4 @@
-//! `hotfire cluster`, `clients` and `broker`: who is there, and how brokers are set.
+//! `hotfire cluster`: lists brokers with their throughput and disk usage.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::table::table;
 use text::grouped;
 
-/// Shows clusters and brokers.
+/// Prints one row per broker.
 pub(crate) async fn cluster(args: ClusterCommandArgs) -> Result<(), Failure> {
     let operator = Operator::start(&args.servers)?;
     let result = brokers(&operator, args.json).await;
@@ -24,7 +24,7 @@ async fn brokers(operator: &Operator, is_json: bool) -> Result<String, Failure> 
     let (mut rows, mut lines) = (Vec::new(), String::new());
     for broker in clusters.broker_addr_table.values() {
         for (id, address) in &broker.broker_addrs {
-            // One that does not answer is a row, too.
+            // An unreachable broker still gets a row.
             let figures = operator.admin.figures_at(address).await;
             let known = figures.as_ref().ok();
             if is_json {
@@ -61,7 +61,7 @@ async fn brokers(operator: &Operator, is_json: bool) -> Result<String, Failure> 
     Ok(table(&headings, rows))
 }
 
-/// The first of RocketMQ's rates, that of the last 10 s.
+/// Formats the first value of a RocketMQ TPS statistic, which is the average over the last 10 s.
 pub(super) fn rate(text: Option<String>) -> String {
     let first = text.as_deref().and_then(|text| text.split(' ').next()?.parse::<f64>().ok());
     first.map_or("-".to_owned(), |rate| grouped(rate.round() as u64))
@@ -72,7 +72,7 @@ pub(super) fn percent(text: Option<String>) -> String {
     ratio.map_or("-".to_owned(), |ratio| format!("{:.0} %", ratio * 100.0))
 }
 
-/// Shows who is connected.
+/// Prints the connected producers and consumers.
 pub(crate) async fn clients(args: ClientsArgs) -> Result<(), Failure> {
     let operator = Operator::start(&args.servers)?;
     let result = connected(&operator, &args).await;
@@ -81,7 +81,8 @@ pub(crate) async fn clients(args: ClientsArgs) -> Result<(), Failure> {
 
 async fn connected(operator: &Operator, args: &ClientsArgs) -> Result<String, Failure> {
     let failed = |error| operator.tool.failed("cannot tell who is connected", &error);
-    // By what it does, its group and its id: a client has a connection to each broker.
+    // Keyed by role, group and client ID, to merge the connections that a client has to each
+    // broker.
     let mut found: BTreeMap<(&str, String, String), (String, String, i32)> = BTreeMap::new();
     let mut groups = std::collections::BTreeSet::new();
     for master in operator.masters(None).await? {
@@ -123,7 +124,7 @@ async fn connected(operator: &Operator, args: &ClientsArgs) -> Result<String, Fa
     Ok(table(&["ROLE", "GROUP", "CLIENT", "ADDRESS", "LANGUAGE"], rows))
 }
 
-/// Shows a broker's settings, or changes some of them.
+/// Prints or changes the configuration of running brokers.
 pub(crate) async fn broker(command: BrokerCommand) -> Result<(), Failure> {
     let BrokerCommand::Config(args) = command;
     let operator = Operator::start(&args.servers)?;
@@ -162,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_made_readable_and_none_is_made_up() {
+    fn formats_statistics_and_shows_a_dash_for_missing_values() {
         assert_eq!(rate(Some("1234.5 1.0 2.0 ".into())), grouped(1_235));
         assert_eq!((rate(None), percent(Some("0.19".into()))), ("-".into(), "19 %".into()));
     }

@@ -1,4 +1,4 @@
-//! `hotfire group` and `hotfire lag`: how far consumer groups are, and where they go on.
+//! `hotfire group`: lists, inspects and deletes consumer groups, and resets their offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::table::table;
 use text::Position;
 use text::{grouped, utc};
 
-/// Lists groups, shows one, moves one or deletes one.
+/// Runs a `group` subcommand.
 pub(crate) async fn group(command: GroupCommand) -> Result<(), Failure> {
     let servers = match &command {
         GroupCommand::List(args) => &args.servers,
@@ -48,14 +48,14 @@ pub(crate) async fn group(command: GroupCommand) -> Result<(), Failure> {
     operator.end(result).await
 }
 
-/// Shows which groups are behind.
+/// Prints the lag of consumer groups.
 pub(crate) async fn lag(args: LagArgs) -> Result<(), Failure> {
     let operator = Operator::start(&args.servers)?;
     let result = lags(&operator, &args).await;
     operator.end(result).await
 }
 
-/// The progress of every group in every topic.
+/// Fetches the lag of every consumer group from all masters, keyed by group and topic.
 pub(super) async fn progress(
     operator: &Operator,
 ) -> Result<BTreeMap<(String, String), Lag>, Failure> {
@@ -203,17 +203,17 @@ async fn lags(operator: &Operator, args: &LagArgs) -> Result<String, Failure> {
     Ok(table(&["GROUP", "TOPIC", "LAG", "CONSUMED TO"], lags.into_iter().map(row)))
 }
 
-/// A group in a topic, and how far it is.
+/// A (consumer group, topic) pair and its lag.
 pub(super) type GroupLag = ((String, String), Lag);
 
-/// Those that are behind, or all, the furthest first.
+/// Sorts by lag, largest first. Entries without lag are dropped unless `all` is set.
 pub(super) fn behind(lags: BTreeMap<(String, String), Lag>, all: bool) -> Vec<GroupLag> {
     let mut lags: Vec<_> = lags.into_iter().filter(|(_, lag)| all || lag.messages > 0).collect();
     lags.sort_by_key(|(_, lag)| -lag.messages);
     lags
 }
 
-/// How it stands in a table.
+/// Formats a lag entry as a table row.
 pub(super) fn row(((group, topic), lag): GroupLag) -> Vec<String> {
     vec![group, topic, count(lag.messages), time(lag.consumed_to_ms)]
 }
@@ -245,7 +245,7 @@ async fn reset(operator: &Operator, args: &GroupResetArgs) -> Result<String, Fai
     Ok(text)
 }
 
-/// What would move.
+/// Formats the planned offset changes as a table.
 fn plan(moves: &[Move]) -> String {
     let rows = moves.iter().map(|it| {
         let queue = format!("{}:{}", it.queue.broker_name, it.queue.queue_id);
@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_says_what_each_move_means() {
+    fn reset_plan_describes_each_offset_change() {
         let at =
             |queue_id, from, to| Move { queue: MessageQueue::new("T", "b", queue_id), from, to };
         let text = plan(&[at(0, Some(5), 2), at(1, Some(5), 9), at(2, None, 0)]);

@@ -1,4 +1,4 @@
-//! What operators look at and change: `hotfire topic`, `group`, `lag`, `cluster`, `clients`, `broker`, `top`.
+//! The admin client shared by the commands that inspect and change a cluster.
 
 mod cluster;
 mod groups;
@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::output;
 use crate::tool::Tool;
 
-/// A client for an operator's command.
+/// A cluster connection with an admin client, used for the duration of one command.
 struct Operator {
     tool: Tool,
     admin: Admin,
@@ -31,13 +31,13 @@ impl Operator {
         Ok(Self { admin: tool.client.admin(), tool })
     }
 
-    /// Writes what the command has found, and ends the client.
+    /// Shuts down the client, then prints the command's output or returns its failure.
     async fn end(self, result: Result<String, Failure>) -> Result<(), Failure> {
         self.tool.client.shutdown().await;
         output::write(result?.as_bytes()).map(drop)
     }
 
-    /// The masters, or the one of this name.
+    /// Returns all masters, or only the master of the broker called `name`. Fails if there is none.
     async fn masters(&self, name: Option<&str>) -> Result<Vec<Master>, Failure> {
         let asked = self.admin.masters().await;
         let mut masters = asked
@@ -57,7 +57,8 @@ impl Operator {
     }
 }
 
-/// Asks before something that cannot be undone, unless the answer was given with the command.
+/// Prompts for confirmation of an irreversible action, unless `yes` is set. `what` completes the
+/// sentence "This will ...".
 fn confirm(what: &str, yes: bool) -> Result<(), Failure> {
     if yes {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `hotfire top`: what passes through a cluster and who is behind, drawn anew every few seconds.
+//! `hotfire top`: a live view of broker throughput and consumer lag.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::IsTerminal;
@@ -16,25 +16,26 @@ use crate::failure::Failure;
 use crate::output;
 use crate::table::table;
 
-/// Groups that are shown: what fits on a screen beside the brokers.
+/// The maximum number of consumer groups shown, chosen to fit on one screen with the brokers.
 const GROUPS_MAX: usize = 15;
-/// Pictures whose rates are drawn as a line.
+/// The number of rate samples in each sparkline.
 const RATES_MAX: usize = 24;
-/// Another screen than the one with the operator's work, without a cursor; and back.
+/// Escape sequences that enter and leave the terminal's alternate screen, with the cursor hidden.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 
-/// Draws until the operator ends it; once, where nobody looks.
+/// Refreshes the view until interrupted. If standard output is not a terminal, prints the view once
+/// by default.
 pub(crate) async fn top(args: TopArgs) -> Result<(), Failure> {
     let operator = Operator::start(&args.servers)?;
-    let is_seen = std::io::stdout().is_terminal();
-    let count = args.count.unwrap_or(if is_seen { u64::MAX } else { 1 });
-    let drawing = draw(&operator, &args, (is_seen, count));
+    let is_terminal = std::io::stdout().is_terminal();
+    let count = args.count.unwrap_or(if is_terminal { u64::MAX } else { 1 });
+    let drawing = draw(&operator, &args, (is_terminal, count));
     let drawn = match race(drawing, stop_requested()).await {
         Either::Left(drawn) => drawn,
         Either::Right(_) => Ok(()),
     };
-    if is_seen {
+    if is_terminal {
         output::write(LEAVE.as_bytes())?;
     }
     operator.tool.client.shutdown().await;
@@ -44,40 +45,40 @@ pub(crate) async fn top(args: TopArgs) -> Result<(), Failure> {
 async fn draw(
     operator: &Operator,
     args: &TopArgs,
-    (is_seen, count): (bool, u64),
+    (is_terminal, count): (bool, u64),
 ) -> Result<(), Failure> {
     let mut rates = BTreeMap::new();
     for number in 0..count {
         if number > 0 {
             operator.tool.runtime.clock.sleep(args.every).await;
         }
-        let picture = match picture(operator, &mut rates).await {
-            Ok(picture) => picture,
-            // One that does not answer may do so in a moment.
-            Err(failure) if is_seen => failure.render(true),
+        let frame = match frame(operator, &mut rates).await {
+            Ok(frame) => frame,
+            // Show the error and keep running, because the cluster may become reachable again.
+            Err(failure) if is_terminal => failure.render(true),
             Err(failure) => return Err(failure),
         };
-        let start = match (is_seen, number) {
+        let start = match (is_terminal, number) {
             (false, _) => "",
             (true, 0) => ENTER,
             (true, _) => "",
         };
-        // From the first place on, each line to its end, and what is below.
-        let picture = match is_seen {
-            true => format!("{start}\x1b[H{}\x1b[J", picture.replace('\n', "\x1b[K\n")),
-            false => picture,
+        // Move the cursor home, clear the rest of each line, and clear the screen below the frame.
+        let frame = match is_terminal {
+            true => format!("{start}\x1b[H{}\x1b[J", frame.replace('\n', "\x1b[K\n")),
+            false => frame,
         };
-        if !output::write(picture.as_bytes())? {
+        if !output::write(frame.as_bytes())? {
             return Ok(());
         }
     }
     Ok(())
 }
 
-/// The rates of each broker, the latest last; `None` when it did not answer.
+/// Recent send rates by broker address, oldest first. `None` means that the broker did not respond.
 type Rates = BTreeMap<String, VecDeque<Option<f64>>>;
 
-async fn picture(operator: &Operator, rates: &mut Rates) -> Result<String, Failure> {
+async fn frame(operator: &Operator, rates: &mut Rates) -> Result<String, Failure> {
     let Colours { dim, off, .. } = Colours::of_stdout();
     let clusters = operator.admin.clusters().await;
     let clusters = clusters
@@ -102,14 +103,15 @@ async fn picture(operator: &Operator, rates: &mut Rates) -> Result<String, Failu
                 or_dash(number("connections")),
                 or_dash(number("transactionsUndecided")),
                 percent(figure("commitLogDiskRatio")),
-                curve(line),
+                sparkline(line),
             ]);
         }
     }
     let headings =
         ["BROKER", "ID", "ADDRESS", "IN/S", "OUT/S", "CLIENTS", "UNDECIDED", "DISK", "IN/S BEFORE"];
     let brokers = table(&headings, rows);
-    // A broker that is away hides how far groups are, and not the other brokers.
+    // If a broker is unreachable, the error replaces only the lag table and the broker table is
+    // still shown.
     let groups = match progress(operator).await {
         Ok(progress) => groups(behind(progress, false)),
         Err(failure) => failure.render(false),
@@ -130,8 +132,8 @@ fn groups(behind: Vec<GroupLag>) -> String {
     text
 }
 
-/// Rates as a line of bars, the highest one full.
-fn curve(rates: &VecDeque<Option<f64>>) -> String {
+/// Renders rates as a sparkline, scaled so that the highest rate is a full bar.
+fn sparkline(rates: &VecDeque<Option<f64>>) -> String {
     const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let most = rates.iter().flatten().copied().fold(0.0, f64::max);
     let bar = |rate: &Option<f64>| match rate {
@@ -147,8 +149,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_highest_rate_is_a_full_bar_and_none_is_none() {
-        assert_eq!(curve(&[Some(0.0), Some(50.0), None, Some(100.0)].into()), "▁▅?█");
-        assert_eq!(curve(&[Some(0.0), Some(0.0)].into()), "▁▁");
+    fn sparkline_scales_to_the_maximum_and_marks_gaps() {
+        assert_eq!(sparkline(&[Some(0.0), Some(50.0), None, Some(100.0)].into()), "▁▅?█");
+        assert_eq!(sparkline(&[Some(0.0), Some(0.0)].into()), "▁▁");
     }
 }

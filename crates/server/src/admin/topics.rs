@@ -1,4 +1,4 @@
-//! `hotfire topic`: which topics there are, where their queues end, and changes to them.
+//! `hotfire topic`: lists, inspects, creates, updates and deletes topics.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::failure::Failure;
 use crate::table::table;
 use text::{grouped, utc};
 
-/// Queues of a topic when nobody says how many, as RocketMQ's tools have it.
+/// The default queue count of a new topic, the same as in RocketMQ's tools.
 const QUEUES_DEFAULT: u32 = 8;
 
-/// Lists topics, shows one, or changes one.
+/// Runs a `topic` subcommand.
 pub(crate) async fn topic(command: TopicCommand) -> Result<(), Failure> {
     let servers = match &command {
         TopicCommand::List(args) => &args.servers,
@@ -34,7 +34,7 @@ pub(crate) async fn topic(command: TopicCommand) -> Result<(), Failure> {
     operator.end(result).await
 }
 
-/// The topics of all brokers: by name, then by broker.
+/// Fetches the topic configurations of all masters, keyed by topic and then by broker name.
 async fn all(
     operator: &Operator,
 ) -> Result<BTreeMap<String, BTreeMap<String, TopicConfig>>, Failure> {
@@ -53,15 +53,15 @@ async fn all(
 
 async fn list(operator: &Operator, args: &TopicListArgs) -> Result<String, Failure> {
     let mut topics = all(operator).await?;
-    // A broker has a topic of its own name, and one for its cluster.
+    // Each broker has one system topic named after the broker and one named after its cluster.
     let masters = operator.masters(None).await?;
     let own = |name: &str| {
         topic::is_system(name)
             || name.ends_with(topic::REPLY_SUFFIX)
             || masters.iter().any(|master| master.name == name || master.cluster == name)
     };
-    let of_groups = |name: &str| topic::is_retry(name) || topic::is_dead_letter(name);
-    topics.retain(|name, _| args.all || !own(name) && !of_groups(name));
+    let is_retry_or_dlq = |name: &str| topic::is_retry(name) || topic::is_dead_letter(name);
+    topics.retain(|name, _| args.all || !own(name) && !is_retry_or_dlq(name));
     if args.json {
         let line = |(name, brokers): (&String, &BTreeMap<String, TopicConfig>)| {
             let brokers: BTreeMap<_, _> =
@@ -94,7 +94,7 @@ fn as_json(config: &TopicConfig) -> serde_json::Value {
     })
 }
 
-/// `rw`, `r`, `w` or `-`.
+/// Formats permission bits as `rw`, `r`, `w` or `-`.
 fn permissions(perm: u32) -> String {
     let letter = |bit, letter| if perm & bit == bit { letter } else { "" };
     match format!("{}{}", letter(permission::READ, "r"), letter(permission::WRITE, "w")) {
@@ -148,7 +148,7 @@ fn unknown(name: &str) -> Failure {
         .remedy("see which there are: hotfire topic list")
 }
 
-/// Creates a topic, or changes what is said of one that is there.
+/// Creates a topic, or updates an existing topic if `exists` is set.
 async fn put(operator: &Operator, args: &TopicPutArgs, exists: bool) -> Result<String, Failure> {
     let name = &args.topic;
     let topics = all(operator).await?;
@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn permissions_are_letters() {
+    fn formats_permissions_as_letters() {
         assert_eq!([6, 4, 2, 1].map(permissions), ["rw", "r", "w", "-"]);
     }
 }

@@ -1,4 +1,5 @@
-//! Measures a catch-up read: every queue of a topic from its oldest message on.
+//! `hotfire bench consume`: measures catch-up reads of every queue of a topic, starting at the
+//! oldest message.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +19,10 @@ use crate::cli::BenchConsumeArgs;
 use crate::failure::Failure;
 use crate::tool::{Tool, broker_away, credentials};
 
-/// The group that the pulls name; its offsets are neither read nor written.
+/// The consumer group sent in pull requests. Its offsets are never read or committed.
 const GROUP: &str = "hotfire-bench";
 
-/// Reads to the end of the topic, or until the count or the time is reached.
+/// Reads until the end of the topic, or until `--count` or `--duration` is reached.
 pub(crate) async fn run(args: BenchConsumeArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.bench.namesrv.clone())?;
     let topic = &args.bench.topic;
@@ -54,7 +55,7 @@ pub(crate) async fn run(args: BenchConsumeArgs) -> Result<(), Failure> {
     Report { setting, elapsed, tally }.write(args.bench.json)
 }
 
-/// The queues of each broker, from their oldest message to the newest of now.
+/// Returns the current offset range of every queue, grouped by broker name.
 async fn lanes(tool: &Tool, route: &Route) -> Result<BTreeMap<String, Vec<PullLane>>, ClientError> {
     let consumer = PullConsumer::new(&tool.client, GROUP)?;
     let mut lanes: BTreeMap<String, Vec<PullLane>> = BTreeMap::new();
@@ -67,11 +68,12 @@ async fn lanes(tool: &Tool, route: &Route) -> Result<BTreeMap<String, Vec<PullLa
     Ok(lanes)
 }
 
-/// Brings the ends forward until only `count` messages are left, from every queue about as many.
+/// Shortens the offset ranges to at most `count` messages in total, spread about evenly over the
+/// queues.
 fn limit(lanes: &mut BTreeMap<String, Vec<PullLane>>, count: u64) {
     let mut left = count;
     let mut to_come = lanes.values().map(Vec::len).sum::<usize>() as u64;
-    // The shortest queues first: what they do not use is the others'.
+    // Process the shortest queues first, so that their unused share goes to the longer queues.
     let mut all: Vec<&mut PullLane> = lanes.values_mut().flatten().collect();
     all.sort_by_key(|lane| lane.end.0 - lane.next.0);
     for lane in all {
@@ -82,13 +84,14 @@ fn limit(lanes: &mut BTreeMap<String, Vec<PullLane>>, count: u64) {
     }
 }
 
-/// One connection and the queues it reads.
+/// A connection and the queues that it reads.
 struct Reader {
     pipeline: PullPipeline,
     lanes: Vec<PullLane>,
 }
 
-/// Connections to every broker; a queue is read by one of them, so there are at most as many.
+/// Connects to every broker. Each queue is read by a single connection, so a broker gets at most
+/// one connection per queue.
 async fn connect(
     tool: &Tool,
     args: &BenchConsumeArgs,
@@ -125,7 +128,7 @@ async fn connect(
     Ok(readers)
 }
 
-/// Runs all connections to their end.
+/// Runs all readers to completion and returns their combined results.
 async fn drive(tool: &Tool, readers: Vec<Reader>, end: Option<Monotonic>, done: Counter) -> Tally {
     let mut results = Vec::new();
     for reader in readers {
@@ -186,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_is_taken_from_all_queues_and_never_passed() {
+    fn count_limit_is_spread_over_queues_and_never_exceeded() {
         for (lens, count, expected) in [
             (vec![10, 10], 10, 10),
             (vec![1, 100, 100], 50, 50),

@@ -1,4 +1,5 @@
-//! Measures how late messages come: delayed ones, and those that are wanted at once.
+//! `hotfire bench delay` and `hotfire bench latency`: measure how late delayed and ordinary
+//! messages reach a consumer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,28 +19,29 @@ use crate::cli::{BenchDelayArgs, BenchProduceArgs};
 use crate::failure::Failure;
 use crate::tool::Tool;
 
-/// How many messages are sent when nobody says.
+/// The default number of messages to send.
 const COUNT_DEFAULT: u64 = 100_000;
-/// How many a second, when only their latency is of interest, and for how long.
+/// The default rate (messages per second) and duration of `bench latency`.
 const RATE_DEFAULT: u64 = 1_000;
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
-/// Messages in one pull: what RocketMQ gives at most.
+/// The number of messages per pull, which is RocketMQ's maximum.
 const PULL_MAX: u32 = 32;
-/// How long a pull waits for the next message.
+/// The long-poll timeout of each pull.
 const HOLD: Duration = Duration::from_secs(10);
-/// How long nothing may come before the rest counts as lost; a broker that is behind goes on.
+/// Outstanding messages are considered lost when none has arrived for this long. A lagging broker
+/// keeps delivering, so it does not trigger the timeout.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How long one looks for messages that come again.
+/// How long to keep consuming at the end in order to detect duplicates.
 const LINGER: Duration = Duration::from_secs(1);
-/// How long a new topic may take until the name server has it.
-const REGISTERS_MAX: Duration = Duration::from_secs(30);
-/// The pause between two looks at what has come.
-const LOOK: Duration = Duration::from_millis(20);
-/// Messages of which each has its own properties, when nobody waits for them.
+/// How long to wait for a new topic to be registered with the name server.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The interval at which progress is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The maximum number of distinct property sets to generate with `--no-wait`.
 const DISTINCT_MAX: u64 = 65_536;
 
-/// Sends messages at a rate to consumers that wait for them, and writes how long each took from when it was to
-/// be sent.
+/// Sends messages at a fixed rate to long-polling consumers, and reports the latency from each
+/// scheduled send time to delivery.
 pub(crate) async fn latency(mut args: BenchProduceArgs) -> Result<(), Failure> {
     let rate = *args.rate.get_or_insert(RATE_DEFAULT);
     let lasts = args.bench.duration.unwrap_or(DURATION_DEFAULT);
@@ -49,7 +51,7 @@ pub(crate) async fn latency(mut args: BenchProduceArgs) -> Result<(), Failure> {
     run(BenchDelayArgs { produce: args, delay, spread, level, no_wait: false }).await
 }
 
-/// Sends delayed messages, waits until they have come, and writes how late they were.
+/// Sends delayed messages, waits for their delivery, and reports how late they were.
 pub(crate) async fn run(mut args: BenchDelayArgs) -> Result<(), Failure> {
     if args.produce.batch > 1 {
         return Err(
@@ -59,11 +61,12 @@ pub(crate) async fn run(mut args: BenchDelayArgs) -> Result<(), Failure> {
     let count = *args.produce.bench.count.get_or_insert(COUNT_DEFAULT);
     let tool = Tool::start(args.produce.bench.namesrv.clone())?;
     let lanes = produce::prepare(&tool, &args.produce).await?;
-    // Messages of an earlier run may still wait in this topic.
+    // The run ID distinguishes this run's messages from those that an earlier run left pending in
+    // the topic.
     let run = format!("{:016X}", tool.runtime.clock.now_ms());
     let delays = Delays::new(&args, if args.no_wait { count.min(DISTINCT_MAX) } else { count });
     let due: Vec<AtomicU64> = (0..delays.count).map(|_| AtomicU64::new(0)).collect();
-    let came = Came::new(run.clone(), Arc::new(due));
+    let came = DeliveryTracker::new(run.clone(), Arc::new(due));
     if !args.no_wait {
         let failed = |error: ClientError| tool.failed("cannot wait for the messages", &error);
         came.listen(&tool, &args.produce.bench.topic).await.map_err(failed)?;
@@ -72,8 +75,9 @@ pub(crate) async fn run(mut args: BenchDelayArgs) -> Result<(), Failure> {
         let due = came.due.clone();
         Arc::new(move |number: u64, sent: Monotonic, was_due: Monotonic| {
             let number = number % delays.count;
-            // A delay begins when the broker has the message.
-            let from = if delays.are_none() { was_due } else { sent };
+            // A delay is measured from the actual send, because it starts when the broker receives
+            // the message.
+            let from = if delays.is_immediate() { was_due } else { sent };
             let micros = (from.0 + delays.of(number)).as_micros() as u64;
             due[number as usize].store(micros, Ordering::Relaxed);
         })
@@ -86,27 +90,27 @@ pub(crate) async fn run(mut args: BenchDelayArgs) -> Result<(), Failure> {
     let elapsed = tool.runtime.clock.monotonic().since(begin);
     progress.finish().await;
     let mut setting = vec![
-        ("benchmark", json!(if delays.are_none() { "latency" } else { "delay" })),
+        ("benchmark", json!(if delays.is_immediate() { "latency" } else { "delay" })),
         ("topic", json!(args.produce.bench.topic)),
         ("connections", json!(args.produce.bench.connections)),
         ("in flight", json!(args.produce.in_flight)),
         ("body bytes", json!(args.produce.size)),
     ];
-    if !delays.are_none() {
+    if !delays.is_immediate() {
         setting.push(("delay ms", json!(args.delay.as_millis() as u64)));
     }
     setting.extend(args.produce.rate.map(|rate| ("rate", json!(rate))));
     let mut outcome = Ok(());
     if !args.no_wait {
         let arrivals = came.wait_for(&tool.runtime.clock, tally.messages).await;
-        setting.extend(arrivals.figures(tally.messages));
+        setting.extend(arrivals.metrics(tally.messages));
         outcome = arrivals.verdict(tally.messages);
     }
     tool.client.shutdown().await;
     Report { setting, elapsed, tally }.write(args.produce.bench.json).and(outcome)
 }
 
-/// How long each message waits, and how it asks for that.
+/// Assigns a delay to each message and encodes it as message properties.
 #[derive(Clone, Copy)]
 struct Delays {
     first: Duration,
@@ -125,27 +129,29 @@ impl Delays {
         }
     }
 
-    /// Whether the messages are wanted at once.
-    fn are_none(self) -> bool {
+    /// Returns true if the messages have no delay.
+    fn is_immediate(self) -> bool {
         self.first.is_zero() && self.spread.is_zero() && self.level.is_none()
     }
 
-    /// Evenly spread, and neighbours far from each other: the order of sending is not that of coming.
+    /// Returns the delay of message `number`. Delays are spread evenly, and consecutive messages
+    /// get very different delays so that delivery order differs from send order.
     fn of(self, number: u64) -> Duration {
-        /// The golden ratio's part of 2⁶⁴.
+        /// 2⁶⁴ divided by the golden ratio.
         const STEP: u64 = 0x9E37_79B9_7F4A_7C15;
         let part = number.wrapping_mul(STEP) as f64 / u64::MAX as f64;
         Duration::from_millis((self.first + self.spread.mul_f64(part)).as_millis() as u64)
     }
 
-    /// Those of each message, encoded. The unique key says which one it is.
+    /// Returns the encoded properties of every message. The unique key contains the message's
+    /// number.
     fn properties(self, run: &str) -> Vec<String> {
         let encode = |number| {
             let mut properties = Properties::new();
             properties.set(property::UNIQ_KEY, format!("{run}{number:016}"));
             properties.set(property::WAIT, "true");
             match self.level {
-                None if self.are_none() => {}
+                None if self.is_immediate() => {}
                 Some(level) => properties.set(property::DELAY, level.to_string()),
                 None => {
                     let delay = self.of(number).as_millis().to_string();
@@ -158,27 +164,28 @@ impl Delays {
     }
 }
 
-/// What has come so far, and when it was due.
+/// Tracks when each message is due and when it arrives.
 #[derive(Clone)]
-struct Came {
+struct DeliveryTracker {
     run: Arc<str>,
-    /// By number: in µs of the monotonic clock; 0 while it is not sent.
+    /// The due time of each message by number, in µs of the monotonic clock. Zero until the message
+    /// is sent.
     due: Arc<Vec<AtomicU64>>,
     arrivals: Arc<Mutex<Arrivals>>,
 }
 
-/// The sum of all that came.
+/// Statistics about the messages received so far.
 #[derive(Clone)]
 struct Arrivals {
     count: u64,
     again: u64,
-    /// Which have come, by number.
+    /// Whether each message has arrived, indexed by message number.
     seen: Vec<bool>,
     late: Histogram<u64>,
     last: Monotonic,
 }
 
-impl Came {
+impl DeliveryTracker {
     fn new(run: String, due: Arc<Vec<AtomicU64>>) -> Self {
         let (late, last) = (histogram(), Monotonic::default());
         let arrivals = Arrivals { count: 0, again: 0, seen: vec![false; due.len()], late, last };
@@ -189,17 +196,18 @@ impl Came {
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads every queue from its present end on, one task each, until the process ends.
+    /// Spawns one task per queue, which consumes from the queue's current end until the process
+    /// exits.
     async fn listen(&self, tool: &Tool, topic: &str) -> Result<(), ClientError> {
         let consumer = PullConsumer::new(&tool.client, GROUP)?;
         let asked = tool.runtime.clock.monotonic();
-        // A broker registers a topic a moment after it created it.
+        // A broker registers a new topic with the name server shortly after creating it.
         let queues = loop {
             match consumer.queues(topic).await {
                 Err(ClientError::TopicUnknown { .. })
-                    if tool.runtime.clock.monotonic().since(asked) < REGISTERS_MAX =>
+                    if tool.runtime.clock.monotonic().since(asked) < REGISTRATION_TIMEOUT =>
                 {
-                    tool.runtime.clock.sleep(LOOK).await;
+                    tool.runtime.clock.sleep(POLL_INTERVAL).await;
                 }
                 settled => break settled?,
             }
@@ -229,8 +237,8 @@ impl Came {
                     self.note(&pulled.messages, clock.monotonic());
                     next = pulled.next_begin;
                 }
-                // What it would have brought is missing in the end, unless it is soon well again.
-                Err(_) => clock.sleep(LOOK).await,
+                // Retry. If the error persists, the undelivered messages are reported as missing.
+                Err(_) => clock.sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -246,14 +254,15 @@ impl Came {
                 continue;
             }
             arrivals.count += 1;
-            // A broker's clock counts whole milliseconds: up to one too early is not early.
+            // The broker's clock has millisecond resolution, so a message can arrive up to 1 ms
+            // early. Treat that as on time.
             let late = (now.0.as_micros() as u64).saturating_sub(due.load(Ordering::Relaxed));
             arrivals.late.saturating_record(late);
             arrivals.last = now;
         }
     }
 
-    /// Waits until `count` have come, or for so long that the rest must be lost.
+    /// Waits until `count` messages have arrived, or until none has arrived for `SILENCE_MAX`.
     async fn wait_for(&self, clock: &Clock, count: u64) -> Arrivals {
         let last_due = self.due.iter().map(|due| due.load(Ordering::Relaxed)).max().unwrap_or(0);
         let last_due = Monotonic(Duration::from_micros(last_due));
@@ -265,7 +274,7 @@ impl Came {
             if came >= count || clock.monotonic() > last.max(last_due) + SILENCE_MAX {
                 break;
             }
-            clock.sleep(LOOK).await;
+            clock.sleep(POLL_INTERVAL).await;
         }
         clock.sleep(LINGER).await;
         self.arrivals().clone()
@@ -273,7 +282,7 @@ impl Came {
 }
 
 impl Arrivals {
-    fn figures(&self, sent: u64) -> Vec<(&'static str, Value)> {
+    fn metrics(&self, sent: u64) -> Vec<(&'static str, Value)> {
         let late = |percent| json!(percentile_millis(&self.late, percent));
         vec![
             ("late P50 ms", late(50.0)),
@@ -317,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wanted_at_once_asks_for_no_delay() {
+    fn undelayed_messages_have_no_delay_property() {
         let (first, spread) = (Duration::ZERO, Duration::ZERO);
         let none = Delays { first, spread, level: None, count: 2 }.properties("run");
         let properties = Properties::decode(&none[1]);
@@ -326,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_is_asked_for_instead_of_a_time() {
+    fn delay_level_replaces_the_timer_property() {
         let level = Properties::decode(&delays(Some(2), 0).properties("run")[3]);
         assert_eq!(
             (level.get(property::DELAY), level.get(property::TIMER_DELAY_MS)),

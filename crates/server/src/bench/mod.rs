@@ -1,8 +1,8 @@
-//! `hotfire bench`: how fast a cluster takes and gives messages.
+//! `hotfire bench`: measures the throughput and latency of a cluster.
 //!
-//! Each connection is one pipeline in a task of its own, so that the generator costs little beside
-//! what it measures. What a task saw stays in its [`tally::Tally`] until the end; only the count
-//! for the progress bar is shared.
+//! Each connection is a pipeline in its own task, which keeps the load generator cheap compared
+//! with the broker it measures. Each task records results in its own [`tally::Tally`], and the
+//! tallies are merged at the end. Only the progress bar's counters are shared.
 
 mod consume;
 mod delay;

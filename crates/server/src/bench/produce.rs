@@ -1,4 +1,4 @@
-//! Measures sends.
+//! `hotfire bench produce`: measures sends. The other sending benchmarks reuse its load generator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +21,14 @@ use crate::cli::{BenchProduceArgs, Headers};
 use crate::failure::Failure;
 use crate::tool::{Tool, broker_away, credentials};
 
-/// The group that the sends name.
+/// The producer group used by the benchmarks.
 pub(super) const GROUP: &str = "hotfire-bench";
-/// Queues of a topic that the measurement creates: a broker's own default.
+/// The queue count of a topic that the benchmark creates, equal to the broker's default.
 const QUEUES_MAX: u32 = 8;
-/// How long it runs when nobody says.
+/// The default duration of a run.
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 
-/// Sends until the count or the time is reached, and writes what it came to.
+/// Sends messages until `--count` or `--duration` is reached, and prints the results.
 pub(crate) async fn run(args: BenchProduceArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.bench.namesrv.clone())?;
     let topic = &args.bench.topic;
@@ -52,7 +52,7 @@ pub(crate) async fn run(args: BenchProduceArgs) -> Result<(), Failure> {
     Report { setting, elapsed, tally }.write(args.bench.json)
 }
 
-/// Creates the topic if need be, and connects to its brokers.
+/// Creates the topic if necessary, and connects to its brokers.
 pub(super) async fn prepare(tool: &Tool, args: &BenchProduceArgs) -> Result<Vec<Lane>, Failure> {
     let topic = &args.bench.topic;
     create_topic(tool, topic).await?;
@@ -64,7 +64,8 @@ pub(super) async fn prepare(tool: &Tool, args: &BenchProduceArgs) -> Result<Vec<
     connect(tool, args, &route).await
 }
 
-/// Sends one message the careful way: it creates the topic, and its failure is well explained.
+/// Sends a single message with the regular producer, which creates the topic and gives a detailed
+/// error on failure.
 async fn create_topic(tool: &Tool, topic: &str) -> Result<(), Failure> {
     let config =
         ProducerConfig { default_topic_queue_nums: QUEUES_MAX, ..ProducerConfig::default() };
@@ -75,7 +76,7 @@ async fn create_topic(tool: &Tool, topic: &str) -> Result<(), Failure> {
     sent.map(drop).map_err(|error| tool.not_sent(format!("nothing can be sent to {topic}"), &error))
 }
 
-/// One connection and the queues it sends to, in turn.
+/// A connection and the queues that it sends to, round-robin.
 pub(super) struct Lane {
     pipeline: SendPipeline,
     queues: Vec<u32>,
@@ -97,7 +98,7 @@ async fn connect(
         if queues.is_empty() {
             continue;
         }
-        // Connections that start together do not all begin with the same queue.
+        // Rotate the queues so that concurrent connections do not all start with the same queue.
         let first = number / brokers.len() % queues.len();
         queues.rotate_left(first);
         let config = SendPipelineConfig {
@@ -125,7 +126,7 @@ async fn connect(
     }
 }
 
-/// Runs all connections to their end.
+/// Runs all senders to completion and returns their combined results.
 pub(super) async fn drive(
     runtime: &Runtime,
     args: &BenchProduceArgs,
@@ -170,28 +171,30 @@ pub(super) async fn drive(
     sum
 }
 
-/// The part of `count` that number `number` of `parts` has, so that all parts sum up to it.
+/// Splits `count` into `parts` nearly equal shares that add up to `count`, and returns share
+/// `number`.
 fn share(count: u64, parts: u64, number: u64) -> u64 {
     count / parts + u64::from(number < count % parts)
 }
 
-/// Hears of each message when it is sent: its number among all, the time, and since when it was due.
+/// A callback invoked for each sent message with its sequence number, send time and scheduled send
+/// time.
 pub(super) type Sent = Arc<dyn Fn(u64, Monotonic, Monotonic) + Send + Sync>;
 
-/// Whether a half message is committed, by its number among all.
+/// A callback that returns whether to commit the half message with the given sequence number.
 pub(super) type Commits = Arc<dyn Fn(u64) -> bool + Send + Sync>;
 
-/// What the requests carry.
+/// The payload of the benchmark's requests.
 pub(super) struct Load {
-    /// Of one message each, in turn.
+    /// Encoded message properties, used round-robin.
     properties: Vec<String>,
     sent: Option<Sent>,
-    /// They are half messages.
+    /// Set if the messages are half messages.
     commits: Option<Commits>,
     body: Vec<u8>,
-    /// Messages in it.
+    /// The number of messages in `body`.
     messages: u64,
-    /// Bytes of their bodies.
+    /// The total size of the message bodies in one request, in bytes.
     bytes: u64,
 }
 
@@ -200,7 +203,7 @@ impl Load {
         let size = args.size as usize;
         let body: Vec<u8> = (b'!'..=b'~').cycle().take(size).collect();
         let mut properties = Properties::new();
-        // As a client's message has them.
+        // Use the same properties as a real client's message.
         properties.set(property::UNIQ_KEY, KEY_PLACEHOLDER);
         properties.set(property::WAIT, "true");
         if let Some(tag) = &args.tag {
@@ -226,12 +229,14 @@ impl Load {
         }
     }
 
-    /// Single messages with these properties, in turn. `sent` hears of each.
+    /// Creates a load of unbatched messages that cycle through `properties`. `sent` is called for
+    /// each message.
     pub(super) fn delayed(args: &BenchProduceArgs, properties: Vec<String>, sent: Sent) -> Self {
         Self { properties, sent: Some(sent), ..Self::new(args) }
     }
 
-    /// Half messages with these properties, in turn, which `commits` decides about.
+    /// Creates a load of half messages that cycle through `properties`. `commits` selects the
+    /// messages to commit.
     pub(super) fn transactional(
         args: &BenchProduceArgs,
         properties: Vec<String>,
@@ -241,13 +246,14 @@ impl Load {
     }
 }
 
-/// When requests are due, where a rate is asked for.
+/// The send schedule of one connection when `--rate` is set.
 #[derive(Clone, Copy)]
 struct Pace {
     begin: Monotonic,
-    /// The time between two requests of one connection.
+    /// The interval between requests on one connection.
     period: Duration,
-    /// When the sender last woke. Nothing is due earlier: a timer that is late is not the broker's doing.
+    /// The time when the sender last woke up. No request is scheduled earlier than this, so that a
+    /// late timer is not measured as broker latency.
     woke: Monotonic,
 }
 
@@ -257,16 +263,16 @@ impl Pace {
     }
 }
 
-/// One connection's task.
+/// The state of the task that drives one connection.
 struct Sender {
     clock: Clock,
     end: Option<Monotonic>,
     requests_max: u64,
     pace: Option<Pace>,
     load: Arc<Load>,
-    /// The number of its first request among those of all connections …
+    /// The global sequence number of this connection's first request.
     first: u64,
-    /// … and how far apart its others are.
+    /// The increment between the global sequence numbers of this connection's requests.
     step: u64,
     done: Counter,
     tally: Tally,
@@ -276,7 +282,7 @@ impl Sender {
     async fn run(mut self, mut lane: Lane) -> Tally {
         let mut requests = 0;
         loop {
-            if let Err(error) = self.send_what_is_due(&mut lane, &mut requests).await {
+            if let Err(error) = self.send_due_requests(&mut lane, &mut requests).await {
                 self.tally.broken.push(error.to_string());
                 return self.tally;
             }
@@ -284,7 +290,7 @@ impl Sender {
             if requests >= self.requests_max || self.end.is_some_and(|end| now >= end) {
                 return self.tally;
             }
-            // Only a rate makes a pipeline run dry before its end.
+            // The pipeline runs out of requests before the end only when a rate limit is set.
             let due = self.pace.map_or(now, |pace| pace.due(requests));
             self.clock.sleep_until(self.end.map_or(due, |end| due.min(end))).await;
             if let Some(pace) = self.pace.as_mut().filter(|_| due > now) {
@@ -293,7 +299,7 @@ impl Sender {
         }
     }
 
-    async fn send_what_is_due(
+    async fn send_due_requests(
         &mut self,
         lane: &mut Lane,
         requests: &mut u64,
@@ -309,11 +315,11 @@ impl Sender {
             }
             *requests = number + 1;
             let queue_id = queues[number as usize % queues.len()];
-            let of_all = *first + number * *step;
+            let sequence = *first + number * *step;
             if let Some(sent) = &load.sent {
-                sent(of_all, now, due(number).unwrap_or(now));
+                sent(sequence, now, due(number).unwrap_or(now));
             }
-            let properties = &load.properties[(of_all % load.properties.len() as u64) as usize];
+            let properties = &load.properties[(sequence % load.properties.len() as u64) as usize];
             let body = &load.body;
             Some(Outgoing { queue_id, properties, body, batch: load.messages > 1 })
         };
@@ -336,8 +342,8 @@ impl Sender {
     }
 }
 
-/// The latency of a request that was sent at `sent` and due at `due`: from when it was due, if it
-/// had to wait for earlier ones.
+/// Returns a request's latency measured from its scheduled time `due`, which includes any time
+/// spent waiting for earlier requests.
 fn since_due(latency: Duration, sent: Monotonic, due: Option<Monotonic>) -> Duration {
     latency + due.map_or(Duration::ZERO, |due| sent.since(due))
 }
@@ -355,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_had_to_wait_is_measured_from_when_it_was_due() {
+    fn latency_is_measured_from_the_scheduled_time() {
         let at = |millis| Monotonic(Duration::from_millis(millis));
         let latency = Duration::from_millis(3);
         assert_eq!(since_due(latency, at(10), None), latency);
@@ -364,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_timer_adds_nothing_and_does_not_lower_the_rate() {
+    fn late_timer_affects_neither_latency_nor_rate() {
         let at = |millis| Monotonic(Duration::from_millis(millis));
         let pace = Pace { begin: at(0), period: Duration::from_secs(1), woke: at(1_003) };
         assert_eq!([pace.due(1), pace.due(2)], [at(1_003), at(2_000)]);

@@ -1,4 +1,4 @@
-//! A bar on the terminal while a measurement runs; nothing where there is none.
+//! The benchmark progress bar. It is shown only if standard error is a terminal.
 
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,21 +11,22 @@ use runtime::{Monotonic, Runtime, Task};
 
 use super::tally::{histogram, percentile_millis};
 
-/// How often it is drawn.
+/// The redraw interval.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// Counts for the bar, and draws it.
+/// Owns the progress bar and the task that draws it.
 pub(crate) struct Progress {
     counter: Counter,
     drawing: Option<(ProgressBar, Task)>,
 }
 
-/// What one connection tells the bar. A clone is another connection's.
+/// A connection's handle for reporting progress. Each connection uses its own clone.
 pub(crate) struct Counter {
     done: Arc<AtomicU64>,
-    /// Latencies that the bar has not shown yet; `None` where there is no bar.
+    /// Latencies recorded since the last redraw. `None` if no bar is shown.
     shown_next: Option<Arc<Mutex<Histogram<u64>>>>,
-    /// Those of this connection since it handed them over last, and when that was.
+    /// This connection's latencies that are not yet merged into `shown_next`, and the time of the
+    /// last merge.
     own: Option<(Histogram<u64>, Monotonic)>,
 }
 
@@ -37,12 +38,12 @@ impl Clone for Counter {
 }
 
 impl Counter {
-    /// Messages are done.
+    /// Adds to the number of completed messages.
     pub(crate) fn add(&self, messages: u64) {
         self.done.fetch_add(messages, Ordering::Relaxed);
     }
 
-    /// A request was answered.
+    /// Records the latency of a completed request.
     pub(crate) fn answered(&mut self, latency: Duration, now: Monotonic) {
         let (Some(shown_next), Some((own, handed_over))) = (&self.shown_next, &mut self.own) else {
             return;
@@ -58,7 +59,7 @@ impl Counter {
 }
 
 impl Progress {
-    /// A bar that ends at `count` messages, or one without an end.
+    /// Starts a bar that ends at `count` messages, or a spinner if `count` is `None`.
     pub(crate) fn start(runtime: &Runtime, count: Option<u64>) -> Self {
         let is_drawn = std::io::stderr().is_terminal();
         let latencies = Arc::new(Mutex::new(histogram()));
@@ -92,12 +93,12 @@ impl Progress {
         Self { counter, drawing }
     }
 
-    /// What connections add to.
+    /// Returns a handle for reporting progress.
     pub(crate) fn counter(&self) -> Counter {
         self.counter.clone()
     }
 
-    /// Takes the bar away.
+    /// Stops drawing and clears the bar.
     pub(crate) async fn finish(self) {
         if let Some((bar, task)) = self.drawing {
             task.cancel();
@@ -111,7 +112,7 @@ fn style(template: &str) -> ProgressStyle {
     let style =
         ProgressStyle::with_template(template).expect("the templates above are well-formed");
     style.with_key("rate", |state: &ProgressState, to: &mut dyn std::fmt::Write| {
-        // A line that cannot be drawn is drawn anew in a moment.
+        // A formatting error can be ignored because the bar is redrawn shortly.
         let _ = write!(to, "{}/s", HumanCount(state.per_sec() as u64));
     })
 }

@@ -1,4 +1,4 @@
-//! What a measurement came to: a table for people, an object for machines.
+//! Formats benchmark results as a table or as JSON.
 
 use std::time::Duration;
 
@@ -9,21 +9,22 @@ use crate::failure::Failure;
 use crate::output;
 use text::grouped;
 
-/// A measurement and how it was made.
+/// The parameters and results of a benchmark run.
 pub(crate) struct Report {
-    /// What was asked for, by name; the same in the table and in the object.
+    /// The run's parameters and additional results, keyed by JSON field name.
     pub(crate) setting: Vec<(&'static str, Value)>,
-    /// From the first request to the last answer.
+    /// The time from the first request to the last response.
     pub(crate) elapsed: Duration,
-    /// What all connections saw.
+    /// The combined results of all connections.
     pub(crate) tally: Tally,
 }
 
 impl Report {
-    /// Writes it to the standard output.
+    /// Prints the report to standard output.
     ///
     /// # Errors
-    /// Something was refused or a connection broke: the figures are not those of a sound run.
+    /// Returns an error if messages were rejected or a connection failed, because the results are
+    /// then unreliable.
     pub(crate) fn write(self, as_json: bool) -> Result<(), Failure> {
         let text = if as_json { format!("{}\n", self.object()) } else { self.table() };
         output::write(text.as_bytes())?;
@@ -101,7 +102,7 @@ impl Report {
     }
 }
 
-/// Microseconds, as milliseconds.
+/// Formats microseconds as milliseconds.
 fn millis(micros: u64) -> String {
     format!("{:.3}", micros as f64 / 1000.0)
 }
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_is_aligned_and_has_every_figure() {
+    fn table_is_aligned_and_complete() {
         let table = report().table();
         let lens: Vec<usize> = table.lines().map(|line| line.chars().count()).collect();
         assert!(lens.iter().all(|len| *len == lens[0]), "{table}");
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_object_has_the_same_figures() {
+    fn json_contains_the_same_results() {
         let object = report().object();
         assert_eq!(object["messages"], 1_234_567);
         assert_eq!(object["messagesPerSecond"], 617_283.5);

@@ -1,60 +1,60 @@
-//! What one connection saw, and the sum of all.
+//! Per-connection benchmark counters, which are merged at the end of a run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// Latencies are kept in µs with three digits; longer ones count as this long.
+/// Latencies are recorded in µs with three significant digits, and are capped at this value.
 const LATENCY_MAX: Duration = Duration::from_secs(3600);
 const DIGITS: u8 = 3;
 
-/// An empty histogram of times in µs.
+/// Creates an empty histogram of durations in µs.
 pub(super) fn histogram() -> Histogram<u64> {
     let most = LATENCY_MAX.as_micros() as u64;
     Histogram::new_with_bounds(1, most, DIGITS)
         .expect("the bounds and digits are in the histogram's range")
 }
 
-/// The time that this share did not exceed, in ms.
+/// Returns the given percentile of `times` in milliseconds.
 pub(super) fn percentile_millis(times: &Histogram<u64>, percent: f64) -> f64 {
     times.value_at_percentile(percent) as f64 / 1000.0
 }
 
-/// Counts and latencies.
+/// The message counts and request latencies of one or more connections.
 pub(crate) struct Tally {
-    /// Messages that were confirmed, or read.
+    /// The number of messages acknowledged or read.
     pub(crate) messages: u64,
-    /// Their bytes.
+    /// The total size of those messages, in bytes.
     pub(crate) bytes: u64,
-    /// Messages that were refused, by the answer.
+    /// The number of rejected messages, by response code.
     pub(crate) refused: BTreeMap<String, u64>,
-    /// Why a connection ended before its time.
+    /// The error of each connection that failed before the end of the run.
     pub(crate) broken: Vec<String>,
-    /// Of requests, in µs.
+    /// Request latencies in µs.
     pub(crate) latency: Histogram<u64>,
 }
 
 impl Tally {
-    /// Nothing seen.
+    /// Creates an empty tally.
     pub(crate) fn new() -> Self {
         let (refused, broken) = (BTreeMap::new(), Vec::new());
         Self { messages: 0, bytes: 0, refused, broken, latency: histogram() }
     }
 
-    /// A request was answered.
+    /// Records the latency of a completed request.
     pub(crate) fn answered(&mut self, latency: Duration) {
-        // Rounded up: no latency is ever shown shorter than it was.
+        // Round up, so that a latency is never under-reported.
         let micros = latency.min(LATENCY_MAX).as_nanos().div_ceil(1000);
         self.latency.saturating_record(u64::try_from(micros).unwrap_or(u64::MAX));
     }
 
-    /// Messages were refused.
+    /// Records rejected messages under the given response code.
     pub(crate) fn refuse(&mut self, answer: String, messages: u64) {
         *self.refused.entry(answer).or_default() += messages;
     }
 
-    /// Adds what another connection saw.
+    /// Merges another connection's results into this tally.
     pub(crate) fn add(&mut self, other: Tally) {
         self.messages += other.messages;
         self.bytes += other.bytes;
@@ -65,7 +65,7 @@ impl Tally {
         self.latency.add(other.latency).expect("both have the same bounds");
     }
 
-    /// The latency that this share of the requests did not exceed, in µs.
+    /// Returns the given percentile of the request latency in µs.
     pub(crate) fn percentile_us(&self, percent: f64) -> u64 {
         self.latency.value_at_percentile(percent)
     }
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sum_has_the_percentiles_of_all() {
+    fn merged_tally_covers_all_samples() {
         let (mut fast, mut slow) = (Tally::new(), Tally::new());
         for _ in 0..99 {
             fast.answered(Duration::from_micros(100));
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_longer_than_anything_is_kept_as_the_longest() {
+    fn excessive_latency_is_capped() {
         let mut tally = Tally::new();
         tally.answered(Duration::MAX);
         tally.answered(Duration::ZERO);

@@ -1,5 +1,5 @@
-//! Measures transactions: half messages and their commits, and how fast a broker asks about those that
-//! nobody has decided.
+//! `hotfire bench transactions`: measures half messages with their commits, and how quickly the
+//! broker checks pending transactions.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,18 +17,19 @@ use crate::cli::BenchTransactionsArgs;
 use crate::failure::Failure;
 use crate::tool::Tool;
 
-/// Messages of which each has its own properties.
+/// The number of distinct property sets, which the messages cycle through.
 const DISTINCT: u64 = 65_536;
-/// A broker leaves an undecided message alone for so long; then all are due when a producer connects.
+/// How long the broker waits before it checks a pending transaction. After that, all checks become
+/// due as soon as a producer connects.
 const IMMUNITY: Duration = Duration::from_secs(1);
-/// How long a broker may ask nothing before the rest counts as forgotten: RocketMQ looks every
+/// How long to wait for the next transaction check before giving up. RocketMQ scans only once per
 /// `transactionCheckInterval`.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
-/// The pause between two looks at what was asked.
-const LOOK: Duration = Duration::from_millis(20);
+/// The interval at which progress is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Sends half messages and commits them. Those that stay undecided are asked about in the end, when a
-/// producer of their group connects.
+/// Sends and commits half messages. With `--undecided`, it then connects a producer and measures
+/// the broker's checks of the transactions left pending.
 pub(crate) async fn run(args: BenchTransactionsArgs) -> Result<(), Failure> {
     if args.produce.batch > 1 {
         return Err(Failure::new("a batch cannot be transactional").remedy("leave out --batch"));
@@ -36,7 +37,7 @@ pub(crate) async fn run(args: BenchTransactionsArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.produce.bench.namesrv.clone())?;
     let lanes = produce::prepare(&tool, &args.produce).await?;
     let (count, undecided) = (args.produce.bench.count, args.undecided.unwrap_or(0));
-    let commits = move |number| !count.is_some_and(|count| is_left(number, undecided, count));
+    let commits = move |number| !count.is_some_and(|count| stays_pending(number, undecided, count));
     let run = format!("{:016X}", tool.runtime.clock.now_ms());
     let load =
         Load::transactional(&args.produce, properties(&run, undecided > 0), Arc::new(commits));
@@ -57,17 +58,18 @@ pub(crate) async fn run(args: BenchTransactionsArgs) -> Result<(), Failure> {
     setting.extend(args.produce.rate.map(|rate| ("rate", json!(rate))));
     let mut outcome = Ok(());
     if undecided > 0 {
-        let questions = Questions::new(&run, &tool.runtime.clock);
-        let asked = questions.wait_for(&tool, undecided).await?;
-        setting.extend(asked.figures(undecided));
+        let listener = CheckListener::new(&run, &tool.runtime.clock);
+        let asked = listener.wait_for(&tool, undecided).await?;
+        setting.extend(asked.metrics(undecided));
         outcome = asked.verdict(undecided);
     }
     tool.client.shutdown().await;
     Report { setting, elapsed, tally }.write(args.produce.bench.json).and(outcome)
 }
 
-/// Whether message `number` is one of the `undecided` among `count`, which are spread evenly.
-fn is_left(number: u64, undecided: u64, count: u64) -> bool {
+/// Returns true if message `number` is left pending. The `undecided` pending messages are spread
+/// evenly over `count` messages.
+fn stays_pending(number: u64, undecided: u64, count: u64) -> bool {
     let before = |number: u64| u128::from(number) * u128::from(undecided) / u128::from(count);
     before(number) != before(number + 1)
 }
@@ -88,31 +90,33 @@ fn properties(run: &str, has_undecided: bool) -> Vec<String> {
     (0..DISTINCT).map(encode).collect()
 }
 
-/// Commits whatever this run left undecided, and notes when it was asked.
-struct Questions {
+/// A transaction listener that commits every checked transaction and records the times of this
+/// run's checks.
+struct CheckListener {
     run: String,
     clock: Clock,
-    asked: Mutex<Asked>,
+    asked: Mutex<Checks>,
 }
 
 #[derive(Clone, Default)]
-struct Asked {
+struct Checks {
     halves: BTreeSet<PhysicalOffset>,
     first: Monotonic,
     last: Monotonic,
 }
 
-impl Questions {
+impl CheckListener {
     fn new(run: &str, clock: &Clock) -> Arc<Self> {
         Arc::new(Self { run: run.to_owned(), clock: clock.clone(), asked: Mutex::default() })
     }
 
-    fn asked(&self) -> MutexGuard<'_, Asked> {
+    fn asked(&self) -> MutexGuard<'_, Checks> {
         self.asked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Joins the group, and leaves it once `count` were asked about, or nobody asks any more.
-    async fn wait_for(self: Arc<Self>, tool: &Tool, count: u64) -> Result<Asked, Failure> {
+    /// Joins the producer group, and leaves it after `count` transactions were checked or no check
+    /// arrived for `SILENCE_MAX`.
+    async fn wait_for(self: Arc<Self>, tool: &Tool, count: u64) -> Result<Checks, Failure> {
         self.clock.sleep(2 * IMMUNITY).await;
         let config = ProducerConfig::default();
         let producer = TransactionProducer::start(&tool.client, GROUP, config, self.clone());
@@ -126,19 +130,19 @@ impl Questions {
                 producer.shutdown().await;
                 return Ok(asked);
             }
-            self.clock.sleep(LOOK).await;
+            self.clock.sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-impl TransactionListener for Questions {
+impl TransactionListener for CheckListener {
     fn execute<'a>(&'a self, _: &'a Message) -> Boxed<'a, TransactionState> {
         Box::pin(async { TransactionState::Unknown })
     }
 
     fn check<'a>(&'a self, message: &'a MessageExt) -> Boxed<'a, TransactionState> {
         let now = self.clock.monotonic();
-        // An earlier run may have left some, too.
+        // Ignore pending transactions left by earlier runs.
         if message.message.unique_key().is_some_and(|key| key.starts_with(&self.run)) {
             let mut asked = self.asked();
             if asked.halves.is_empty() {
@@ -152,8 +156,8 @@ impl TransactionListener for Questions {
     }
 }
 
-impl Asked {
-    fn figures(&self, undecided: u64) -> Vec<(&'static str, Value)> {
+impl Checks {
+    fn metrics(&self, undecided: u64) -> Vec<(&'static str, Value)> {
         let round = self.last.since(self.first).as_secs_f64() * 1000.0;
         vec![("undecided", json!(undecided)), ("first to last question ms", json!(round))]
     }
@@ -174,10 +178,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_stay_undecided_as_were_asked_for_and_far_apart() {
+    fn pending_transactions_are_spread_evenly() {
         for (undecided, count) in [(100, 1_000_000), (7, 100), (3, 3), (0, 10)] {
             let left: Vec<u64> =
-                (0..count).filter(|number| is_left(*number, undecided, count)).collect();
+                (0..count).filter(|number| stays_pending(*number, undecided, count)).collect();
             assert_eq!(left.len() as u64, undecided);
             assert!(left.windows(2).all(|pair| pair[1] - pair[0] >= count / undecided));
         }

@@ -1,7 +1,7 @@
-//! A configuration file's text, however it was saved.
+//! Decodes a configuration file into a string.
 //!
-//! UTF-8 and UTF-16, with and without a byte-order mark, and every kind of line end are read. In
-//! another encoding only comments may be: what they say is the operator's business alone.
+//! UTF-8 and UTF-16 are accepted, with or without a byte-order mark and with any line ending.
+//! Comments may also be in other encodings, because their content is ignored.
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
@@ -9,11 +9,12 @@ use super::raw::ConfigError;
 
 const REMEDY: &str = "save the file as UTF-8";
 
-/// The text of a file. `is_comment` says whether the text up to some byte of a line leads into a
-/// comment.
+/// Decodes the file's bytes. `is_comment` receives a line's prefix and returns true if the rest of
+/// the line is a comment.
 ///
 /// # Errors
-/// The file is no text, or a setting is written in another encoding; with its line.
+/// Returns an error with the line number if the file is binary or a setting is in an unsupported
+/// encoding.
 pub(super) fn decode(
     name: &str,
     bytes: &[u8],
@@ -22,7 +23,7 @@ pub(super) fn decode(
     let refuse = |line: usize, wrong: &str| {
         Err(ConfigError::Syntax(format!("{name}:{line}: {wrong}; {REMEDY}")))
     };
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or_else(|| (without_mark(bytes), 0));
+    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or_else(|| (guess_encoding(bytes), 0));
     let body = &bytes[mark..];
     let text = if encoding == UTF_8 {
         let mut text = String::with_capacity(body.len());
@@ -54,9 +55,9 @@ pub(super) fn decode(
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-/// The encoding of a file without a byte-order mark: in UTF-16, every other byte of a text in Latin
-/// letters is zero.
-fn without_mark(bytes: &[u8]) -> &'static Encoding {
+/// Guesses the encoding of a file that has no byte-order mark. In UTF-16, every other byte of Latin
+/// text is zero.
+fn guess_encoding(bytes: &[u8]) -> &'static Encoding {
     let zeros = |from: usize| bytes.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
     let many = bytes.len() / 8 + 1;
     match (zeros(0) >= many, zeros(1) >= many) {

@@ -1,9 +1,9 @@
-//! What is known about one configuration key.
+//! The definition of a configuration key: its type, default value and support status.
 
-/// Who is configured.
+/// The kind of server being configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// A broker, alone or with the name server in its process.
+    /// A broker, either on its own or in a standalone server.
     Broker,
     /// A name server.
     Namesrv,
@@ -18,59 +18,59 @@ impl std::fmt::Display for Role {
     }
 }
 
-/// What values a key takes.
+/// The type of a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// `true` or `false`.
     Flag,
-    /// A whole number, both bounds included.
+    /// An integer within an inclusive range.
     Number {
-        /// The least.
+        /// The minimum value.
         least: i64,
-        /// The greatest.
+        /// The maximum value.
         most: i64,
     },
-    /// Any text.
+    /// Any string.
     Text,
-    /// One of these words.
+    /// One of the listed values.
     Choice(&'static [&'static str]),
 }
 
-/// What setting a key changes.
+/// How hotfire treats a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// It acts.
+    /// The key takes effect.
     Acts,
-    /// It will act once what it configures is built.
+    /// The key is accepted but ignored, because hotfire does not implement it.
     Later,
-    /// It tunes something of the Java broker that this one does not have.
+    /// The key is accepted but ignored, because it tunes a component that only the Java broker has.
     Moot,
-    /// It promises something (a copy elsewhere, a check of who asks) that is not built yet; to
-    /// start without it would break the promise silently, so it is refused.
+    /// The key requests a guarantee that hotfire does not implement. Ignoring the key would
+    /// silently break that guarantee, so only the default value is accepted.
     Promise,
 }
 
-/// A value that fits its key.
+/// A parsed and validated configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
-    /// Of a [`Kind::Flag`].
+    /// The value of a [`Kind::Flag`] key.
     Flag(bool),
-    /// Of a [`Kind::Number`].
+    /// The value of a [`Kind::Number`] key.
     Number(i64),
-    /// Of a [`Kind::Text`] or [`Kind::Choice`].
+    /// The value of a [`Kind::Text`] or [`Kind::Choice`] key.
     Text(String),
 }
 
-/// One key of the table.
+/// The definition of a configuration key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Key {
-    /// RocketMQ's name of it.
+    /// The key's name, as in RocketMQ.
     pub(crate) name: &'static str,
-    /// The values it takes.
+    /// The type of the key's value.
     pub(crate) kind: Kind,
-    /// RocketMQ's default as it would be written; empty where it depends on the machine.
+    /// The default value in configuration file syntax. Empty if the default depends on the machine.
     pub(crate) default: &'static str,
-    /// What setting it changes here.
+    /// How hotfire treats the key.
     pub(crate) effect: Effect,
 }
 
@@ -79,47 +79,47 @@ impl Key {
         Self { name, kind, default, effect: Effect::Later }
     }
 
-    /// A key that takes `true` and `false`.
+    /// Defines a boolean key.
     pub(crate) const fn flag(name: &'static str, default: &'static str) -> Self {
         Self::new(name, Kind::Flag, default)
     }
 
-    /// A key that takes a whole number from 0 on.
+    /// Defines a non-negative integer key.
     pub(crate) const fn number(name: &'static str, default: &'static str) -> Self {
         Self::new(name, Kind::Number { least: 0, most: i64::MAX }, default)
     }
 
-    /// A key that takes a text.
+    /// Defines a string key.
     pub(crate) const fn text(name: &'static str, default: &'static str) -> Self {
         Self::new(name, Kind::Text, default)
     }
 
-    /// A key that takes one of some words, the first of them by default.
+    /// Defines a key whose value is one of `words`. The first word is the default.
     pub(crate) const fn choice(name: &'static str, words: &'static [&'static str]) -> Self {
         Self::new(name, Kind::Choice(words), words[0])
     }
 
-    /// The same key, taking numbers in these bounds only.
+    /// Restricts the key to integers in the given inclusive range.
     pub(crate) const fn within(self, least: i64, most: i64) -> Self {
         Self { kind: Kind::Number { least, most }, ..self }
     }
 
-    /// The same key, acting.
+    /// Marks the key as taking effect.
     pub(crate) const fn acts(self) -> Self {
         Self { effect: Effect::Acts, ..self }
     }
 
-    /// The same key, refused unless it is at its default.
+    /// Marks the key as accepting only its default value.
     pub(crate) const fn promise(self) -> Self {
         Self { effect: Effect::Promise, ..self }
     }
 
-    /// The same key, without anything here that it could change.
+    /// Marks the key as specific to the Java broker.
     pub(crate) const fn moot(self) -> Self {
         Self { effect: Effect::Moot, ..self }
     }
 
-    /// Whether it names a file or a directory.
+    /// Returns true if the value is a file or directory path.
     pub(crate) fn is_path(&self) -> bool {
         ["storePath", "kvConfigPath", "configStorePath", "storeCheckpoint", "abortFile"]
             .iter()
@@ -127,17 +127,19 @@ impl Key {
             || self.name.starts_with("tls.") && self.name.ends_with("Path")
     }
 
-    /// Whether nobody else may see its value.
+    /// Returns true if the value must never be displayed or sent to clients.
     pub(crate) fn is_secret(&self) -> bool {
         self.name.ends_with("Password")
     }
 
-    /// What a line of a properties file says, without what people add to it. In a text that cannot
-    /// be told apart from the value: RocketMQ takes it for a part of it.
+    /// Removes a trailing comment and surrounding quotes from a value in a properties file.
+    ///
+    /// For string keys, comments and quotes are rejected instead, because RocketMQ would treat them
+    /// as part of the value.
     ///
     /// # Errors
-    /// What to write instead.
-    pub(crate) fn written<'a>(&self, text: &'a str) -> Result<&'a str, String> {
+    /// Returns a message that explains how to write the value.
+    pub(crate) fn strip_decoration<'a>(&self, text: &'a str) -> Result<&'a str, String> {
         let comment = text.match_indices('#').find(|(at, _)| text[..*at].ends_with([' ', '\t']));
         let value = comment.map_or(text, |(at, _)| text[..at].trim_end());
         let quotes = ['"', '\'', '\u{201c}', '\u{201d}'];
@@ -159,7 +161,7 @@ impl Key {
         }
     }
 
-    /// The value that a text stands for, or what was expected instead.
+    /// Parses and validates a value. The error describes the expected format.
     pub(crate) fn parse(&self, text: &str) -> Result<Value, String> {
         match self.kind {
             Kind::Text => Ok(Value::Text(text.to_owned())),

@@ -1,8 +1,8 @@
-//! Configuration: RocketMQ's property names, from a file and from `--set`.
+//! Server configuration, using RocketMQ's property names.
 //!
-//! A source (a properties file, a TOML file, the command line) gives raw pairs with their origin.
-//! [`Settings`] checks each against the table of [`known`] keys, and refuses what is unknown or
-//! malformed before anything is started.
+//! Each source (a properties file, a TOML file or `--set`) produces raw key-value pairs that record
+//! their origin. [`Settings`] validates the pairs against the table of [`known`] keys, so that
+//! unknown keys and malformed values are rejected before any server starts.
 
 mod decode;
 mod key;
@@ -19,7 +19,8 @@ pub(crate) use raw::ConfigError;
 use raw::Pair;
 pub(crate) use settings::Settings;
 
-/// The pairs of a file: TOML when its name says so, Java's properties otherwise.
+/// Parses a file into key-value pairs: as TOML if its name ends in `.toml`, otherwise as Java
+/// properties.
 fn parse(name: &str, bytes: &[u8]) -> Result<Vec<Pair>, ConfigError> {
     match name.to_lowercase().ends_with(".toml") {
         true => toml_file::parse(name, &decode::decode(name, bytes, toml_file::is_comment)?),
@@ -27,11 +28,12 @@ fn parse(name: &str, bytes: &[u8]) -> Result<Vec<Pair>, ConfigError> {
     }
 }
 
-/// Reads the settings of a role: the file first, then each `key=value`, a later one above an
-/// earlier one.
+/// Loads the settings for a role from `file` and then from the `key=value` overrides in `set`.
+/// Later values override earlier ones.
 ///
 /// # Errors
-/// The file cannot be read or parsed, or a key or value is refused; all refusals at once.
+/// Returns an error if the file cannot be read or parsed, or if any key or value is invalid. All
+/// invalid settings are reported together.
 pub(crate) fn load(
     role: Role,
     file: Option<&Path>,
@@ -55,13 +57,13 @@ pub(crate) fn load(
 mod tests {
     use super::*;
 
-    /// RocketMQ's usual broker.conf.
+    /// A typical RocketMQ `broker.conf`.
     const CONF: &str = "# the usual\nbrokerClusterName = DefaultCluster\nbrokerName = broker-a\n\
                         brokerId = 0\ndeleteWhen = 04\nfileReservedTime = 48\n\
                         brokerRole = ASYNC_MASTER\nflushDiskType = SYNC_FLUSH\n\
                         namesrvAddr = 10.0.0.1:9876;10.0.0.2:9876\nstorePathRootDir = /srv/store\n\
                         autoCreateTopicEnable = false\n";
-    /// The same in TOML.
+    /// The settings of `CONF` in TOML.
     const TOML: &str = "# the usual\nbrokerClusterName = \"DefaultCluster\"\n\
                         brokerName = \"broker-a\"\nbrokerId = 0\ndeleteWhen = \"04\"\n\
                         fileReservedTime = 48\nbrokerRole = \"ASYNC_MASTER\"\n\
@@ -95,14 +97,14 @@ mod tests {
         text.encode_utf16().flat_map(bytes).collect()
     }
 
-    /// The text with one line changed.
+    /// Returns `text` with `line` replaced by `by`.
     fn with(text: &str, line: &str, by: &str) -> Vec<u8> {
         assert!(text.contains(line), "{line}");
         text.replace(line, by).into_bytes()
     }
 
     #[test]
-    fn however_a_file_is_saved_it_means_the_same() {
+    fn encoding_and_whitespace_do_not_affect_the_result() {
         let expected = values("broker.conf", CONF.as_bytes()).unwrap();
         assert_eq!(expected[1], "broker-a");
         for (name, text) in [("broker.conf", CONF), ("broker.toml", TOML)] {
@@ -135,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_properties_file_may_be_typed_in_many_ways() {
+    fn properties_syntax_variants_are_accepted() {
         let expected = values("broker.conf", CONF.as_bytes()).unwrap();
         for (how, bytes) in [
             ("FALSE", with(CONF, "= false", "= FALSE")),
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ambiguous_is_refused_with_its_line_and_cause() {
+    fn ambiguous_input_is_rejected_with_line_and_cause() {
         for (name, bytes, cause) in [
             (
                 "a.conf",
@@ -192,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_may_begin_at_home() {
+    fn tilde_expands_to_the_home_directory() {
         let home = std::env::var("HOME").unwrap();
         for text in [with(CONF, "/srv/store", "~/store"), with(TOML, "/srv/store", "~/store")] {
             let name = if text.contains(&b'"') { "a.toml" } else { "a.conf" };
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_rocketmq_no_longer_reads_is_named_and_changes_nothing() {
+    fn obsolete_key_is_ignored_with_a_warning() {
         let old = settings("broker.conf", b"mapedFileSizeConsumeQueue=300000\n").unwrap();
         assert_eq!(old.number("mappedFileSizeConsumeQueue"), 6_000_000);
         assert!(old.warnings()[0].contains("mappedFileSizeConsumeQueue"), "{:?}", old.warnings());

@@ -1,21 +1,21 @@
-//! Java's properties format, as `java.util.Properties.load` reads it.
+//! A parser for Java properties files, compatible with `java.util.Properties.load`.
 //!
-//! Comments begin with `#` or `!`; the key ends at the first `=`, `:` or white space that no `\`
-//! precedes; a line that ends with an odd number of `\` goes on in the next; `\t \n \r \f \uXXXX`
-//! are escapes and any other `\x` is `x`.
+//! Comments start with `#` or `!`. A key ends at the first unescaped `=`, `:` or whitespace. A line
+//! that ends with an odd number of backslashes continues on the next line. `\t \n \r \f \uXXXX` are
+//! escape sequences, and any other `\x` means `x`.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
 use super::raw::{ConfigError, Origin, Pair};
 
-/// Whether a line that begins with this text is a comment from its end on at the latest. A `#` after
-/// a value is none in Java; [`Settings`](super::Settings) says what becomes of it.
+/// Returns true if the rest of a line that starts with `before` is a comment. Java does not treat a
+/// `#` after a value as a comment; [`Settings`](super::Settings) handles that case.
 pub(super) fn is_comment(before: &str) -> bool {
     before.trim_start().starts_with(['#', '!']) || before.contains(" #")
 }
 
-/// The pairs of a file, in its order.
+/// Parses a properties file and returns its pairs in file order.
 pub(crate) fn parse(name: &str, text: &str) -> Result<Vec<Pair>, ConfigError> {
     let mut pairs = Vec::new();
     let mut lines = text.lines().enumerate();
@@ -24,7 +24,7 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Vec<Pair>, ConfigError> {
         if logical.is_empty() || logical.starts_with(['#', '!']) {
             continue;
         }
-        while goes_on(&logical) {
+        while is_continued(&logical) {
             logical.pop();
             match lines.next() {
                 Some((_, line)) => logical.push_str(line.trim_start()),
@@ -34,13 +34,13 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Vec<Pair>, ConfigError> {
         let origin = Origin::File { name: name.to_owned(), line: index + 1 };
         let (key, value) = split(&logical)
             .map_err(|problem| ConfigError::Syntax(format!("{origin}: {problem}")))?;
-        pairs.push(Pair { key: bare(&key).to_owned(), value: bare(&value).to_owned(), origin });
+        pairs.push(Pair { key: trim_invisible(&key).to_owned(), value: trim_invisible(&value).to_owned(), origin });
     }
     Ok(pairs)
 }
 
-/// Whether the line ends with a backslash that is not itself escaped.
-fn goes_on(line: &str) -> bool {
+/// Returns true if the line ends with an unescaped backslash.
+fn is_continued(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
@@ -51,12 +51,13 @@ fn split(line: &str) -> Result<(String, String), String> {
     if chars.next_if(|char| matches!(char, '=' | ':')).is_some() {
         skip_blanks(&mut chars);
     }
-    // Java keeps blanks at a value's end; a number with one behind it is never what was meant.
+    // Java keeps trailing whitespace in a value, but it is never intended and would break numbers.
     let value = unescape(&mut chars, |_| false)?.trim_end().to_owned();
     Ok((key, value))
 }
 
-/// Reads up to an unescaped character for which `ends` holds.
+/// Reads and unescapes characters up to the first unescaped character for which `ends` returns
+/// true.
 fn unescape(chars: &mut Peekable<Chars<'_>>, ends: fn(char) -> bool) -> Result<String, String> {
     let mut text = String::new();
     while let Some(char) = chars.next_if(|char| !ends(*char)) {
@@ -82,9 +83,9 @@ fn unescape(chars: &mut Peekable<Chars<'_>>, ends: fn(char) -> bool) -> Result<S
     Ok(text)
 }
 
-/// The text without what is not seen at its ends: pages and chat programs put no-break and
-/// zero-width spaces there.
-fn bare(text: &str) -> &str {
+/// Trims invisible characters, including the no-break and zero-width spaces that come from pasting
+/// web pages and chat messages.
+fn trim_invisible(text: &str) -> &str {
     text.trim_matches(|char: char| char.is_whitespace() || matches!(char, '\u{200b}' | '\u{feff}'))
 }
 
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_empty_lines_are_nothing() {
+    fn comments_and_empty_lines_are_skipped() {
         assert_eq!(pairs("# a=1\n\n   ! b=2\n"), []);
     }
 
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_loses_the_blanks_and_the_carriage_return_at_its_end() {
+    fn trailing_whitespace_is_trimmed() {
         assert_eq!(
             pairs("a=1 \t\r\nb=2"),
             [("a".to_owned(), "1".to_owned()), ("b".to_owned(), "2".to_owned())]
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_counted_across_joined_ones() {
+    fn line_numbers_include_continuation_lines() {
         let parsed = parse("broker.conf", "a=1\\\n2\nb=3").unwrap();
         assert_eq!(parsed[1].origin, Origin::File { name: "broker.conf".to_owned(), line: 3 });
     }

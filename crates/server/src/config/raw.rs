@@ -1,25 +1,25 @@
-//! A key and a value as they were written, and what can be wrong with them.
+//! Unvalidated key-value pairs with their origin, and configuration errors.
 
 use std::path::PathBuf;
 
 use thiserror::Error;
 
-/// Where a pair was written.
+/// The location where a setting was specified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// A line of a file.
+    /// A line in a configuration file.
     File {
-        /// Its name as it was given.
+        /// The file name, as given by the user.
         name: String,
-        /// The line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
-    /// The command line.
+    /// A `--set` option.
     CommandLine,
 }
 
 impl Origin {
-    /// The line of a file.
+    /// Returns the line number if the origin is a file.
     pub(crate) fn line(&self) -> Option<usize> {
         match self {
             Origin::File { line, .. } => Some(*line),
@@ -27,8 +27,8 @@ impl Origin {
         }
     }
 
-    /// Whether a value is written as Java's properties have it: without quotes, and with whatever
-    /// stands behind it.
+    /// Returns true if the origin is a Java properties file, where quotes and trailing comments are
+    /// part of the raw value.
     pub(crate) fn is_properties(&self) -> bool {
         matches!(self, Origin::File { name, .. } if !name.to_lowercase().ends_with(".toml"))
     }
@@ -43,37 +43,37 @@ impl std::fmt::Display for Origin {
     }
 }
 
-/// A key and a value, unchecked.
+/// An unvalidated key-value pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
     /// The property's name.
     pub(crate) key: String,
-    /// What it is set to.
+    /// The raw value.
     pub(crate) value: String,
-    /// Where.
+    /// The location where the pair was specified.
     pub(crate) origin: Origin,
 }
 
-/// Why a configuration is refused.
+/// An error in the configuration.
 #[derive(Debug, Error)]
 pub(crate) enum ConfigError {
-    /// The file is not there or not readable.
+    /// The file is missing or unreadable.
     #[error("cannot read the configuration file {}: {source}", path.display())]
     Read {
-        /// Its path as it was given.
+        /// The path, as given by the user.
         path: PathBuf,
-        /// What the operating system says.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// The file is not what its name says.
+    /// The input has a syntax error or an unsupported encoding.
     #[error("{0}")]
     Syntax(String),
-    /// Keys or values that are refused, one line each.
+    /// Keys or values are invalid. There is one message per setting.
     #[error("{}", .0.join("\n"))]
     Refused(Vec<String>),
 }
 
-/// The pair of one `--set key=value`.
+/// Parses the argument of `--set key=value`.
 pub(crate) fn from_command_line(pair: &str) -> Result<Pair, ConfigError> {
     match pair.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok(Pair {

@@ -1,4 +1,4 @@
-//! Checked settings of one role.
+//! Validated settings for a broker or a name server.
 
 use std::collections::BTreeMap;
 
@@ -6,18 +6,18 @@ use super::key::{Effect, Key, Role, Value};
 use super::known;
 use super::raw::{ConfigError, Origin, Pair};
 
-/// What the operator set, checked, above RocketMQ's defaults.
+/// The validated settings specified by the user. Keys that are not set have their default values.
 #[derive(Debug)]
 pub(crate) struct Settings {
     role: Role,
     set: BTreeMap<&'static str, (Value, Origin)>,
     warnings: Vec<String>,
-    /// Warnings about names that older versions of RocketMQ used.
+    /// Warnings about obsolete key names from older RocketMQ versions.
     renamed: Vec<String>,
 }
 
 impl Settings {
-    /// Checks every pair against the table; the last one for a key wins.
+    /// Validates every pair against the key table. If a key is repeated, the last value wins.
     pub(crate) fn check(role: Role, pairs: Vec<Pair>) -> Result<Self, ConfigError> {
         let mut settings =
             Self { role, set: BTreeMap::new(), warnings: Vec::new(), renamed: Vec::new() };
@@ -34,7 +34,7 @@ impl Settings {
                 continue;
             };
             let written = if origin.is_properties() { key.written(&text) } else { Ok(&*text) };
-            let text = match written.and_then(|text| from_home(key, text)) {
+            let text = match written.and_then(|text| expand_home(key, text)) {
                 Ok(text) => text,
                 Err(expected) => {
                     refused.push(format!("{origin}: {name}={text}: {expected}"));
@@ -62,33 +62,34 @@ impl Settings {
         if refused.is_empty() { Ok(settings) } else { Err(ConfigError::Refused(refused)) }
     }
 
-    /// What was accepted but changes nothing, one sentence each.
+    /// Returns one warning for each setting that was accepted but has no effect.
     pub(crate) fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// Those of the warnings that are about names of older versions.
+    /// Returns only the warnings about obsolete key names.
     pub(crate) fn renamed(&self) -> &[String] {
         &self.renamed
     }
 
-    /// Who is configured.
+    /// Returns the kind of server that these settings configure.
     pub(crate) fn role(&self) -> Role {
         self.role
     }
 
-    /// Every key of the role with its value as text, set or default, but for passwords: everybody who may
-    /// ask for the configuration gets these.
+    /// Returns every key with its effective value. Passwords are omitted, because any client that
+    /// may query the configuration receives this list.
     pub(crate) fn all(&self) -> Vec<(String, String)> {
         let value = |key: &Key| match self.set.get(key.name) {
             Some((value, _)) => as_text(value),
             None => key.default.to_owned(),
         };
-        let told = known::keys(self.role).filter(|key| !key.is_secret());
-        told.map(|key| (key.name.to_owned(), value(key))).collect()
+        let visible = known::keys(self.role).filter(|key| !key.is_secret());
+        visible.map(|key| (key.name.to_owned(), value(key))).collect()
     }
 
-    /// What was set, by its place: key, value and origin.
+    /// Returns the key, value and origin of each explicit setting, sorted by line number. Passwords
+    /// are masked.
     pub(crate) fn set(&self) -> Vec<(&'static Key, String, &Origin)> {
         let key = |name: &str| known::find(self.role, name).expect("only known keys are set");
         let text = |key: &Key, value| if key.is_secret() { "***".into() } else { as_text(value) };
@@ -99,18 +100,19 @@ impl Settings {
         all
     }
 
-    /// The refusal of a value that only turns out to be wrong beside others.
+    /// Creates an error for a value that fails a later check, such as a conflict with another
+    /// setting.
     pub(crate) fn refuse(&self, name: &str, expected: &str) -> ConfigError {
         let origin = self.set.get(name).map_or(&Origin::CommandLine, |(_, origin)| origin);
         ConfigError::Refused(vec![format!("{origin}: {name}: {expected}")])
     }
 
-    /// Whether the operator set it, to whatever value.
+    /// Returns true if the key was set explicitly, even to its default value.
     pub(crate) fn is_set(&self, name: &str) -> bool {
         self.set.contains_key(name)
     }
 
-    /// A text, or its default.
+    /// Returns the value of a string key, or its default.
     pub(crate) fn text(&self, name: &str) -> String {
         match self.value(name) {
             Value::Text(text) => text,
@@ -118,7 +120,7 @@ impl Settings {
         }
     }
 
-    /// A number, or its default.
+    /// Returns the value of a numeric key, or its default.
     pub(crate) fn number(&self, name: &str) -> u64 {
         match self.value(name) {
             Value::Number(number) => u64::try_from(number).unwrap_or(0),
@@ -126,7 +128,7 @@ impl Settings {
         }
     }
 
-    /// A flag, or its default.
+    /// Returns the value of a boolean key, or its default.
     pub(crate) fn flag(&self, name: &str) -> bool {
         match self.value(name) {
             Value::Flag(flag) => flag,
@@ -151,7 +153,7 @@ fn as_text(value: &Value) -> String {
     }
 }
 
-/// What to report about a key that is not at its default and changes nothing.
+/// Returns the warning for a key that has a non-default value, if the key has no effect.
 fn warning(key: &Key, text: &str, origin: &Origin) -> Option<String> {
     let (name, instead) = (key.name, known::instead(key.name));
     match key.effect {
@@ -167,13 +169,14 @@ fn warning(key: &Key, text: &str, origin: &Origin) -> Option<String> {
     }
 }
 
-/// Whether the value is the key's default, however it was written.
+/// Returns true if `value` equals the key's parsed default.
 fn is_default(key: &Key, value: &Value) -> bool {
     key.parse(key.default).is_ok_and(|default| default == *value)
 }
 
-/// A path with the home directory in place of a `~` at its beginning.
-fn from_home(key: &Key, text: &str) -> Result<String, String> {
+/// Expands a leading `~` in a path value to the home directory. Rejects paths that contain
+/// variables.
+fn expand_home(key: &Key, text: &str) -> Result<String, String> {
     if !key.is_path() {
         return Ok(text.to_owned());
     }
@@ -204,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_has_the_default_of_rocketmq() {
+    fn unset_keys_have_rocketmq_defaults() {
         let settings = settings(Role::Broker, &[]).unwrap();
         assert_eq!(settings.text("flushDiskType"), "ASYNC_FLUSH");
         assert_eq!(settings.number("mappedFileSizeCommitLog"), 1 << 30);
@@ -232,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_like_no_other_is_refused_without_a_guess() {
+    fn dissimilar_key_is_rejected_without_a_suggestion() {
         let refusal = refusal(Role::Broker, "zzzzzzzz=1");
         assert!(refusal.starts_with("--set: unknown key zzzzzzzz"), "{refusal}");
         assert!(!refusal.contains("did you mean"), "{refusal}");
@@ -247,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_value_is_refused_with_what_is_expected() {
+    fn invalid_value_is_rejected_with_the_expected_format() {
         let cases = [
             ("flushDiskType=SYNC", "flushDiskType=SYNC: expected ASYNC_FLUSH or SYNC_FLUSH"),
             ("listenPort=70000", "listenPort=70000: expected a whole number from 0 to 65535"),
@@ -260,13 +263,13 @@ mod tests {
     }
 
     #[test]
-    fn every_refusal_is_told_at_once() {
+    fn all_errors_are_reported_together() {
         let error = settings(Role::Broker, &["listenPort=a", "brokerNam=b"]).unwrap_err();
         assert_eq!(error.to_string().lines().count(), 2);
     }
 
     #[test]
-    fn a_promise_that_would_be_broken_is_refused() {
+    fn default_only_key_rejects_other_values() {
         let refusal = refusal(Role::Broker, "enableControllerMode=true");
         assert!(refusal.contains("not supported yet"), "{refusal}");
         assert!(settings(Role::Broker, &["brokerRole=ASYNC_MASTER"]).is_ok());

@@ -1,10 +1,10 @@
-//! The same keys in TOML: one flat table, values as TOML writes them.
+//! A parser for TOML configuration files, which contain the same keys as one flat table.
 
 use toml::Value;
 
 use super::raw::{ConfigError, Origin, Pair};
 
-/// Whether the text, the beginning of a line, leads into a comment: there is a `#` outside of quotes.
+/// Returns true if the line prefix `before` contains a `#` outside quotes, which starts a comment.
 pub(super) fn is_comment(before: &str) -> bool {
     let mut quote = None;
     before.chars().any(|char| {
@@ -18,13 +18,13 @@ pub(super) fn is_comment(before: &str) -> bool {
     })
 }
 
-/// The pairs of a file, by key.
+/// Parses a TOML file and returns its pairs, sorted by key.
 pub(crate) fn parse(name: &str, text: &str) -> Result<Vec<Pair>, ConfigError> {
     let table: toml::Table = text
         .parse()
         .map_err(|error: toml::de::Error| ConfigError::Syntax(format!("{name}: {error}")))?;
     let mut pairs = Vec::new();
-    // The keys of TLS have dots, which are tables to TOML.
+    // TLS keys contain dots, so TOML parses them as nested tables. Flatten those tables.
     let mut left: Vec<(String, Value)> = table.into_iter().rev().collect();
     while let Some((key, value)) = left.pop() {
         let value = match value {
@@ -50,7 +50,8 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Vec<Pair>, ConfigError> {
     Ok(pairs)
 }
 
-/// A list of texts, in RocketMQ's way of writing one (`namesrvAddr`, `dLegerPeers`).
+/// Joins an array of strings with semicolons, RocketMQ's list format (`namesrvAddr`,
+/// `dLegerPeers`).
 fn joined(items: &[Value]) -> Option<String> {
     let texts: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
     Some(texts?.join(";"))
@@ -63,7 +64,7 @@ fn refusal(origin: &Origin, key: &str) -> ConfigError {
     ))
 }
 
-/// The line that sets the key; the first if it is written in a way we do not look for.
+/// Returns the number of the line that sets `key`, or 1 if a simple search does not find it.
 fn line_of(text: &str, key: &str) -> usize {
     let sets = |line: &str| {
         line.split_once('=').is_some_and(|(name, _)| name.trim().trim_matches(['"', '\'']) == key)
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_of_each_kind_become_texts() {
+    fn values_of_every_type_become_strings() {
         let text = "brokerName = \"a\"\nlistenPort = 10911\nautoCreateTopicEnable = false\n\
                     namesrvAddr = [\"a:1\", \"b:2\"]\n";
         let mut pairs = parse("hotfire.toml", text).unwrap();
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_toml_is_refused_with_the_place() {
+    fn invalid_toml_is_rejected_with_its_line() {
         let error = parse("hotfire.toml", "brokerName = a\n").unwrap_err();
         assert!(error.to_string().contains("line 1"), "{error}");
     }

@@ -1,4 +1,4 @@
-//! Consumes as a member of a group.
+//! Consumes as a member of a consumer group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use crate::failure::Failure;
 use crate::tool::Tool;
 use text::Position;
 
-/// Messages of one call, when there is no count that a call could pass.
+/// The batch size of listener calls when `--max` is not set.
 const BATCH_MAX: usize = 32;
 
-/// Writes what the group is dealt until the sink takes no more.
+/// Writes messages from the assigned queues to the sink until the sink is closed.
 pub(crate) async fn run(
     tool: &Tool,
     args: &ConsumeArgs,
@@ -31,8 +31,9 @@ pub(crate) async fn run(
             Position::Time(ms) => ConsumeFrom::Timestamp(ms),
         },
         from_is_exact: true,
-        // One call at a time keeps a queue's order on the output. With a count, one message each:
-        // a call is confirmed whole, and what was not written must not be.
+        // A single concurrent call preserves each queue's order in the output. With `--max`, the
+        // batch size is 1, because a batch is acknowledged as a whole and unwritten messages must
+        // not be acknowledged.
         concurrency_max: 1,
         batch_max: if args.max.is_some() { 1 } else { BATCH_MAX },
         shutdown_drain: Duration::from_millis(200),
@@ -56,7 +57,8 @@ impl MessageListener for Listener {
             if delivery.messages.iter().all(|message| self.0.write(&queue, message)) {
                 return ConsumeStatus::Success;
             }
-            // Not written, so neither done nor failed: the group's next member gets it, at once.
+            // The message was not written, so neither acknowledge it nor fail it. The group's next
+            // consumer then receives it without a retry delay.
             std::future::pending().await
         })
     }

@@ -1,7 +1,7 @@
-//! `hotfire consume`: messages to the standard output.
+//! `hotfire consume`: prints messages to standard output.
 //!
-//! With a group, a push consumer is a member of it and the broker keeps its progress. Without one,
-//! every queue is read by pulls and nothing is kept.
+//! With `--group`, a push consumer joins the group and commits offsets to the broker. Without a
+//! group, every queue is pulled directly and no offsets are committed.
 
 mod group;
 mod pull;
@@ -20,7 +20,8 @@ use sink::Sink;
 pub(crate) use sink::as_json;
 use text::Position;
 
-/// Writes messages until `--max`, the operator or the closed output ends it.
+/// Prints messages until `--max` is reached, the process is interrupted, or standard output is
+/// closed.
 pub(crate) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.cluster.servers.namesrv.clone())?;
     let sink = Arc::new(Sink::new(args.max, args.json));
@@ -38,7 +39,7 @@ async fn read(tool: &Tool, mut args: ConsumeArgs, sink: &Arc<Sink>) -> Result<()
         Either::Right(()) => return Ok(()),
     };
     if waited {
-        // Nothing in it is older than the wait.
+        // The topic was created after this command started, so all of its messages are new.
         args.from = Position::First;
     } else if args.from == Position::Last && args.group.is_none() && io::stderr().is_terminal() {
         output::tell("waiting for new messages; --from first reads those already there");

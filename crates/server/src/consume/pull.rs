@@ -1,4 +1,4 @@
-//! Reads every queue by pulls; keeps no progress.
+//! Consumes every queue with a pull consumer, without committing offsets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::failure::Failure;
 use crate::tool::Tool;
 use text::Position;
 
-/// The group that pulls name; its offsets are neither read nor written.
+/// The consumer group sent in pull requests. Its offsets are never read or committed.
 const GROUP: &str = "hotfire-consume";
-/// Messages asked for in one pull.
+/// The number of messages requested per pull.
 const PULL_COUNT_MAX: u32 = 32;
-/// How long a broker holds a pull that finds nothing.
+/// The long-poll timeout of each pull.
 const HOLD: Duration = Duration::from_secs(15);
-/// The pause after a failure, and between two looks for new queues.
+/// The backoff after a failed pull, and the interval between checks for new queues.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Reads all queues; returns only when it cannot begin.
+/// Reads all queues of the topic. Returns only if reading cannot start.
 pub(crate) async fn run(tool: &Tool, args: &ConsumeArgs, sink: Arc<Sink>) -> Failure {
     let topic = &args.cluster.topic;
     let failed = |error: ClientError| tool.failed(format!("cannot read {topic}"), &error);
@@ -32,7 +32,7 @@ pub(crate) async fn run(tool: &Tool, args: &ConsumeArgs, sink: Arc<Sink>) -> Fai
         Err(error) => return failed(error),
     };
     let mut readers = BTreeSet::new();
-    // Queues that appear later are read from their beginning: nothing in them is old.
+    // Queues that are added later contain only new messages, so they are read from the beginning.
     let mut from = args.from;
     loop {
         match consumer.queues(topic).await {
@@ -67,7 +67,7 @@ pub(crate) async fn run(tool: &Tool, args: &ConsumeArgs, sink: Arc<Sink>) -> Fai
     }
 }
 
-/// The offset in a queue that a position means.
+/// Resolves a position to an offset in `queue`.
 pub(crate) async fn position(
     consumer: &PullConsumer,
     queue: &MessageQueue,
@@ -80,7 +80,7 @@ pub(crate) async fn position(
     }
 }
 
-/// Reads one queue.
+/// The state of the task that reads one queue.
 struct Reader {
     consumer: PullConsumer,
     clock: Clock,
@@ -95,7 +95,8 @@ impl Reader {
         let options = PullOptions { tags: self.tags, hold: HOLD, ..PullOptions::default() };
         loop {
             match self.consumer.pull(&self.queue, next, PULL_COUNT_MAX, &options).await {
-                // The client is shut down before the readers are.
+                // The client shuts down before the readers do, so errors are expected at that
+                // point.
                 Err(_) if self.sink.is_ended() => return,
                 Err(error) => {
                     tracing::warn!(queue = %name, %error, "a pull failed; trying again");

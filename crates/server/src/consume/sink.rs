@@ -1,4 +1,4 @@
-//! The standard output, which takes so many messages and no more.
+//! Writes consumed messages to standard output, up to an optional limit.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -11,18 +11,19 @@ use crate::failure::Failure;
 use crate::output;
 use text::base64;
 
-/// Where messages are written, one per line.
+/// A destination that prints one message per line.
 pub(crate) struct Sink {
     json: bool,
-    /// Messages that may still be written; held while one is, so that lines do not mix.
+    /// The number of messages that may still be written. The lock is held during each write so that
+    /// lines do not interleave.
     left: Mutex<u64>,
     full: Stop,
-    /// Why nothing more can be written, unless the reader wants no more.
+    /// The write error that closed the sink. A closed pipe is not an error.
     failed: Mutex<Option<Failure>>,
 }
 
 impl Sink {
-    /// Takes `max` messages, or any number.
+    /// Creates a sink that accepts `max` messages, or any number if `max` is `None`.
     pub(crate) fn new(max: Option<u64>, json: bool) -> Self {
         let left = Mutex::new(max.unwrap_or(u64::MAX));
         let sink = Self { json, left, full: Stop::new(), failed: Mutex::default() };
@@ -32,7 +33,7 @@ impl Sink {
         sink
     }
 
-    /// Writes a message; false when it takes no more.
+    /// Writes a message. Returns false if the sink is closed and the message was not written.
     pub(crate) fn write(&self, queue: &str, message: &MessageExt) -> bool {
         let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
         if *left == 0 {
@@ -57,10 +58,10 @@ impl Sink {
         true
     }
 
-    /// Returns when it takes no more, or the operator wants no more.
+    /// Waits until the sink is closed or the process is interrupted.
     pub(crate) async fn ended(&self) {
         let stopped = async {
-            // A process that can have no signal handlers still ends the other way.
+            // If signal handlers cannot be installed, wait only for the sink to close.
             if stop_requested().await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -69,19 +70,19 @@ impl Sink {
         self.full.stop();
     }
 
-    /// Why the output is incomplete, if it is.
+    /// Returns the write error, if the output is incomplete.
     pub(crate) fn result(&self) -> Result<(), Failure> {
         let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner).take();
         failed.map_or(Ok(()), Err)
     }
 
-    /// Whether that is so.
+    /// Returns true if the sink is closed.
     pub(crate) fn is_ended(&self) -> bool {
         self.full.is_stopped()
     }
 }
 
-/// A message as one line of JSON. A body that is no UTF-8 stands in `bodyBase64`.
+/// Formats a message as one line of JSON. A body that is not UTF-8 is encoded in `bodyBase64`.
 pub(crate) fn as_json(queue: &str, stored: &MessageExt) -> String {
     let message = &stored.message;
     let mut object = json!({

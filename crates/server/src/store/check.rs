@@ -1,4 +1,4 @@
-//! `hotfire store check`: every file against every other.
+//! `hotfire store check`: verifies that the files of a store are consistent with each other.
 
 use store::inspect::{CheckOptions, check};
 
@@ -10,10 +10,10 @@ use crate::colour::Colours;
 use crate::failure::Failure;
 use crate::output;
 
-/// Checks a store and writes what was found.
+/// Checks a store and prints the findings.
 ///
 /// # Errors
-/// Something is wrong with the store (exit code 1), or it could not be checked (2).
+/// Fails with exit code 1 if the store is corrupt, or 2 if the check could not run.
 pub(crate) async fn run(args: StoreCheckArgs) -> Result<(), Failure> {
     let opened = open(&args.dir, &args.config)?;
     let runtime = &opened.0;

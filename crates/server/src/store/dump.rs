@@ -1,4 +1,4 @@
-//! `hotfire store dump`: messages out of the files, one per line.
+//! `hotfire store dump`: prints messages directly from the store's files, one per line.
 
 use std::io::{self, BufWriter, Stdout, Write};
 
@@ -15,16 +15,16 @@ use crate::failure::Failure;
 use crate::output;
 use text::{base64, preview, utc};
 
-/// How many characters of a body, a topic, the tags and the keys are shown.
+/// The maximum number of characters shown of the body, topic, tags and keys.
 const BODY_MAX: usize = 48;
 const TOPIC_MAX: usize = 24;
 const TAGS_MAX: usize = 12;
 const KEYS_MAX: usize = 20;
 
-/// Writes messages to the standard output.
+/// Prints the selected messages to standard output.
 ///
 /// # Errors
-/// There is no such store, queue or record, or damage was met on the way.
+/// Fails if the store, queue or record does not exist, or if corrupt data is encountered.
 pub(crate) async fn run(args: StoreDumpArgs) -> Result<(), Failure> {
     let opened = open(&args.dir, &args.config)?;
     let runtime = &opened.0;
@@ -58,19 +58,19 @@ pub(crate) async fn run(args: StoreDumpArgs) -> Result<(), Failure> {
     }
 }
 
-/// Where lines go, and how many more.
+/// A buffered writer for dumped messages that enforces `--count`.
 struct Lines {
     out: BufWriter<Stdout>,
     colours: Colours,
     json: bool,
     left: u64,
     bad: u64,
-    /// Why nothing more can be written, unless the reader wants no more.
+    /// The first write error. A closed pipe is not an error.
     failed: Option<Failure>,
 }
 
 impl Lines {
-    /// Writes the names of the columns; false when nobody reads.
+    /// Writes the column headings. Returns false if the output is closed.
     fn head(&mut self) -> bool {
         let (dim, off) = (self.colours.dim, self.colours.off);
         if self.json {
@@ -82,25 +82,25 @@ impl Lines {
              {:KEYS_MAX$} {:>8}  body{off}",
             "log offset", "size", "topic", "queue", "offset", "stored", "tags", "keys", "length"
         );
-        self.goes_on(written)
+        self.check_write(written)
     }
 
-    /// Whether another line can be written after this result.
-    fn goes_on(&mut self, result: io::Result<()>) -> bool {
+    /// Records any error in `result`, and returns true if writing can continue.
+    fn check_write(&mut self, result: io::Result<()>) -> bool {
         output::written(result).unwrap_or_else(|failure| {
             self.failed.get_or_insert(failure);
             false
         })
     }
 
-    /// Writes what is still held back.
+    /// Flushes the buffer and returns the first write error, if any.
     fn end(mut self) -> Result<(), Failure> {
         let flushed = self.out.flush();
-        self.goes_on(flushed);
+        self.check_write(flushed);
         self.failed.map_or(Ok(()), Err)
     }
 
-    /// Writes a line; false when nobody reads, or all that was asked for is there.
+    /// Writes one line. Returns false if the output is closed or `--count` is reached.
     fn write(&mut self, dumped: &Dumped<'_>) -> bool {
         let written = match (dumped, self.json) {
             (Dumped::Record(view), true) => writeln!(self.out, "{}", object(view)),
@@ -122,11 +122,11 @@ impl Lines {
             Dumped::Record(_) => self.left -= 1,
             Dumped::Bad { .. } => self.bad += 1,
         }
-        self.goes_on(written) && self.left > 0
+        self.check_write(written) && self.left > 0
     }
 }
 
-/// A message without its body, in columns.
+/// Formats all columns of a message except the body.
 fn line(view: &View<'_>) -> String {
     let short = |name: &str, max: usize| preview(view.property(name).unwrap_or_default(), max);
     format!(
@@ -143,7 +143,7 @@ fn line(view: &View<'_>) -> String {
     )
 }
 
-/// A message with everything that it has.
+/// Converts a message with all of its fields to JSON.
 fn object(view: &View<'_>) -> Value {
     let lossy = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let properties: Map<String, Value> = property::iter(view.properties)

@@ -1,4 +1,4 @@
-//! `hotfire store`: a store looked at and put right without a broker.
+//! `hotfire store`: inspects and repairs a store's files without a broker.
 
 mod check;
 mod dump;
@@ -10,7 +10,7 @@ mod repair;
 use crate::cli::StoreCommand;
 use crate::failure::Failure;
 
-/// Runs one of the verbs.
+/// Runs a `store` subcommand.
 pub(crate) async fn run(command: StoreCommand) -> Result<(), Failure> {
     match command {
         StoreCommand::Check(args) => check::run(args).await,

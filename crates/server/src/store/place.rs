@@ -1,4 +1,4 @@
-//! The directory that a verb is about.
+//! Opens a store directory for the `store` subcommands.
 
 use std::path::Path;
 
@@ -12,13 +12,13 @@ use crate::config::{self, Role};
 use crate::failure::Failure;
 use crate::store_paths::{directories, store_paths};
 
-/// The store's root, from the root of the doors that are opened for it.
+/// The store's root, relative to the root of the runtime's disk.
 const ROOT: &str = "";
-/// Held by whoever has the store.
+/// The name of the lock file, which is locked by the process that has the store open.
 pub(super) const LOCK: &str = "lock";
 
-/// Opens a store's directory, which must be there, and says what of it the broker's configuration
-/// puts elsewhere.
+/// Opens an existing store directory. Also returns the paths of any store components that the
+/// broker configuration places elsewhere.
 pub(super) fn open(dir: &Path, config: &ConfigArgs) -> Result<(Runtime, StorePaths), Failure> {
     let settings = config::load(Role::Broker, config.file.as_deref(), &config.set)?;
     let paths = store_paths(&settings, dir)?;
@@ -37,7 +37,7 @@ pub(super) fn open(dir: &Path, config: &ConfigArgs) -> Result<(Runtime, StorePat
     }
 }
 
-/// Lists its files.
+/// Lists the store's files.
 pub(super) async fn survey(
     (runtime, paths): &(Runtime, StorePaths),
     dir: &Path,
@@ -46,7 +46,7 @@ pub(super) async fn survey(
     survey.map_err(|error| failed(dir, &error))
 }
 
-/// A store that could not be looked at.
+/// Creates the failure for a store that could not be read.
 pub(super) fn failed(dir: &Path, error: &InspectError) -> Failure {
     Failure::from_error(format!("cannot read the store in {}", dir.display()), error).could_not()
 }

@@ -1,4 +1,4 @@
-//! A bar of bytes on the terminal while a store is read; nothing where there is none.
+//! A progress bar for reading a store. It is shown only if standard error is a terminal.
 
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -8,20 +8,20 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use runtime::{Runtime, Task};
 
-/// How often it is drawn.
+/// The redraw interval.
 const INTERVAL: Duration = Duration::from_millis(200);
 const TEMPLATE: &str =
     "{elapsed:>4} {wide_bar} {decimal_bytes} of {decimal_total_bytes}  {decimal_bytes_per_sec}";
 
-/// The bar and what moves it.
+/// Owns the progress bar and the task that draws it.
 pub(super) struct Progress {
-    /// Bytes that were read.
+    /// The number of bytes read so far.
     pub(super) done: Arc<AtomicU64>,
     drawing: Option<(ProgressBar, Task)>,
 }
 
 impl Progress {
-    /// A bar that ends at `total` bytes.
+    /// Starts a bar that ends at `total` bytes.
     pub(super) fn start(runtime: &Runtime, total: u64) -> Self {
         let done = Arc::new(AtomicU64::new(0));
         let drawing = std::io::stderr().is_terminal().then(|| {
@@ -40,7 +40,7 @@ impl Progress {
         Self { done, drawing }
     }
 
-    /// Takes the bar away.
+    /// Stops drawing and clears the bar.
     pub(super) async fn finish(self) {
         if let Some((bar, task)) = self.drawing {
             task.cancel();

@@ -1,4 +1,4 @@
-//! What a check found, for people and for machines.
+//! Formats the results of `store check` as text or JSON.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use store::inspect::{FINDINGS_PER_KIND_MAX, Findings, Report, Severity, Summary}
 use crate::colour::Colours;
 use text::{grouped, utc};
 
-/// The findings, worst last, so that they stand next to the verdict.
+/// Formats the findings with the most severe last, so that they appear closest to the verdict.
 pub(super) fn findings(findings: &Findings, colours: &Colours) -> String {
     let mut text = String::new();
     let groups: Vec<_> = findings.groups().collect();
@@ -32,7 +32,7 @@ pub(super) fn findings(findings: &Findings, colours: &Colours) -> String {
     text
 }
 
-/// What the store holds, as a table.
+/// Formats the store's statistics as a table.
 pub(super) fn summary(summary: &Summary) -> String {
     let mut rows: Vec<(&str, String)> = vec![
         ("CommitLog segments", grouped(summary.log_files)),
@@ -61,7 +61,7 @@ pub(super) fn summary(summary: &Summary) -> String {
     rows.collect()
 }
 
-/// The last line.
+/// Formats the final line: the verdict, the finding counts and the read speed.
 pub(super) fn verdict(report: &Report, elapsed: Duration, colours: &Colours) -> String {
     let off = colours.off;
     let word = match report.is_sound() {
@@ -86,7 +86,7 @@ pub(super) fn verdict(report: &Report, elapsed: Duration, colours: &Colours) -> 
     )
 }
 
-/// All of it as one object.
+/// Converts the whole report to a JSON object.
 pub(super) fn object(report: &Report, elapsed: Duration) -> Value {
     let Summary { times, .. } = report.summary;
     let groups = report.findings.groups().map(|(severity, kind, group)| {

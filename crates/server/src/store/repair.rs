@@ -1,4 +1,4 @@
-//! `hotfire store repair`: what a check finds and the log can repair, after asking.
+//! `hotfire store repair`: fixes the inconsistencies that can be resolved from the CommitLog.
 
 use std::io::{IsTerminal, Write};
 
@@ -11,15 +11,16 @@ use crate::colour::Colours;
 use crate::failure::Failure;
 use text::grouped;
 
-/// Checks a store, says what it would do, asks, and does it.
+/// Checks a store, prints the repair plan, and applies the plan after confirmation.
 ///
 /// # Errors
-/// The store is in use or cannot be read (2); it was not done, or something is left to do (1).
+/// Fails with exit code 2 if the store is in use or unreadable, or 1 if the repair was declined or
+/// some findings cannot be repaired.
 pub(crate) async fn run(args: StoreRepairArgs) -> Result<(), Failure> {
     let opened = open(&args.dir, &args.config)?;
     let runtime = &opened.0;
     let dir = args.dir.display();
-    // Looked at before the lock is taken, which makes a file.
+    // Verify that the directory is a store first, because taking the lock creates a file.
     survey(&opened, &args.dir).await?;
     let _held_to_the_end = runtime.disk.lock(LOCK).await.map_err(|error| {
         Failure::from_error(format!("the store in {dir} cannot be locked"), &error)
@@ -33,7 +34,7 @@ pub(crate) async fn run(args: StoreRepairArgs) -> Result<(), Failure> {
     progress.finish().await;
     let report = report.map_err(|error| failed(&args.dir, &error))?;
     let plan = Plan::of(&runtime.disk, &survey, &report).await;
-    say(&render(&plan, &Colours::of_stdout()));
+    print(&render(&plan, &Colours::of_stdout()));
     if plan.steps.is_empty() {
         return remaining(&plan, &dir.to_string());
     }
@@ -41,18 +42,18 @@ pub(crate) async fn run(args: StoreRepairArgs) -> Result<(), Failure> {
         return Err(Failure::new("nothing was changed"));
     }
     repair(&runtime.disk, &plan).await.map_err(|error| failed(&args.dir, &error))?;
-    say("done\n");
+    print("done\n");
     remaining(&plan, &dir.to_string())
 }
 
-/// What comes after a repair, or what cannot be repaired.
+/// Prints the next steps, and fails if any finding cannot be repaired.
 fn remaining(plan: &Plan, dir: &str) -> Result<(), Failure> {
     if !plan.awaited.is_empty() {
         let count = plan.awaited.len();
-        say(&format!("next: start hotfire, which makes {count} of these anew, and stop it\n"));
+        print(&format!("next: start hotfire, which makes {count} of these anew, and stop it\n"));
     }
     if !plan.awaited.is_empty() || !plan.steps.is_empty() {
-        say(&format!("then: hotfire store check {dir}\n"));
+        print(&format!("then: hotfire store check {dir}\n"));
     }
     match plan.left.len() {
         0 => Ok(()),
@@ -60,7 +61,7 @@ fn remaining(plan: &Plan, dir: &str) -> Result<(), Failure> {
     }
 }
 
-/// What would be done.
+/// Formats the repair plan.
 fn render(plan: &Plan, colours: &Colours) -> String {
     let Colours { yellow, red, dim, off, .. } = colours;
     let mut text = String::new();
@@ -93,22 +94,23 @@ fn verb(remedy: &store::inspect::Remedy) -> &'static str {
     }
 }
 
-/// Asks the operator.
+/// Prompts for confirmation. Fails if standard input is not a terminal.
 fn agreed() -> Result<bool, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::new("nothing was changed")
             .because("there is no terminal to ask at")
             .remedy("give --yes to do what is said above"));
     }
-    say("Do this? [y/N] ");
+    print("Do this? [y/N] ");
     let mut answer = String::new();
     let read = std::io::stdin().read_line(&mut answer);
     read.map_err(|error| Failure::from_error("nothing was changed", &error))?;
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-fn say(text: &str) {
+fn print(text: &str) {
     let mut out = std::io::stdout().lock();
-    // The answer is asked for at the terminal, whoever reads this.
+    // Ignore write errors, because the confirmation is read from the terminal even if standard
+    // output is closed.
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

@@ -1,11 +1,11 @@
-//! Keys of the broker itself (`BrokerConfig`).
+//! The broker's keys (RocketMQ's `BrokerConfig`).
 
 use crate::config::key::Key;
 
-/// The most milliseconds that a transaction may be left alone.
+/// The upper bound for the transaction timeout and the transaction check interval.
 const YEAR_MS: i64 = 31_536_000_000;
 
-/// In the order of the reference.
+/// The keys, in the order in which the configuration reference lists them.
 pub(crate) const KEYS: &[Key] = &[
     Key::text("rocketmqHome", "").moot(),
     Key::text("namesrvAddr", "").acts(),
@@ -16,7 +16,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::text("brokerIP1", "").acts(),
     Key::text("brokerIP2", ""),
     Key::number("listenPort", "10911").within(0, 65535).acts(),
-    // Not of RocketMQ, where the second port cannot be switched off.
+    // Specific to hotfire. RocketMQ cannot disable the VIP port.
     Key::flag("vipPortEnable", "true").acts(),
     Key::number("brokerPermission", "6").within(0, 7).acts(),
     Key::number("defaultTopicQueueNums", "8").within(1, 1024).acts(),
@@ -28,8 +28,8 @@ pub(crate) const KEYS: &[Key] = &[
     Key::text("msgTraceTopicName", "RMQ_SYS_TRACE_TOPIC"),
     Key::flag("traceTopicEnable", "false").acts(),
     Key::flag("traceOn", "true").acts(),
-    // Thread pools: there are none, a request is a task. The capacity of two of their queues is
-    // the number of requests at work at once.
+    // hotfire has no thread pools, because each request is a task. The send and pull queue
+    // capacities limit the number of requests in flight.
     Key::number("sendMessageThreadPoolNums", "").moot(),
     Key::number("putMessageFutureThreadPoolNums", "").moot(),
     Key::number("pullMessageThreadPoolNums", "").moot(),
@@ -81,7 +81,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("maxErrorRateOfBloomFilter", "20"),
     Key::number("filterDataCleanTimeSpan", "86400000"),
     Key::flag("filterSupportRetry", "false"),
-    // RocketMQ's default is false, and a consumer that asks for it does not start.
+    // RocketMQ's default is false, which makes consumers with SQL filters fail to start.
     Key::flag("enablePropertyFilter", "true").acts(),
     Key::flag("compressedRegister", "false"),
     Key::flag("forceRegister", "true"),
@@ -90,20 +90,20 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("transactionCheckMax", "15").within(0, 1_000_000).acts(),
     Key::number("transactionCheckInterval", "60000").within(0, YEAR_MS).acts(),
     Key::flag("aclEnable", "false").acts(),
-    // Not of RocketMQ, which looks in its own directory.
+    // Specific to hotfire. RocketMQ reads the ACL file from its installation directory.
     Key::text("aclFile", "").acts(),
     Key::flag("storeReplyMessageEnable", "true").acts(),
     Key::flag("enableDetailStat", "true"),
     Key::flag("autoDeleteUnusedStats", "false"),
     Key::flag("isolateLogEnable", "false").moot(),
     Key::text("configBlackList", "configBlackList;brokerConfigPath"),
-    // Additions of 5.x that people carry in their files.
+    // RocketMQ 5.x keys that are common in existing configuration files.
     Key::flag("enableControllerMode", "false").promise(),
     Key::text("controllerAddr", ""),
     Key::number("brokerHeartbeatInterval", "1000"),
     Key::number("brokerNotActiveTimeoutMillis", "10000"),
     Key::flag("recallMessageEnable", "false"),
-    // There DISABLE and all addresses by default.
+    // RocketMQ's defaults are `DISABLE` and all interfaces.
     Key::choice("metricsExporterType", &["PROM", "DISABLE"]).acts(),
     Key::text("metricsPromExporterHost", "127.0.0.1").acts(),
     Key::number("metricsPromExporterPort", "5557").within(0, 65535).acts(),

@@ -1,4 +1,5 @@
-//! Every configuration key of RocketMQ 4.9, and what each does here.
+//! The table of known configuration keys: all keys of RocketMQ 4.9, common 5.x keys, and hotfire's
+//! own.
 
 mod broker;
 mod meaning;
@@ -9,7 +10,7 @@ mod store;
 use super::key::{Key, Role};
 pub(crate) use meaning::{instead, meaning};
 
-/// The keys of a role.
+/// Returns all keys of the given server role.
 pub(crate) fn keys(role: Role) -> impl Iterator<Item = &'static Key> {
     let tables: &[&[Key]] = match role {
         Role::Broker => &[broker::KEYS, store::KEYS, network::KEYS],
@@ -18,13 +19,13 @@ pub(crate) fn keys(role: Role) -> impl Iterator<Item = &'static Key> {
     tables.iter().flat_map(|table| table.iter())
 }
 
-/// The key of that very name.
+/// Looks up a key by its exact name.
 pub(crate) fn find(role: Role, name: &str) -> Option<&'static Key> {
     keys(role).find(|key| key.name == name)
 }
 
-/// The name in RocketMQ 4.9 of a key that older versions spelt in another way. 4.9 ignores the old
-/// name, so a store that it wrote has the default size.
+/// Returns the RocketMQ 4.9 name of a key that older versions spelled differently. RocketMQ 4.9
+/// ignores the old name, so its stores use the default file size even if the old key is set.
 pub(crate) fn renamed(name: &str) -> Option<&'static str> {
     match name {
         "mapedFileSizeCommitLog" => Some("mappedFileSizeCommitLog"),
@@ -33,7 +34,7 @@ pub(crate) fn renamed(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Says what is wrong with a name that the role does not know.
+/// Returns the error message for an unknown key, with a suggestion if possible.
 pub(crate) fn unknown(role: Role, name: &str) -> String {
     let other = match role {
         Role::Broker => Role::Namesrv,
@@ -48,13 +49,14 @@ pub(crate) fn unknown(role: Role, name: &str) -> String {
     }
 }
 
-/// The known name that a misspelling most likely meant.
+/// Returns the known key that is closest to a misspelled name.
 fn nearest(role: Role, name: &str) -> Option<&'static str> {
     let typed = name.to_lowercase();
     let distance = |key: &Key| strsim::damerau_levenshtein(&key.name.to_lowercase(), &typed);
     let (near, distance) =
         keys(role).map(|key| (key.name, distance(key))).min_by_key(|(_, distance)| *distance)?;
-    // Further apart than a third of its letters, a guess confuses more than it helps.
+    // A suggestion that differs in more than a third of its characters is more confusing than
+    // helpful.
     (distance <= typed.chars().count().max(6) / 3).then_some(near)
 }
 
@@ -65,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_default_fits_its_key_and_every_name_stands_once() {
+    fn defaults_are_valid_and_names_are_unique() {
         for role in [Role::Broker, Role::Namesrv] {
             let mut names = BTreeSet::new();
             for key in keys(role) {
@@ -78,16 +80,16 @@ mod tests {
     }
 
     #[test]
-    fn every_key_has_a_meaning() {
+    fn every_key_has_a_description() {
         for key in keys(Role::Broker).chain(keys(Role::Namesrv)) {
             assert!(!meaning(key.name).is_empty(), "say in meaning.rs what {} means", key.name);
         }
     }
 
     #[test]
-    fn a_misspelling_of_any_key_finds_it() {
+    fn misspelled_keys_get_the_right_suggestion() {
         for key in keys(Role::Broker).filter(|key| key.name.len() > 8) {
-            // Two letters swapped at the end: no key is as near to another one.
+            // Swap the last two letters. No other key is as close to the result.
             let mut letters: Vec<char> = key.name.chars().collect();
             let last = letters.len() - 1;
             letters.swap(last, last - 1);

@@ -1,8 +1,8 @@
-//! Keys of the name server (`NamesrvConfig`).
+//! The name server's keys (RocketMQ's `NamesrvConfig`).
 
 use crate::config::key::Key;
 
-/// In the order of the reference.
+/// The keys, in the order in which the configuration reference lists them.
 pub(crate) const KEYS: &[Key] = &[
     Key::number("listenPort", "9876").within(0, 65535).acts(),
     Key::text("rocketmqHome", "").moot(),

@@ -1,8 +1,10 @@
-//! Keys of the network that both roles have (`NettyServerConfig`, `NettyClientConfig`).
+//! Network keys shared by brokers and name servers (RocketMQ's `NettyServerConfig` and
+//! `NettyClientConfig`).
 
 use crate::config::key::Key;
 
-/// In the order of the reference. Buffers stay the kernel's: fixed ones switch its tuning off.
+/// The keys, in the order in which the configuration reference lists them. Socket buffer sizes are
+/// ignored, because a fixed size disables the kernel's autotuning.
 pub(crate) const KEYS: &[Key] = &[
     Key::number("serverWorkerThreads", "8").moot(),
     Key::number("serverCallbackExecutorThreads", "0").moot(),
@@ -29,7 +31,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::flag("clientPooledByteBufAllocatorEnable", "false").moot(),
     Key::flag("clientCloseSocketIfTimeout", "false"),
     Key::flag("useTLS", "false").acts(),
-    // Properties of the Java process, or of the file `tls.config.file`.
+    // In RocketMQ, these are JVM system properties or entries in `tls.config.file`.
     Key::choice("tls.server.mode", &["permissive", "disabled", "enforcing"]).acts(),
     Key::flag("tls.enable", "false").acts(),
     Key::text("tls.config.file", "/etc/rocketmq/tls.properties").acts(),

@@ -1,8 +1,8 @@
-//! Keys of the store (`MessageStoreConfig`).
+//! The store's keys (RocketMQ's `MessageStoreConfig`).
 
 use crate::config::key::Key;
 
-/// In the order of the reference.
+/// The keys, in the order in which the configuration reference lists them.
 pub(crate) const KEYS: &[Key] = &[
     Key::text("storePathRootDir", "").acts(),
     Key::text("storePathCommitLog", "").acts(),
@@ -11,7 +11,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::text("storeCheckpoint", "").acts(),
     Key::text("abortFile", "").acts(),
     Key::text("storePathDLedgerCommitLog", ""),
-    // Without them, their messages would be hidden.
+    // Ignoring this key would hide the messages stored in those directories.
     Key::text("readOnlyCommitLogStorePaths", "").promise(),
     Key::number("mappedFileSizeCommitLog", "1073741824").within(65536, 1 << 31).acts(),
     Key::number("mappedFileSizeConsumeQueue", "6000000").within(20, 1 << 31).acts(),
@@ -42,7 +42,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("fileReservedTime", "72").within(1, 1_000_000).acts(),
     Key::number("diskMaxUsedSpaceRatio", "75").within(1, 100).acts(),
     Key::flag("cleanFileForciblyEnable", "true").acts(),
-    // System properties there: rocketmq.broker.diskSpaceCleanForciblyRatio and …WarningLevelRatio.
+    // In RocketMQ, these two are system properties with the prefix `rocketmq.broker.`.
     Key::text("diskSpaceCleanForciblyRatio", "0.85").acts(),
     Key::text("diskSpaceWarningLevelRatio", "0.90").acts(),
     Key::number("putMsgIndexHightWater", "600000").moot(),
@@ -84,9 +84,10 @@ pub(crate) const KEYS: &[Key] = &[
     Key::flag("diskFallRecorded", "true"),
     Key::number("osPageCacheBusyTimeOutMills", "1000").within(1, 3_600_000).acts(),
     Key::flag("transientStorePoolEnable", "false").acts(),
-    // Buffers of 16 MiB.
+    // Each buffer is 16 MiB.
     Key::number("transientStorePoolSize", "5").within(2, 1024).acts(),
-    // An exhausted pool always fails fast: a write past it would overtake what it holds.
+    // An exhausted pool always fails fast, because a write that bypassed the pool would overtake
+    // buffered data.
     Key::flag("fastFailIfNoBufferInStorePool", "false").moot(),
     Key::flag("enableDLegerCommitLog", "false").acts(),
     Key::text("dLegerGroup", "").acts(),
@@ -98,7 +99,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::flag("enableLmq", "false"),
     Key::flag("enableMultiDispatch", "false"),
     Key::number("maxLmqConsumeQueueNum", "20000"),
-    // Additions of 5.x that people carry in their files.
+    // RocketMQ 5.x keys that are common in existing configuration files.
     Key::flag("timerWheelEnable", "true"),
     Key::number("timerMaxDelaySec", "259200"),
     Key::text("storePathEpochFile", ""),
@@ -115,8 +116,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::flag("enableRunningFlagsInFlush", "false").moot(),
     Key::number("maxRecoveryCommitlogFiles", "30"),
     Key::number("deleteFileBatchMax", "10"),
-    // hotfire's own: queue files that are open at once, queues that are synced one by one, bytes of
-    // the log that may wait for their flush, delayed messages in memory, and reads of what is not in memory.
+    // Resource limits that are specific to hotfire.
     Key::number("consumeQueueFilesOpenMax", "4096").within(16, 1_000_000).acts(),
     Key::number("consumeQueueSyncsMax", "64").within(1, 1_000_000).acts(),
     Key::number("unflushedBytesMax", "1073741824").within(1 << 20, 1 << 40).acts(),
