@@ -42,7 +42,7 @@ impl TransactionListener for Orders {
             let orders = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             // An order that is missing from the database will never be written, so roll it back.
             let state = orders.get(key).copied().unwrap_or(TransactionState::RollBack);
-            println!("asked about order {}: {state:?}", text(&message.message));
+            println!("transaction check for order {}: {state:?}", text(&message.message));
             state
         })
     }

@@ -53,22 +53,28 @@ impl Failure {
     }
 
     /// Sets exit code 2, which means that the input was invalid or the command could not run.
-    pub(crate) fn could_not(self) -> Self {
+    pub(crate) fn usage_error(self) -> Self {
         Self { code: USAGE, ..self }
     }
 
     /// Creates a failure that prints nothing, for a command that has already reported the problem.
-    pub(crate) fn told() -> Self {
+    pub(crate) fn already_reported() -> Self {
         Self::new("")
     }
 
     /// Prints the failure to standard error, in colour on a terminal, and returns the exit code.
-    pub(crate) fn tell(&self) -> ExitCode {
+    pub(crate) fn report(&self) -> ExitCode {
         let stderr = std::io::stderr();
         let text = self.render(stderr.is_terminal() && std::env::var_os("NO_COLOR").is_none());
         // There is nowhere to report a failed write to standard error.
         let _ = stderr.lock().write_all(text.as_bytes());
         ExitCode::from(self.code)
+    }
+
+    /// Returns the summary and its causes, separated by colons. The suggested fix is omitted,
+    /// because it refers to command-line options.
+    pub(crate) fn summary(&self) -> String {
+        [std::slice::from_ref(&self.what), &self.causes].concat().join(": ")
     }
 
     /// Formats the failure as `error:`, `cause:` and `try:` lines.
@@ -93,7 +99,7 @@ impl Failure {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
-        let remedy = "`hotfire config` lists every key with its default".to_owned();
+        let remedy = "run `hotfire config` to list all keys and their defaults".to_owned();
         let remedy = matches!(error, ConfigError::Refused(_)).then_some(remedy);
         Self { what: error.to_string(), causes: Vec::new(), remedy, code: USAGE }
     }
@@ -108,10 +114,10 @@ mod tests {
     #[test]
     fn renders_summary_cause_and_fix() {
         let error = io::Error::other("the disk is gone");
-        let failure = Failure::from_error("cannot open the store", &error).remedy("look for it");
+        let failure = Failure::from_error("failed to open the store", &error).remedy("look for it");
         assert_eq!(
             failure.render(false),
-            "error: cannot open the store\ncause: the disk is gone\ntry:   look for it\n"
+            "error: failed to open the store\ncause: the disk is gone\ntry:   look for it\n"
         );
         assert!(failure.render(true).contains("\x1b[1;31merror:"));
     }

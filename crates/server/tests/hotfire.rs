@@ -1,6 +1,6 @@
 //! End-to-end tests of the `hotfire` binary: its arguments, output and exit codes.
 
-#![expect(clippy::disallowed_methods, reason = "the tests stand where the operator does")]
+#![expect(clippy::disallowed_methods, reason = "end-to-end tests use real processes and files")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -65,7 +65,8 @@ impl Standalone {
             }
         }
         let after = |label: &str| {
-            let (_, rest) = printed.split_once(label).unwrap_or_else(|| panic!("no {label}: {printed}"));
+            let (_, rest) =
+                printed.split_once(label).unwrap_or_else(|| panic!("no {label}: {printed}"));
             rest.split_whitespace().next().unwrap().to_owned()
         };
         Self { child, namesrv: after("name server"), printed }
@@ -108,7 +109,7 @@ fn produced_lines_survive_a_graceful_restart() {
     server.produce("demo", "one\ntwo\n\nthree\n");
     assert_eq!(server.consume("demo", 4), ["one", "two", "", "three"], "in the order of the input");
     server.signal("-TERM");
-    assert_eq!(server.wait().code(), Some(0), "SIGTERM is no failure");
+    assert_eq!(server.wait().code(), Some(0), "SIGTERM causes a graceful shutdown");
     let server = Standalone::start(data.path(), &[]);
     assert_eq!(server.consume("demo", 4), ["one", "two", "", "three"]);
 }
@@ -164,7 +165,7 @@ fn signal_during_startup_shuts_down_gracefully() {
         // Wait for the server's first write. From then on, an unhandled signal would leave an
         // unclean store.
         while !data.exists() {
-            assert_eq!(child.try_wait().unwrap(), None, "it ended before it wrote anything");
+            assert_eq!(child.try_wait().unwrap(), None, "the server exited before writing a file");
             std::thread::yield_now();
         }
         let pid = child.id().to_string();
@@ -196,7 +197,7 @@ fn unusable_address_fails_startup_before_any_write() {
         let output = run(&[&on[..], &addresses[..]].concat(), "");
         assert_eq!(output.status.code(), Some(code), "{}", error_of(&output));
         assert!(error_of(&output).contains(cause), "{}", error_of(&output));
-        assert!(!data.exists(), "{addresses:?} left something behind");
+        assert!(!data.exists(), "{addresses:?} created the store directory");
     }
 }
 
@@ -204,7 +205,11 @@ fn unusable_address_fails_startup_before_any_write() {
 fn name_servers_with_a_comma_between_them_are_refused() {
     let output = run(&["broker", "-n", "127.0.0.1:1,127.0.0.1:2"], "");
     assert_eq!(output.status.code(), Some(2));
-    assert!(error_of(&output).contains("put ; between addresses"), "{}", error_of(&output));
+    assert!(
+        error_of(&output).contains("separate addresses with semicolons"),
+        "{}",
+        error_of(&output)
+    );
 }
 
 #[test]
@@ -251,18 +256,18 @@ fn messages_are_found_by_key_and_by_id() {
     let by = |more: &[&str]| run(&[&["query"], &on[..], more].concat(), "");
     // Retry, because messages are indexed shortly after they are acknowledged.
     let mut tries = (0..100).map(|_| by(&["--key", "o-17", "--json"]));
-    let found = text_of(&tries.find(|output| output.status.success()).expect("it is indexed"));
+    let found = text_of(&tries.find(|output| output.status.success()).expect("the key is indexed"));
     let found: serde_json::Value = serde_json::from_str(found.trim()).unwrap();
     assert_eq!((&found["body"], &found["tag"]), (&"seventeen".into(), &"Paid".into()));
     let table = text_of(&by(&["--id", found["messageId"].as_str().unwrap()]));
     let lines: Vec<&str> = table.lines().collect();
     assert!(lines.len() == 2 && lines[0].starts_with("STORED"), "{table}");
     assert!(lines[1].contains("o-17 north") && lines[1].ends_with("seventeen"), "{table}");
-    let place = found["offsetMessageId"].as_str().unwrap();
-    assert_eq!(text_of(&by(&["--id", place])), table);
+    let offset_id = found["offsetMessageId"].as_str().unwrap();
+    assert_eq!(text_of(&by(&["--id", offset_id])), table);
     let none = by(&["--key", "o-19"]);
     assert_eq!(none.status.code(), Some(1));
-    assert!(error_of(&none).contains("no message of Orders matches"), "{}", error_of(&none));
+    assert!(error_of(&none).contains("no matching message found in Orders"), "{}", error_of(&none));
 }
 
 #[test]
@@ -277,17 +282,17 @@ fn a_delayed_message_is_listed_and_cancelled() {
     };
     // Retry, because delayed messages are scheduled shortly after they are acknowledged.
     let mut lists = (0..100).map(|_| list(&[]));
-    let waiting = lists.find(|list| !list.is_empty()).expect("it waits");
+    let waiting = lists.find(|list| !list.is_empty()).expect("the message is pending");
     assert_eq!((waiting.len(), &waiting[0]["keys"]), (1, &"k".into()));
-    assert_eq!(list(&["--from", "9999-01-01"]).len(), 0, "it is due before");
+    assert_eq!(list(&["--from", "9999-01-01"]).len(), 0, "the message is due earlier");
     let id = waiting[0]["messageId"].as_str().unwrap();
     let cancelled = run(&[&["delayed", "cancel"], &on[..], &[id, "other"]].concat(), "");
     assert_eq!(cancelled.status.code(), Some(1));
     assert_eq!(String::from_utf8_lossy(&cancelled.stdout), format!("cancelled {id}\n"));
     let error = error_of(&cancelled);
-    assert!(error.contains("no message that waits has the id other"), "{error}");
+    assert!(error.contains("no pending delayed message has the ID other"), "{error}");
     let mut lists = (0..100).map(|_| list(&[]));
-    assert!(lists.any(|list| list.is_empty()), "it is gone");
+    assert!(lists.any(|list| list.is_empty()), "the message is no longer pending");
 }
 
 #[test]
@@ -310,8 +315,8 @@ fn dead_letter_is_listed_and_resent() {
     assert!(list.lines().count() == 2 && list.ends_with("dead\n"), "{list}");
     let none = dlq(&["resend", "other"]);
     assert_eq!(none.status.code(), Some(1));
-    assert!(error_of(&none).contains("other is no dead letter of g"), "{}", error_of(&none));
-    assert_eq!(text_of(&dlq(&["resend", "--all"])), "sent 1 dead letter again\n");
+    assert!(error_of(&none).contains("other is not a dead letter of g"), "{}", error_of(&none));
+    assert_eq!(text_of(&dlq(&["resend", "--all"])), "resent 1 dead letter\n");
     assert_eq!(server.consume("demo", 1), ["dead"]);
 }
 
@@ -380,7 +385,7 @@ fn write_error_fails_but_closed_pipe_does_not() {
     let consume = [&["consume"], &on[..], &["--from", "first", "--max", "1"]].concat();
     let query = [&["query"], &on[..], &["--key", "k"]].concat();
     // Retry, because messages are indexed shortly after they are acknowledged.
-    assert!((0..100).any(|_| run(&query, "").status.success()), "it is indexed");
+    assert!((0..100).any(|_| run(&query, "").status.success()), "the key is indexed");
     let ends = |arguments: &[&str], out: Stdio| {
         let mut child = hotfire();
         child.args(arguments).stdout(out).stderr(Stdio::piped()).stdin(Stdio::null());
@@ -392,7 +397,7 @@ fn write_error_fails_but_closed_pipe_does_not() {
             let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
             let (code, error) = ends(arguments, full.into());
             assert_eq!(code, Some(1), "{arguments:?}: {error}");
-            assert!(error.contains("the output is incomplete"), "{arguments:?}: {error}");
+            assert!(error.contains("failed to write the output"), "{arguments:?}: {error}");
             let (reader, writer) = std::io::pipe().unwrap();
             drop(reader);
             let (code, error) = ends(arguments, writer.into());
@@ -452,7 +457,7 @@ fn new_group_starts_at_the_requested_position() {
     // This log line shows that the consumer has resolved its start offset.
     let mut printed = BufReader::new(late.stderr.take().unwrap()).lines();
     let begins = |line: String| line.contains("begins queue=demo@") && line.contains(":0 ");
-    assert!(printed.any(|line| begins(line.unwrap() + " ")), "it never began");
+    assert!(printed.any(|line| begins(line.unwrap() + " ")), "the consumer never started");
     std::thread::spawn(move || printed.for_each(drop));
     let arguments = ["produce", "-n", &server.namesrv, "-t", "demo", "--queue", "0"];
     text_of(&run(&arguments, "new\n"));
@@ -495,11 +500,15 @@ fn config_check_lists_settings_by_line() {
         .unwrap();
     let text = text_of(&run(&["config", "check", file], ""));
     assert!(text.contains("    2  fileReservedTime=48\n"), "{text}");
-    assert!(text.contains("without effect:\n    3  brokerTopicEnable=false  (remove"), "{text}");
+    assert!(text.contains("ignored:\n    3  brokerTopicEnable=false  (remove"), "{text}");
     std::fs::write(&path, "namesrvAddr = a:1,b:2\n").unwrap();
     let refused = run(&["config", "check", file], "");
     assert_eq!(refused.status.code(), Some(2));
-    assert!(error_of(&refused).contains("put ; between addresses"), "{}", error_of(&refused));
+    assert!(
+        error_of(&refused).contains("separate addresses with semicolons"),
+        "{}",
+        error_of(&refused)
+    );
 }
 
 #[test]
@@ -513,7 +522,7 @@ fn invalid_configuration_is_reported_before_startup() {
     assert_eq!(output.status.code(), Some(2));
     let error = error_of(&output);
     assert!(error.contains("broker.conf:2: unknown key flushDiskTyp; did you mean flushDiskType?"));
-    assert!(error.contains("broker.conf:3: listenPort=x: expected a whole number from 0 to 65535"));
+    assert!(error.contains("broker.conf:3: listenPort=x: expected an integer from 0 to 65535"));
     assert!(!store.exists());
 }
 
@@ -539,5 +548,89 @@ fn broker_without_name_server_suggests_standalone() {
 fn the_keys_are_listed_with_their_defaults() {
     let text = text_of(&run(&["config"], ""));
     let line = text.lines().find(|line| line.starts_with("flushDiskType ")).unwrap();
-    assert!(line.contains("ASYNC_FLUSH") && line.ends_with("acts"), "{line}");
+    assert!(line.contains("ASYNC_FLUSH") && line.ends_with("supported"), "{line}");
+}
+
+fn json_lines(output: &Output) -> Vec<serde_json::Value> {
+    text_of(output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn config_check_recommends_existing_features() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("broker.conf");
+    std::fs::write(&path, "minInSyncReplicas=2\nenableCalcFilterBitMap=true\n").unwrap();
+    let text = text_of(&run(&["config", "check", path.to_str().unwrap()], ""));
+    assert!(text.contains("enableDLegerCommitLog") && text.contains("SQL92"), "{text}");
+}
+
+#[test]
+fn admin_changes_print_json() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    let admin = |words: &[&str]| {
+        json_lines(&run(&[words, &["-n", &server.namesrv, "--json"]].concat(), "")).remove(0)
+    };
+    let created = admin(&["topic", "create", "Orders", "--queues", "2"]);
+    assert_eq!((&created["result"], &created["writeQueues"]), (&"created".into(), &2.into()));
+    assert_eq!(admin(&["topic", "update", "Orders", "--queues", "3"])["readQueues"], 3);
+    assert_eq!(admin(&["topic", "delete", "Orders", "--yes"])["result"], "deleted");
+    assert_eq!(
+        admin(&["broker", "config", "brokerPermission=4"])["changed"]["brokerPermission"],
+        "4"
+    );
+}
+
+#[test]
+fn replica_commands_are_hidden_in_group_help() {
+    let (replica, group) = (run(&["replica", "--help"], ""), run(&["group", "--help"], ""));
+    for name in ["status", "transfer", "add", "remove", "accept-loss"] {
+        let line = format!("\n  {name} ");
+        assert!(text_of(&replica).contains(&line) && !text_of(&group).contains(&line), "{name}");
+    }
+}
+
+#[test]
+fn replica_commands_work_under_both_spellings() {
+    let data = tempfile::tempdir().unwrap();
+    let group = ["--cluster", "3", "--set", "brokerName=b", "--set", "vipPortEnable=false"];
+    let server = Standalone::start(data.path(), &group);
+    for spelling in ["replica", "group"] {
+        let command =
+            |words: &[&str]| run(&[&[spelling], words, &["-n", &server.namesrv]].concat(), "");
+        // Waits until a leader and two followers are healthy, and returns the leader's ID.
+        let leader = || {
+            let poll = |_| {
+                std::thread::sleep(std::time::Duration::from_millis(200));
+                let output = command(&["status", "b", "--json"]);
+                let rows = if output.status.success() { json_lines(&output) } else { Vec::new() };
+                let healthy = |row: &&serde_json::Value| {
+                    row["standing"] == "member"
+                        && row["trouble"].is_null()
+                        && (row["leads"] == true || row["behindBytes"].is_number())
+                };
+                let is_ready = rows.iter().filter(healthy).count() == 3;
+                let leader = rows.iter().find(|row| is_ready && row["leads"] == true)?;
+                Some(leader["member"].clone())
+            };
+            (0..300).find_map(poll).expect("the replica group elects a leader")
+        };
+        let before = leader();
+        assert!(text_of(&command(&["status"])).contains("voter"), "{spelling}");
+
+        for (words, code, cause) in [
+            (&["accept-loss", "b", "--yes"][..], 1, "the quorum is not lost"),
+            (&["remove", "b", "n7"], 1, "n7 is not a replica of b"),
+            (&["add", "other", "n3-127.0.0.1:1"], 1, "broker other not found"),
+            (&["add", "b", "n3"], 2, "expected n3-HOST:PORT"),
+            (&["transfer", "b", "n7"], 1, "hotfire replica status b"),
+        ] {
+            let output = command(words);
+            assert_eq!(output.status.code(), Some(code), "{spelling} {words:?}");
+            assert!(error_of(&output).contains(cause), "{spelling}: {}", error_of(&output));
+        }
+
+        let transferred = json_lines(&command(&["transfer", "b", "--json"])).remove(0);
+        assert_ne!(transferred["member"], before, "{spelling}");
+    }
 }

@@ -1,6 +1,6 @@
 //! End-to-end tests of `hotfire store` on stores written by a real broker.
 
-#![expect(clippy::disallowed_methods, reason = "the tests stand where the operator does")]
+#![expect(clippy::disallowed_methods, reason = "end-to-end tests use real processes and files")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -110,12 +110,14 @@ fn valid_store_passes_and_running_store_requires_live() {
     assert!(err(&output).contains(&pid) && err(&output).contains("--live"), "{}", err(&output));
     let live = run(&["store", "check", dir, "--live"], "");
     assert_eq!(live.status.code(), Some(0), "{}{}", out(&live), err(&live));
+    assert!(out(&live).contains("a running broker has the store open"), "{}", out(&live));
+    assert!(!out(&live).contains("store repair"), "{}", out(&live));
     broker.stop();
 
     let output = run(&["store", "check", dir], "");
     assert_eq!(output.status.code(), Some(0), "{}", out(&output));
     let text = out(&output);
-    assert!(text.contains("sound: 0 errors") && text.contains("ConsumeQueues"), "{text}");
+    assert!(text.contains("valid: 0 errors") && text.contains("ConsumeQueues"), "{text}");
     let (report, _) = check(data.path());
     assert_eq!((&report["sound"], &report["records"]), (&Value::Bool(true), &Value::from(50)));
 }
@@ -129,7 +131,7 @@ fn missing_store_exits_with_code_2() {
         assert_eq!(output.status.code(), Some(2), "{}", err(&output));
         assert!(err(&output).contains("storePathRootDir"), "{}", err(&output));
     }
-    assert!(!missing.exists(), "a check makes nothing");
+    assert!(!missing.exists(), "a check creates no files");
 }
 
 #[test]
@@ -142,11 +144,15 @@ fn corrupt_consume_queue_is_reported_and_repaired() {
     assert_eq!(output.status.code(), Some(1));
     let text = out(&output);
     assert!(text.contains("[queue-entry]") && text.contains("hotfire store repair"), "{text}");
-    assert_eq!(err(&output), "", "everything was banner before");
+    assert_eq!(err(&output), "", "all findings go to standard output");
 
-    let asked = run(&["store", "repair", dir], "y\n");
-    assert_eq!(asked.status.code(), Some(1), "it asks at a terminal only");
-    assert!(err(&asked).contains("--yes") && out(&asked).contains("remove"), "{}", err(&asked));
+    let unconfirmed = run(&["store", "repair", dir], "y\n");
+    assert_eq!(unconfirmed.status.code(), Some(1), "confirmation requires a terminal");
+    assert!(
+        err(&unconfirmed).contains("--yes") && out(&unconfirmed).contains("remove"),
+        "{}",
+        err(&unconfirmed)
+    );
     let output = run(&["store", "repair", dir, "--yes"], "");
     assert_eq!(output.status.code(), Some(0), "{}", err(&output));
     let again = run(&["store", "repair", dir, "--yes"], "");

@@ -44,13 +44,13 @@ pub(super) fn decode(
     } else {
         let (text, had_errors) = encoding.decode_without_bom_handling(body);
         if had_errors {
-            return refuse(1, "the file begins as UTF-16 and does not go on so");
+            return refuse(1, "the file starts as UTF-16 but contains invalid UTF-16");
         }
         text.into_owned()
     };
     if let Some(at) = text.find('\0') {
         let line = text[..at].matches('\n').count() + 1;
-        return refuse(line, "there is a zero byte, as in UTF-32 and in files that are no text");
+        return refuse(line, "found a NUL byte, so the file is binary or UTF-32");
     }
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }

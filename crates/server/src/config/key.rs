@@ -40,14 +40,26 @@ pub(crate) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// The key takes effect.
-    Acts,
+    Supported,
     /// The key is accepted but ignored, because hotfire does not implement it.
-    Later,
+    Unimplemented,
     /// The key is accepted but ignored, because it tunes a component that only the Java broker has.
-    Moot,
+    NotApplicable,
     /// The key requests a guarantee that hotfire does not implement. Ignoring the key would
     /// silently break that guarantee, so only the default value is accepted.
-    Promise,
+    DefaultOnly,
+}
+
+impl Effect {
+    /// Returns the status shown in `hotfire config` and in the configuration reference.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Supported => "supported",
+            Self::Unimplemented => "ignored (not implemented)",
+            Self::NotApplicable => "ignored (not applicable)",
+            Self::DefaultOnly => "default value only",
+        }
+    }
 }
 
 /// A parsed and validated configuration value.
@@ -76,7 +88,7 @@ pub(crate) struct Key {
 
 impl Key {
     const fn new(name: &'static str, kind: Kind, default: &'static str) -> Self {
-        Self { name, kind, default, effect: Effect::Later }
+        Self { name, kind, default, effect: Effect::Unimplemented }
     }
 
     /// Defines a boolean key.
@@ -105,18 +117,18 @@ impl Key {
     }
 
     /// Marks the key as taking effect.
-    pub(crate) const fn acts(self) -> Self {
-        Self { effect: Effect::Acts, ..self }
+    pub(crate) const fn supported(self) -> Self {
+        Self { effect: Effect::Supported, ..self }
     }
 
     /// Marks the key as accepting only its default value.
-    pub(crate) const fn promise(self) -> Self {
-        Self { effect: Effect::Promise, ..self }
+    pub(crate) const fn default_only(self) -> Self {
+        Self { effect: Effect::DefaultOnly, ..self }
     }
 
     /// Marks the key as specific to the Java broker.
-    pub(crate) const fn moot(self) -> Self {
-        Self { effect: Effect::Moot, ..self }
+    pub(crate) const fn not_applicable(self) -> Self {
+        Self { effect: Effect::NotApplicable, ..self }
     }
 
     /// Returns true if the value is a file or directory path.
@@ -148,13 +160,15 @@ impl Key {
             return Ok(inner.unwrap_or(value));
         }
         if comment.is_some() {
-            return Err("a comment needs a line of its own: RocketMQ takes it for a part of the \
-                        value"
-                .to_owned());
+            return Err(
+                "put the comment on its own line, because RocketMQ treats it as part of the value"
+                    .to_owned(),
+            );
         }
         match inner {
             Some(inner) => Err(format!(
-                "write it without quotes, {}={inner}: RocketMQ takes them for a part of the value",
+                "write it without quotes, {}={inner}, because RocketMQ treats quotes as part of \
+                 the value",
                 self.name
             )),
             None => Ok(text),
@@ -177,8 +191,8 @@ impl Key {
             }
             Kind::Number { least, most } => match text.parse() {
                 Ok(number) if (least..=most).contains(&number) => Ok(Value::Number(number)),
-                _ if most == i64::MAX => Err(format!("expected a whole number from {least} on")),
-                _ => Err(format!("expected a whole number from {least} to {most}")),
+                _ if most == i64::MAX => Err(format!("expected an integer of at least {least}")),
+                _ => Err(format!("expected an integer from {least} to {most}")),
             },
         }
     }

@@ -4,9 +4,14 @@
 //! their origin. [`Settings`] validates the pairs against the table of [`known`] keys, so that
 //! unknown keys and malformed values are rejected before any server starts.
 
+pub(crate) mod address;
+mod args;
+pub(crate) mod broker;
 mod decode;
 mod key;
 pub(crate) mod known;
+pub(crate) mod machine;
+pub(crate) mod paths;
 mod properties;
 mod raw;
 mod settings;
@@ -14,9 +19,11 @@ mod toml_file;
 
 use std::path::Path;
 
-pub(crate) use key::{Effect, Role};
-pub(crate) use raw::ConfigError;
 use raw::Pair;
+
+pub(crate) use args::ConfigArgs;
+pub(crate) use key::{Effect, Key, Kind, Role};
+pub(crate) use raw::ConfigError;
 pub(crate) use settings::Settings;
 
 /// Parses a file into key-value pairs: as TOML if its name ends in `.toml`, otherwise as Java
@@ -113,11 +120,11 @@ mod tests {
             let latin_1 = [text.as_bytes(), b"# caf\xe9"].concat();
             let upper = name.to_uppercase();
             for (how, name, bytes) in [
-                ("as it is", name, text.as_bytes().to_vec()),
+                ("unmodified", name, text.as_bytes().to_vec()),
                 ("an upper-case extension", &upper, text.as_bytes().to_vec()),
-                ("UTF-8 with a mark", name, marked.clone().into_bytes()),
-                ("UTF-16 LE with a mark", name, utf16(&marked, u16::to_le_bytes)),
-                ("UTF-16 BE with a mark", name, utf16(&marked, u16::to_be_bytes)),
+                ("UTF-8 with a byte-order mark", name, marked.clone().into_bytes()),
+                ("UTF-16 LE with a byte-order mark", name, utf16(&marked, u16::to_le_bytes)),
+                ("UTF-16 BE with a byte-order mark", name, utf16(&marked, u16::to_be_bytes)),
                 ("UTF-16 LE", name, utf16(text, u16::to_le_bytes)),
                 ("UTF-16 BE", name, utf16(text, u16::to_be_bytes)),
                 ("a comment in GBK", name, gbk),
@@ -149,7 +156,7 @@ mod tests {
             ("a quoted number", with(CONF, "= 48", "= \"48\"")),
             ("a comment after a number", with(CONF, "= 48", "= 48 # hours")),
             ("a comment after a word", with(CONF, "SYNC_FLUSH", "SYNC_FLUSH   # slow")),
-            ("a line that goes on", with(CONF, "9876;10", "9876;\\\n   10")),
+            ("a continuation line", with(CONF, "9876;10", "9876;\\\n   10")),
             ("an escaped colon", with(CONF, "10.0.0.1:", "10.0.0.1\\:")),
             ("a comment with !", with(CONF, "# the", "! the")),
             ("an old name of a key", with(CONF, "brokerId", "mapedFileSizeCommitLog=1\nbrokerId")),
@@ -170,19 +177,19 @@ mod tests {
                 with(CONF, "/srv/store", "/srv/store # the big disk"),
                 ":10: storePathRootDir",
             ),
-            ("a.conf", with(CONF, "/srv/store", "/srv/store # the big disk"), "a line of its own"),
+            ("a.conf", with(CONF, "/srv/store", "/srv/store # the big disk"), "on its own line"),
             ("a.conf", with(CONF, "/srv/store", "\"/srv/store\""), "without quotes"),
             ("a.conf", with(CONF, "broker-a", "\u{201c}broker-a\u{201d}"), "without quotes"),
-            ("a.conf", with(CONF, "/srv/store", "$HOME/store"), "is not replaced"),
+            ("a.conf", with(CONF, "/srv/store", "$HOME/store"), "not expanded"),
             ("a.conf", with(CONF, "= false", "= no"), "expected true or false"),
-            ("a.conf", with(CONF, "= 48", "= 48h"), "expected a whole number"),
+            ("a.conf", with(CONF, "= 48", "= 48h"), "expected an integer"),
             ("a.conf", with(CONF, "brokerName", "brokername"), "did you mean brokerName?"),
             (
                 "a.conf",
                 [CONF.as_bytes(), b"regionId=\xd6\xf7"].concat(),
                 ":12: this line is neither",
             ),
-            ("a.conf", b"a=1\0\0b=2".to_vec(), "zero byte"),
+            ("a.conf", b"a=1\0\0b=2".to_vec(), "NUL byte"),
             ("a.toml", with(TOML, "\"broker-a\"", "broker-a"), "line 3"),
             ("a.toml", with(TOML, "= false", "= FALSE"), "line 11"),
             ("a.toml", CONF.as_bytes().to_vec(), "line 2"),

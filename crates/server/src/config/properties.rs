@@ -34,7 +34,11 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Vec<Pair>, ConfigError> {
         let origin = Origin::File { name: name.to_owned(), line: index + 1 };
         let (key, value) = split(&logical)
             .map_err(|problem| ConfigError::Syntax(format!("{origin}: {problem}")))?;
-        pairs.push(Pair { key: trim_invisible(&key).to_owned(), value: trim_invisible(&value).to_owned(), origin });
+        pairs.push(Pair {
+            key: trim_invisible(&key).to_owned(),
+            value: trim_invisible(&value).to_owned(),
+            origin,
+        });
     }
     Ok(pairs)
 }
@@ -72,7 +76,7 @@ fn unescape(chars: &mut Peekable<Chars<'_>>, ends: fn(char) -> bool) -> Result<S
                     u32::from_str_radix(&digits, 16)
                         .ok()
                         .and_then(char::from_u32)
-                        .ok_or_else(|| format!("\\u{digits} is not a character"))?
+                        .ok_or_else(|| format!("\\u{digits} is not a valid escape sequence"))?
                 }
                 Some(other) => other,
                 None => break,
@@ -142,6 +146,6 @@ mod tests {
     #[test]
     fn a_broken_escape_is_refused_with_its_line() {
         let error = parse("broker.conf", "a=1\nb=\\u12xy").unwrap_err();
-        assert_eq!(error.to_string(), "broker.conf:2: \\u12xy is not a character");
+        assert_eq!(error.to_string(), "broker.conf:2: \\u12xy is not a valid escape sequence");
     }
 }

@@ -58,7 +58,7 @@ pub(crate) struct Pair {
 #[derive(Debug, Error)]
 pub(crate) enum ConfigError {
     /// The file is missing or unreadable.
-    #[error("cannot read the configuration file {}: {source}", path.display())]
+    #[error("failed to read the configuration file {}: {source}", path.display())]
     Read {
         /// The path, as given by the user.
         path: PathBuf,

@@ -26,14 +26,16 @@ impl Settings {
             let Some(key) = known::find(role, &name) else {
                 match known::renamed(&name) {
                     Some(new) => settings.renamed.push(format!(
-                        "{origin}: {name}={text} has no effect, as in RocketMQ 4.9, where its name \
-                         is {new}; remove the line, or use that name if the store was made with it"
+                        "{origin}: {name}={text} has no effect, as in RocketMQ 4.9, which \
+                         renamed the key to {new}; remove the line, or use the new name if the \
+                         store was created with this value"
                     )),
                     None => refused.push(format!("{origin}: {}", known::unknown(role, &name))),
                 }
                 continue;
             };
-            let written = if origin.is_properties() { key.written(&text) } else { Ok(&*text) };
+            let written =
+                if origin.is_properties() { key.strip_decoration(&text) } else { Ok(&*text) };
             let text = match written.and_then(|text| expand_home(key, text)) {
                 Ok(text) => text,
                 Err(expected) => {
@@ -43,10 +45,10 @@ impl Settings {
             };
             match key.parse(&text) {
                 Err(expected) => refused.push(format!("{origin}: {name}={text}: {expected}")),
-                Ok(value) if key.effect == Effect::Promise && !is_default(key, &value) => {
+                Ok(value) if key.effect == Effect::DefaultOnly && !is_default(key, &value) => {
                     refused.push(format!(
-                        "{origin}: {name}={text}: not supported yet, and to start without it \
-                         would break what it promises; only {} is",
+                        "{origin}: {name}={text}: not supported, and ignoring it would be \
+                         unsafe; only the default value {:?} is accepted",
                         key.default
                     ));
                 }
@@ -116,7 +118,7 @@ impl Settings {
     pub(crate) fn text(&self, name: &str) -> String {
         match self.value(name) {
             Value::Text(text) => text,
-            other => unreachable!("{name} is asked for as a text and is {other:?}"),
+            other => unreachable!("{name} was read as a string but is {other:?}"),
         }
     }
 
@@ -124,7 +126,7 @@ impl Settings {
     pub(crate) fn number(&self, name: &str) -> u64 {
         match self.value(name) {
             Value::Number(number) => u64::try_from(number).unwrap_or(0),
-            other => unreachable!("{name} is asked for as a number and is {other:?}"),
+            other => unreachable!("{name} was read as a number but is {other:?}"),
         }
     }
 
@@ -132,7 +134,7 @@ impl Settings {
     pub(crate) fn flag(&self, name: &str) -> bool {
         match self.value(name) {
             Value::Flag(flag) => flag,
-            other => unreachable!("{name} is asked for as a flag and is {other:?}"),
+            other => unreachable!("{name} was read as a boolean but is {other:?}"),
         }
     }
 
@@ -140,8 +142,8 @@ impl Settings {
         if let Some((value, _)) = self.set.get(name) {
             return value.clone();
         }
-        let key = known::find(self.role, name).expect("only keys of the table are asked for");
-        key.parse(key.default).expect("the table's defaults fit, which its test checks")
+        let key = known::find(self.role, name).expect("callers read only known keys");
+        key.parse(key.default).expect("a test verifies that all defaults are valid")
     }
 }
 
@@ -155,16 +157,14 @@ fn as_text(value: &Value) -> String {
 
 /// Returns the warning for a key that has a non-default value, if the key has no effect.
 fn warning(key: &Key, text: &str, origin: &Origin) -> Option<String> {
-    let (name, instead) = (key.name, known::instead(key.name));
+    let (name, advice) = (key.name, known::advice(key.name));
     match key.effect {
-        Effect::Acts | Effect::Promise => None,
-        Effect::Later => Some(format!(
-            "{origin}: {name}={text} has no effect: hotfire knows the key but does not support \
-             it yet; {instead}"
+        Effect::Supported | Effect::DefaultOnly => None,
+        Effect::Unimplemented => Some(format!(
+            "{origin}: {name}={text} has no effect: hotfire does not implement this key; {advice}"
         )),
-        Effect::Moot => Some(format!(
-            "{origin}: {name}={text} has no effect: it tunes something of the Java broker that \
-             hotfire does not have; {instead}"
+        Effect::NotApplicable => Some(format!(
+            "{origin}: {name}={text} has no effect: it applies only to the Java broker; {advice}"
         )),
     }
 }
@@ -181,13 +181,13 @@ fn expand_home(key: &Key, text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     if text.contains("${") || text.starts_with('$') {
-        return Err("a variable is not replaced in this file; write the whole path".to_owned());
+        return Err("variables are not expanded; write the full path".to_owned());
     }
     match text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/')) {
         None => Ok(text.to_owned()),
         Some(rest) => match std::env::var("HOME") {
             Ok(home) => Ok(format!("{home}{rest}")),
-            Err(_) => Err("there is no home directory ($HOME); write the whole path".to_owned()),
+            Err(_) => Err("failed to expand ~: $HOME is not set; write the full path".to_owned()),
         },
     }
 }
@@ -253,8 +253,8 @@ mod tests {
     fn invalid_value_is_rejected_with_the_expected_format() {
         let cases = [
             ("flushDiskType=SYNC", "flushDiskType=SYNC: expected ASYNC_FLUSH or SYNC_FLUSH"),
-            ("listenPort=70000", "listenPort=70000: expected a whole number from 0 to 65535"),
-            ("maxMessageSize=4M", "maxMessageSize=4M: expected a whole number from 1 to 16777216"),
+            ("listenPort=70000", "listenPort=70000: expected an integer from 0 to 65535"),
+            ("maxMessageSize=4M", "maxMessageSize=4M: expected an integer from 1 to 16777216"),
             ("autoCreateTopicEnable=yes", "autoCreateTopicEnable=yes: expected true or false"),
         ];
         for (pair, expected) in cases {
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn default_only_key_rejects_other_values() {
         let refusal = refusal(Role::Broker, "enableControllerMode=true");
-        assert!(refusal.contains("not supported yet"), "{refusal}");
+        assert!(refusal.contains("not supported"), "{refusal}");
         assert!(settings(Role::Broker, &["brokerRole=ASYNC_MASTER"]).is_ok());
     }
 
@@ -281,7 +281,7 @@ mod tests {
             ["haTransferBatchSize=1", "haMaxGapNotInSync=268435456", "sendMessageThreadPoolNums=9"];
         let settings = settings(Role::Broker, &set).unwrap();
         assert_eq!(settings.warnings().len(), 2);
-        assert!(settings.warnings()[0].contains("does not support it yet"));
+        assert!(settings.warnings()[0].contains("does not implement"));
         assert!(settings.warnings()[1].contains("Java broker"));
     }
 }

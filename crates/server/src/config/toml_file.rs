@@ -59,8 +59,8 @@ fn joined(items: &[Value]) -> Option<String> {
 
 fn refusal(origin: &Origin, key: &str) -> ConfigError {
     ConfigError::Syntax(format!(
-        "{origin}: {key}: expected a text, a number, true, false or a list of texts; keys are \
-         not grouped in tables"
+        "{origin}: {key}: expected a string, a number, a boolean or an array of strings; tables \
+         are not supported"
     ))
 }
 

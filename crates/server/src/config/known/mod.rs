@@ -2,13 +2,14 @@
 //! own.
 
 mod broker;
-mod meaning;
+mod descriptions;
 mod namesrv;
 mod network;
 mod store;
 
 use super::key::{Key, Role};
-pub(crate) use meaning::{instead, meaning};
+
+pub(crate) use descriptions::{advice, description};
 
 /// Returns all keys of the given server role.
 pub(crate) fn keys(role: Role) -> impl Iterator<Item = &'static Key> {
@@ -45,7 +46,7 @@ pub(crate) fn unknown(role: Role, name: &str) -> String {
     }
     match nearest(role, name) {
         Some(near) => format!("unknown key {name}; did you mean {near}?"),
-        None => format!("unknown key {name}; no {role} key is called anything like it"),
+        None => format!("unknown key {name}; no {role} key has a similar name"),
     }
 }
 
@@ -71,7 +72,7 @@ mod tests {
         for role in [Role::Broker, Role::Namesrv] {
             let mut names = BTreeSet::new();
             for key in keys(role) {
-                assert!(names.insert(key.name), "{} stands twice", key.name);
+                assert!(names.insert(key.name), "{} is defined twice", key.name);
                 if !key.default.is_empty() {
                     key.parse(key.default).unwrap_or_else(|error| panic!("{}: {error}", key.name));
                 }
@@ -82,7 +83,7 @@ mod tests {
     #[test]
     fn every_key_has_a_description() {
         for key in keys(Role::Broker).chain(keys(Role::Namesrv)) {
-            assert!(!meaning(key.name).is_empty(), "say in meaning.rs what {} means", key.name);
+            assert!(!description(key.name).is_empty(), "add {} to descriptions.rs", key.name);
         }
     }
 

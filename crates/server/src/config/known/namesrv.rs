@@ -4,12 +4,12 @@ use crate::config::key::Key;
 
 /// The keys, in the order in which the configuration reference lists them.
 pub(crate) const KEYS: &[Key] = &[
-    Key::number("listenPort", "9876").within(0, 65535).acts(),
-    Key::text("rocketmqHome", "").moot(),
-    Key::text("kvConfigPath", "").acts(),
+    Key::number("listenPort", "9876").within(0, 65535).supported(),
+    Key::text("rocketmqHome", "").not_applicable(),
+    Key::text("kvConfigPath", "").supported(),
     Key::text("configStorePath", ""),
     Key::text("productEnvName", "center"),
     Key::flag("clusterTest", "false"),
-    Key::flag("orderMessageEnable", "false").acts(),
+    Key::flag("orderMessageEnable", "false").supported(),
     Key::flag("returnOrderTopicConfigToBroker", "true"),
 ];

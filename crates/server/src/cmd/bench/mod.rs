@@ -1,0 +1,48 @@
+//! `hotfire bench`: measures the throughput and latency of a cluster.
+//!
+//! Each connection is a pipeline in its own task, which keeps the load generator cheap compared
+//! with the broker it measures. Each task records results in its own [`tally::Tally`], and the
+//! tallies are merged at the end. Only the progress bar's counters are shared.
+
+mod args;
+mod consume;
+mod delay;
+mod produce;
+mod progress;
+mod report;
+mod tally;
+mod transactions;
+
+use clap::Subcommand;
+
+use crate::failure::Failure;
+use consume::BenchConsumeArgs;
+use delay::BenchDelayArgs;
+use produce::BenchProduceArgs;
+use transactions::BenchTransactionsArgs;
+
+/// Subcommands of `bench`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum BenchCommand {
+    /// Measure send throughput and latency, at maximum speed or at a fixed rate
+    Produce(BenchProduceArgs),
+    /// Measure read throughput by consuming a topic from the beginning
+    Consume(BenchConsumeArgs),
+    /// Measure end-to-end latency from producer to consumer at a fixed rate
+    Latency(BenchProduceArgs),
+    /// Measure how late delayed messages are delivered
+    Delay(BenchDelayArgs),
+    /// Measure transaction throughput by sending and committing half messages
+    Transactions(BenchTransactionsArgs),
+}
+
+/// Runs a `bench` subcommand.
+pub(crate) async fn run(command: BenchCommand) -> Result<(), Failure> {
+    match command {
+        BenchCommand::Produce(args) => produce::run(args).await,
+        BenchCommand::Consume(args) => consume::run(args).await,
+        BenchCommand::Latency(args) => delay::latency(args).await,
+        BenchCommand::Delay(args) => delay::run(args).await,
+        BenchCommand::Transactions(args) => transactions::run(args).await,
+    }
+}

@@ -1,0 +1,94 @@
+//! `hotfire broker`: runs a broker, or administers running brokers.
+
+mod config;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::common::banner::{metrics_url, next_command};
+use crate::config::broker::{Endpoints, broker_config};
+use crate::config::paths::{acl_file, data_dir, store_paths};
+use crate::config::{ConfigArgs, Role, address};
+use crate::failure::Failure;
+use crate::node::broker::RunningBroker;
+use crate::node::control::Control;
+use crate::node::startup::{check_free, load_settings, open_runtime};
+use crate::node::tls;
+use crate::term::output::announce;
+use config::BrokerSettingsArgs;
+
+/// Arguments of `broker`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct BrokerArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<BrokerCommand>,
+    /// Register with these name servers, separated by semicolons [default: namesrvAddr, then
+    /// $NAMESRV_ADDR]
+    #[arg(short, long, value_name = "HOST:PORT[;…]")]
+    pub(crate) namesrv: Option<String>,
+    /// Keep the store in this directory (RocketMQ's storePathRootDir) [default: ./hotfire-data]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
+    /// Listen on this address [default: 0.0.0.0:10911]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) listen: Option<String>,
+    #[command(flatten)]
+    pub(crate) config: ConfigArgs,
+}
+
+/// Subcommands of `broker`, which administer running brokers.
+#[derive(Debug, Subcommand)]
+pub(crate) enum BrokerCommand {
+    /// Show or change the configuration of running brokers
+    Config(BrokerSettingsArgs),
+}
+
+/// Runs a `broker` subcommand.
+pub(crate) async fn administer(command: BrokerCommand) -> Result<(), Failure> {
+    let BrokerCommand::Config(args) = command;
+    config::run(args).await
+}
+
+/// Runs a broker until it fails or the process is signalled to stop.
+pub(crate) async fn run(args: BrokerArgs, control: &Control) -> Result<(), Failure> {
+    let settings = load_settings(Role::Broker, &args.config)?;
+    let namesrv = match (args.namesrv, settings.text("namesrvAddr")) {
+        (None, configured) if !configured.is_empty() => {
+            address::list(&configured).map_err(|expected| {
+                settings.refuse("namesrvAddr", &format!("{configured}: {expected}"))
+            })?
+        }
+        (flag, _) => address::namesrv_addresses(flag)?,
+    };
+    if namesrv.is_empty() {
+        return Err(Failure::new("a broker needs at least one name server").remedy(
+            "pass -n HOST:PORT, or run `hotfire standalone`, which includes a name server",
+        ));
+    }
+    let data = data_dir(args.data, &settings);
+    let listen = address::parse_optional_flag("--listen", args.listen)?;
+    let endpoints = Endpoints { listen, host_default: "0.0.0.0", namesrv: namesrv.clone() };
+    let mut config = broker_config(&settings, endpoints)?;
+    config.store.paths = store_paths(&settings, &data)?;
+    config.acl_file = acl_file(&settings, args.config.file.as_deref());
+    check_free(&[&config.listen]).await?;
+    let runtime = open_runtime(&data, &config.store.paths, &config.acl_file)?;
+    let tls = tls::start(&runtime, &settings, &args.config)?;
+    let runtime = tls::over(&tls, runtime, &[&config.metrics_listen]);
+    let Some(running) = RunningBroker::start(runtime, config, control).await? else {
+        return Ok(());
+    };
+    let broker = running.broker();
+    announce(&[
+        format!("broker        {}", broker.local_addr()),
+        format!("  advertised  {}", broker.advertised_addr()),
+        format!("  registers   {}", namesrv.join(";")),
+        format!("  metrics     {}", metrics_url(broker)),
+        format!("  store       {}", data.display()),
+        "Next, in another terminal:".to_owned(),
+        next_command(&namesrv.join(";")),
+    ]);
+    running.run(control).await
+}

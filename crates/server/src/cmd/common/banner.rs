@@ -1,0 +1,27 @@
+//! Parts of the banner that servers print when they are ready.
+
+use broker::Broker;
+
+/// Returns the URL of the broker's Prometheus endpoint, or `none`.
+pub(crate) fn metrics_url(broker: &Broker) -> String {
+    let address = broker.metrics_addr();
+    address.map_or_else(|| "none".to_owned(), |address| format!("http://{address}/metrics"))
+}
+
+/// Returns example commands that send and consume a first message.
+pub(crate) fn next_command(namesrv: &str) -> String {
+    let program = program();
+    let flag = match namesrv {
+        "127.0.0.1:9876" => String::new(),
+        other => format!(" -n '{other}'"),
+    };
+    format!(
+        "  echo hello | {program} produce{flag} --topic demo\n  \
+         {program} consume{flag} --topic demo --from first --max 1"
+    )
+}
+
+/// Returns the name under which this program was invoked.
+pub(crate) fn program() -> String {
+    std::env::args().next().unwrap_or_else(|| "hotfire".to_owned())
+}

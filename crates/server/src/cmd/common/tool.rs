@@ -1,0 +1,175 @@
+//! The cluster connection shared by all client commands, and the conversion of client errors into
+//! user-facing failures.
+
+use std::error::Error;
+use std::path::Path;
+use std::time::Duration;
+
+use hotfire_client::{AttemptOutcome, Client, ClientConfig, ClientError, Credentials, SendError};
+use message::topic;
+use protocol::ResponseCode;
+use runtime::Runtime;
+use runtime_tokio::TokioRuntime;
+
+use crate::config::address::namesrv_addresses;
+use crate::failure::Failure;
+use crate::node::tls;
+use crate::term::output;
+
+/// The environment variable that contains the ACL access key.
+const ACCESS_KEY: &str = "HOTFIRE_ACCESS_KEY";
+/// The environment variable that contains the ACL secret key.
+const SECRET_KEY: &str = "HOTFIRE_SECRET_KEY";
+/// The default name server address.
+pub(crate) const NAMESRV_DEFAULT: &str = "127.0.0.1:9876";
+
+/// The suggested fix when a broker listed in a route is unreachable.
+const BROKER_UNREACHABLE: &str = "check that the broker is running and that its advertised \
+                                  address (brokerIP1) is reachable from this machine";
+/// The polling interval while waiting for a topic to be created.
+const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The runtime and cluster client of a command-line tool.
+pub(crate) struct Tool {
+    /// The runtime that the client runs on.
+    pub(crate) runtime: Runtime,
+    /// The cluster client.
+    pub(crate) client: Client,
+    /// The name server addresses, separated by semicolons.
+    pub(crate) namesrv: String,
+}
+
+/// Reads the ACL credentials from the environment. They are not accepted as arguments, which every
+/// user of the machine could see.
+pub(crate) fn credentials() -> Result<Option<Credentials>, Failure> {
+    let of = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
+    match (of(ACCESS_KEY), of(SECRET_KEY)) {
+        (None, None) => Ok(None),
+        (Some(access_key), Some(secret_key)) => Ok(Some(Credentials { access_key, secret_key })),
+        _ => Err(Failure::new(format!("only one of {ACCESS_KEY} and {SECRET_KEY} is set"))
+            .remedy("set both variables, or neither")),
+    }
+}
+
+impl Tool {
+    /// Creates the client. Connections are opened by the first request.
+    pub(crate) fn start(namesrv: Option<String>) -> Result<Self, Failure> {
+        // Client commands store no files, so the root directory is irrelevant.
+        let mut runtime = TokioRuntime::open(Path::new("."))
+            .map_err(|error| Failure::from_error("failed to start the client", &error))?;
+        tls::connect(&mut runtime)?;
+        let mut addresses = namesrv_addresses(namesrv)?;
+        if addresses.is_empty() {
+            addresses.push(NAMESRV_DEFAULT.to_owned());
+        }
+        let namesrv = addresses.join(";");
+        let config = ClientConfig { credentials: credentials()?, ..ClientConfig::new(addresses) };
+        let client = Client::start(&runtime, config);
+        Ok(Self { runtime, client, namesrv })
+    }
+
+    /// Converts a failed request into a failure with a suggested fix.
+    pub(crate) fn failed(&self, what: impl Into<String>, error: &ClientError) -> Failure {
+        if let ClientError::TopicUnknown { topic } = error {
+            return self.topic_not_found(
+                what,
+                topic,
+                "the first send creates a topic automatically",
+            );
+        }
+        let failure = Failure::from_error(what, error);
+        match error {
+            ClientError::Refused { address, code, .. }
+                if *code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED
+                    && self.namesrv.split(';').any(|namesrv| namesrv == address) =>
+            {
+                failure.remedy(format!(
+                    "{address} is not a name server; name servers usually listen on port \
+                     9876"
+                ))
+            }
+            // The server did not respond. Until a broker's address is known, that server is a name
+            // server.
+            ClientError::Remoting(_) | ClientError::RouteTimeout { .. } => failure.remedy(format!(
+                "check that a cluster is running at {}, pass -n HOST:PORT, or run `hotfire \
+                 standalone`",
+                self.namesrv
+            )),
+            _ => failure,
+        }
+    }
+
+    /// Creates the failure for a topic that no broker hosts. `remedy` is the advice for the case
+    /// that a broker is running.
+    fn topic_not_found(&self, what: impl Into<String>, topic: &str, remedy: &str) -> Failure {
+        let namesrv = &self.namesrv;
+        let start = format!("start a broker: hotfire broker -n '{namesrv}'");
+        // Every broker hosts the system topics, so a missing system topic means that no broker is
+        // registered.
+        if topic::is_system(topic) {
+            let cause = format!("no broker is registered at {namesrv}");
+            return Failure::new(what).because(cause).remedy(start);
+        }
+        Failure::new(what)
+            .because(format!("topic {topic} does not exist on any broker registered at {namesrv}"))
+            .remedy(format!("check its name; {remedy}. If no broker is running, {start}"))
+    }
+
+    /// Converts a failed send into a failure with a suggested fix.
+    pub(crate) fn send_failed(&self, what: impl Into<String>, error: &SendError) -> Failure {
+        let failure = match error {
+            // No broker hosts the topic or allows creating it automatically.
+            SendError::Route(ClientError::TopicUnknown { topic }) => {
+                return self.topic_not_found(
+                    what,
+                    topic,
+                    "create it, or set autoCreateTopicEnable=true",
+                );
+            }
+            SendError::Route(error) => return self.failed(what, error),
+            _ => Failure::from_error(what, error),
+        };
+        match error.attempts().last().map(|attempt| &attempt.outcome) {
+            Some(AttemptOutcome::NotSent { .. }) => failure.remedy(BROKER_UNREACHABLE),
+            _ => failure,
+        }
+    }
+
+    /// Waits until the topic has a route, and returns true if it had to wait. Name servers learn of
+    /// a topic shortly after its first message.
+    ///
+    /// # Errors
+    /// Returns an error if the first request to the name servers fails.
+    pub(crate) async fn wait_for(&self, name: &str) -> Result<bool, ClientError> {
+        let mut waited = false;
+        loop {
+            match self.client.route_to_read(name).await {
+                Ok(route) if !route.subscribe.is_empty() => return Ok(waited),
+                Ok(_) | Err(ClientError::TopicUnknown { .. }) => {}
+                // Keep waiting, because the cluster may be restarting.
+                Err(error) if waited => tracing::warn!(%error, "still waiting for {name}"),
+                Err(error) => return Err(error),
+            }
+            if !waited {
+                // Every broker hosts this topic, so its route shows whether any broker is
+                // registered.
+                let has_broker = self.client.route_to_read(topic::SELF_TEST).await.is_ok();
+                output::status(&match has_broker {
+                    true => {
+                        format!("topic {name} does not exist yet; waiting for its first message")
+                    }
+                    false => {
+                        format!("no broker is registered at {}; waiting for a broker", self.namesrv)
+                    }
+                });
+            }
+            waited = true;
+            self.runtime.clock.sleep(TOPIC_POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Creates the failure for an unreachable broker that a route lists.
+pub(crate) fn broker_unreachable(address: &str, error: &dyn Error) -> Failure {
+    Failure::from_error(format!("failed to connect to {address}"), error).remedy(BROKER_UNREACHABLE)
+}

@@ -1,0 +1,65 @@
+//! Consumes as a member of a consumer group.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hotfire_client::{
+    ConsumeFrom, ConsumeStatus, Delivery, MessageListener, PushConfig, PushConsumer, Subscription,
+};
+use runtime::Boxed;
+use text::Position;
+
+use super::args::ConsumeArgs;
+use super::sink::Sink;
+use crate::cmd::common::tool::Tool;
+use crate::failure::Failure;
+
+/// The batch size of listener calls when `--max` is not set.
+const BATCH_MAX: usize = 32;
+
+/// Writes messages from the assigned queues to the sink until the sink is closed.
+pub(crate) async fn run(
+    tool: &Tool,
+    args: &ConsumeArgs,
+    group: &str,
+    sink: Arc<Sink>,
+) -> Result<(), Failure> {
+    let config = PushConfig {
+        from: match args.from {
+            Position::First => ConsumeFrom::First,
+            Position::Last => ConsumeFrom::Last,
+            Position::Time(ms) => ConsumeFrom::Timestamp(ms),
+        },
+        from_is_exact: true,
+        // A single concurrent call preserves each queue's order in the output. With `--max`, the
+        // batch size is 1, because a batch is acknowledged as a whole and unwritten messages must
+        // not be acknowledged.
+        concurrency_max: 1,
+        batch_max: if args.max.is_some() { 1 } else { BATCH_MAX },
+        shutdown_drain: Duration::from_millis(200),
+        ..PushConfig::new(group)
+    };
+    let subscription = Subscription::new(args.selection.topic.clone(), args.tag.clone());
+    let listener = Arc::new(Listener(sink.clone()));
+    let consumer = PushConsumer::start(&tool.client, config, vec![subscription], listener)
+        .map_err(|error| tool.failed("failed to start the consumer", &error))?;
+    sink.ended().await;
+    consumer.shutdown().await;
+    Ok(())
+}
+
+struct Listener(Arc<Sink>);
+
+impl MessageListener for Listener {
+    fn consume<'a>(&'a self, delivery: &'a Delivery) -> Boxed<'a, ConsumeStatus> {
+        Box::pin(async move {
+            let queue = format!("{}:{}", delivery.queue.broker_name, delivery.queue.queue_id);
+            if delivery.messages.iter().all(|message| self.0.write(&queue, message)) {
+                return ConsumeStatus::Success;
+            }
+            // The message was not written, so neither acknowledge it nor fail it. The group's next
+            // consumer then receives it without a retry delay.
+            std::future::pending().await
+        })
+    }
+}

@@ -1,0 +1,103 @@
+//! Writes consumed messages to standard output, up to an optional limit.
+
+use std::sync::{Mutex, PoisonError};
+
+use message::MessageExt;
+use runtime::sync::{Stop, race};
+use runtime_tokio::stop_requested;
+use serde_json::json;
+use text::base64;
+
+use crate::failure::Failure;
+use crate::term::output;
+
+/// A destination that prints one message per line.
+pub(crate) struct Sink {
+    json: bool,
+    /// The number of messages that may still be written. The lock is held during each write so that
+    /// lines do not interleave.
+    left: Mutex<u64>,
+    full: Stop,
+    /// The write error that closed the sink. A closed pipe is not an error.
+    failed: Mutex<Option<Failure>>,
+}
+
+impl Sink {
+    /// Creates a sink that accepts `max` messages, or any number if `max` is `None`.
+    pub(crate) fn new(max: Option<u64>, json: bool) -> Self {
+        let left = Mutex::new(max.unwrap_or(u64::MAX));
+        let sink = Self { json, left, full: Stop::new(), failed: Mutex::default() };
+        if max == Some(0) {
+            sink.full.stop();
+        }
+        sink
+    }
+
+    /// Writes a message. Returns false if the sink is closed and the message was not written.
+    pub(crate) fn write(&self, queue: &str, message: &MessageExt) -> bool {
+        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        if *left == 0 {
+            return false;
+        }
+        let mut line = match self.json {
+            true => as_json(queue, message).into_bytes(),
+            false => message.message.body.to_vec(),
+        };
+        line.push(b'\n');
+        let written = output::write(&line);
+        if !matches!(written, Ok(true)) {
+            *self.failed.lock().unwrap_or_else(PoisonError::into_inner) = written.err();
+            *left = 0;
+            self.full.stop();
+            return false;
+        }
+        *left -= 1;
+        if *left == 0 {
+            self.full.stop();
+        }
+        true
+    }
+
+    /// Waits until the sink is closed or the process is interrupted.
+    pub(crate) async fn ended(&self) {
+        let stopped = async {
+            // If signal handlers cannot be installed, wait only for the sink to close.
+            if stop_requested().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        };
+        race(self.full.stopped(), stopped).await;
+        self.full.stop();
+    }
+
+    /// Returns the write error, if the output is incomplete.
+    pub(crate) fn result(&self) -> Result<(), Failure> {
+        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner).take();
+        failed.map_or(Ok(()), Err)
+    }
+
+    /// Returns true if the sink is closed.
+    pub(crate) fn is_ended(&self) -> bool {
+        self.full.is_stopped()
+    }
+}
+
+/// Formats a message as one line of JSON. A body that is not UTF-8 is encoded in `bodyBase64`.
+pub(crate) fn as_json(queue: &str, stored: &MessageExt) -> String {
+    let message = &stored.message;
+    let mut object = json!({
+        "topic": message.topic,
+        "queue": queue,
+        "offset": stored.queue_offset.0,
+        "messageId": stored.message_id(),
+        "offsetMessageId": stored.offset_message_id(),
+        "tag": message.tags(),
+        "keys": message.keys(),
+        "storedMs": stored.store_timestamp,
+    });
+    match std::str::from_utf8(&message.body) {
+        Ok(text) => object["body"] = text.into(),
+        Err(_) => object["bodyBase64"] = base64(&message.body).into(),
+    }
+    object.to_string()
+}

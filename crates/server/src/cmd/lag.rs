@@ -1,0 +1,104 @@
+//! `hotfire lag`: shows the lag of consumer groups. `hotfire group` and `hotfire top` reuse its
+//! queries.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use hotfire_client::Lag;
+use serde_json::json;
+use text::{grouped, utc};
+
+use super::common::admin::AdminSession;
+use super::common::args::NameServers;
+use crate::failure::Failure;
+use crate::term::table::table;
+
+/// Arguments of `lag`.
+#[derive(Debug, Args)]
+pub(crate) struct LagArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Show only this consumer group
+    #[arg(short, long)]
+    pub(crate) group: Option<String>,
+    /// Include consumer groups that have no lag
+    #[arg(long)]
+    pub(crate) all: bool,
+    /// Print one JSON object per consumer group and topic
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Prints the lag of consumer groups.
+pub(crate) async fn run(args: LagArgs) -> Result<(), Failure> {
+    let session = AdminSession::start(&args.servers)?;
+    let result = lags(&session, &args).await;
+    session.finish(result).await
+}
+
+async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure> {
+    let mut lags = behind(progress(session).await?, args.all);
+    lags.retain(|((group, _), _)| args.group.as_ref().is_none_or(|wanted| wanted == group));
+    if args.json {
+        let line = |((group, topic), lag): &((String, String), Lag)| {
+            json!({
+                "group": group,
+                "topic": topic,
+                "lag": lag.messages,
+                "consumedToMs": lag.consumed_to_ms,
+            })
+            .to_string()
+                + "\n"
+        };
+        return Ok(lags.iter().map(line).collect());
+    }
+    if lags.is_empty() {
+        return Ok("no consumer group has lag\n".to_owned());
+    }
+    Ok(table(&["GROUP", "TOPIC", "LAG", "LAST CONSUMED"], lags.into_iter().map(row)))
+}
+
+/// Fetches the lag of every consumer group from all masters, keyed by group and topic.
+pub(super) async fn progress(
+    session: &AdminSession,
+) -> Result<BTreeMap<(String, String), Lag>, Failure> {
+    let mut lags: BTreeMap<(String, String), Lag> = BTreeMap::new();
+    for master in session.masters(None).await? {
+        let response = session.admin.progress_at(&master.address).await;
+        let list = response.map_err(|error| {
+            session
+                .tool
+                .failed(format!("failed to fetch consumer offsets from {}", master.name), &error)
+        })?;
+        Lag::add_all(&mut lags, &list);
+    }
+    Ok(lags)
+}
+
+/// A (consumer group, topic) pair and its lag.
+pub(super) type GroupLag = ((String, String), Lag);
+
+/// Sorts by lag, largest first. Entries without lag are dropped unless `all` is set.
+pub(super) fn behind(lags: BTreeMap<(String, String), Lag>, all: bool) -> Vec<GroupLag> {
+    let mut lags: Vec<_> = lags.into_iter().filter(|(_, lag)| all || lag.messages > 0).collect();
+    lags.sort_by_key(|(_, lag)| -lag.messages);
+    lags
+}
+
+/// Formats a lag entry as a table row.
+pub(super) fn row(((group, topic), lag): GroupLag) -> Vec<String> {
+    vec![group, topic, count(lag.messages), time(lag.consumed_to_ms)]
+}
+
+/// Formats a message count or an offset, showing negative values as 0.
+pub(super) fn count(number: i64) -> String {
+    grouped(u64::try_from(number).unwrap_or(0))
+}
+
+/// Formats a Unix time in milliseconds, or `-` if the time is unknown.
+pub(super) fn time(ms: i64) -> String {
+    match u64::try_from(ms) {
+        Ok(ms) if ms > 0 => utc(ms),
+        _ => "-".to_owned(),
+    }
+}

@@ -1,0 +1,31 @@
+//! One module per subcommand. Each defines its own arguments and a `run` function.
+
+pub(crate) mod acl;
+pub(crate) mod bench;
+pub(crate) mod broker;
+pub(crate) mod clients;
+pub(crate) mod cluster;
+mod common;
+pub(crate) mod completion;
+pub(crate) mod config;
+pub(crate) mod console;
+pub(crate) mod consume;
+pub(crate) mod delayed;
+pub(crate) mod dlq;
+pub(crate) mod doctor;
+pub(crate) mod drill;
+pub(crate) mod group;
+pub(crate) mod lag;
+pub(crate) mod man;
+pub(crate) mod namesrv;
+pub(crate) mod produce;
+pub(crate) mod promote;
+pub(crate) mod query;
+pub(crate) mod reference;
+pub(crate) mod replica;
+pub(crate) mod replicas;
+pub(crate) mod standalone;
+pub(crate) mod store;
+pub(crate) mod top;
+pub(crate) mod topic;
+pub(crate) mod tx;

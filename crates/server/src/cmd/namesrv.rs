@@ -1,0 +1,96 @@
+//! `hotfire namesrv`: runs a name server.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use namesrv::NamesrvConfig;
+use store::StorePaths;
+
+use super::common::banner::program;
+use crate::config::address::{self, Address};
+use crate::config::{ConfigArgs, Role, Settings};
+use crate::failure::Failure;
+use crate::node::control::Control;
+use crate::node::startup::{check_free, load_settings, open_runtime, start_namesrv};
+use crate::node::tls;
+use crate::term::output::announce;
+
+/// The default data directory of a name server.
+const NAMESRV_DATA_DEFAULT: &str = "./hotfire-namesrv";
+
+/// Arguments of `namesrv`.
+#[derive(Debug, Args)]
+pub(crate) struct NamesrvArgs {
+    /// Keep the name server's data in this directory [default: ./hotfire-namesrv]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
+    /// Listen on this address [default: 0.0.0.0:9876]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) listen: Option<String>,
+    #[command(flatten)]
+    pub(crate) config: ConfigArgs,
+}
+
+/// Runs a name server until the process is signalled to stop.
+pub(crate) async fn run(args: NamesrvArgs, control: &Control) -> Result<(), Failure> {
+    let settings = load_settings(Role::Namesrv, &args.config)?;
+    let (root, kv_config_path) = kv_config_location(args.data, &settings);
+    let listen = address::parse_optional_flag("--listen", args.listen)?
+        .unwrap_or_else(|| Address::new("0.0.0.0", &settings.number("listenPort").to_string()))
+        .to_string();
+    check_free(&[&listen]).await?;
+    let runtime = open_runtime(&root, &StorePaths::default(), &None)?;
+    let tls = tls::start(&runtime, &settings, &args.config)?;
+    let runtime = tls::over(&tls, runtime, &[]);
+    let namesrv = start_namesrv(
+        &runtime,
+        NamesrvConfig {
+            listen,
+            kv_config_path,
+            order_message_enable: settings.flag("orderMessageEnable"),
+            properties: settings.all(),
+            ..NamesrvConfig::default()
+        },
+    )
+    .await?;
+    let address = namesrv.local_addr().to_string();
+    announce(&[
+        format!("name server  {address}"),
+        "Next, in another terminal:".to_owned(),
+        format!("  {} broker -n {}", program(), address::reachable(&address)),
+    ]);
+    let signal = control.stop_requested().await;
+    tracing::info!(signal, "stopping");
+    namesrv.shutdown().await;
+    Ok(())
+}
+
+/// Returns the name server's data directory and the name of its key-value file in that directory.
+fn kv_config_location(flag: Option<PathBuf>, settings: &Settings) -> (PathBuf, String) {
+    let configured = PathBuf::from(settings.text("kvConfigPath"));
+    match (flag, configured.parent(), configured.file_name()) {
+        (None, Some(parent), Some(file)) => {
+            let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
+            (parent.to_owned(), file.to_string_lossy().into_owned())
+        }
+        (flag, ..) => {
+            let root = flag.unwrap_or_else(|| PathBuf::from(NAMESRV_DATA_DEFAULT));
+            (root, "kvConfig.json".to_owned())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kv_config_path_applies_unless_data_is_given() {
+        let set = ["kvConfigPath=/home/me/namesrv/kv.json".to_owned()];
+        let key = crate::config::load(Role::Namesrv, None, &set).unwrap();
+        let location = kv_config_location(None, &key);
+        assert_eq!(location, ("/home/me/namesrv".into(), "kv.json".to_owned()));
+        let location = kv_config_location(Some("d".into()), &key);
+        assert_eq!(location, ("d".into(), "kvConfig.json".to_owned()));
+    }
+}

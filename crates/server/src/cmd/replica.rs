@@ -1,0 +1,512 @@
+//! `hotfire replica`: inspects replica groups and changes their leader and membership.
+//!
+//! The subcommands are also available under `hotfire group` as hidden aliases.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use ha::{Standing, Status};
+use hotfire_client::MemberChange;
+use serde_json::json;
+use text::grouped;
+
+use super::common::args::NameServers;
+use super::common::tool::Tool;
+use super::replicas::{ReplicaStatus, ReplicasArgs, fetch_statuses};
+use crate::config::address::Address;
+use crate::config::broker::member_number;
+use crate::failure::Failure;
+use crate::term::output;
+use crate::term::prompt::confirm;
+use crate::term::table::table;
+
+/// How long to wait for a leadership or membership change to take effect.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How many times a membership change is submitted within `CHANGE_TIMEOUT`.
+const CHANGE_ATTEMPTS: u32 = 5;
+/// The interval between status polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Subcommands of `replica`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ReplicaCommand {
+    /// Show the replicas of each replica group with their roles and replication lag
+    Status(ReplicasArgs),
+    /// Transfer leadership to another replica
+    Transfer(ReplicaTransferArgs),
+    /// Add a replica, or update the address of a replaced replica
+    Add(ReplicaAddArgs),
+    /// Remove a replica from its replica group
+    Remove(ReplicaRemoveArgs),
+    /// Recover a replica group that has permanently lost its quorum. Acknowledged messages may be
+    /// lost
+    AcceptLoss(ReplicaAcceptLossArgs),
+}
+
+/// Arguments of `replica transfer`.
+#[derive(Debug, Args)]
+pub(crate) struct ReplicaTransferArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Broker name of the replica group
+    #[arg(value_name = "BROKER")]
+    pub(crate) name: String,
+    /// ID of the new leader in dLegerPeers, such as n1 [default: the follower with the longest log]
+    #[arg(value_name = "REPLICA", value_parser = number)]
+    pub(crate) member: Option<u64>,
+    /// Print the result as a JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments of `replica add`.
+#[derive(Debug, Args)]
+pub(crate) struct ReplicaAddArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Broker name of the replica group
+    #[arg(value_name = "BROKER")]
+    pub(crate) name: String,
+    /// ID and address of the replica, as listed in its own dLegerPeers: n3-HOST:PORT
+    #[arg(value_name = "REPLICA", value_parser = peer)]
+    pub(crate) member: (u64, String),
+    /// Add the replica as a learner, which replicates the log but never votes or counts toward the
+    /// quorum (for read or remote replicas)
+    #[arg(long)]
+    pub(crate) learner: bool,
+    /// Print the result as a JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments of `replica remove`.
+#[derive(Debug, Args)]
+pub(crate) struct ReplicaRemoveArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Broker name of the replica group
+    #[arg(value_name = "BROKER")]
+    pub(crate) name: String,
+    /// ID of the replica in dLegerPeers, such as n1
+    #[arg(value_name = "REPLICA", value_parser = number)]
+    pub(crate) member: u64,
+    /// Print the result as a JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments of `replica accept-loss`.
+#[derive(Debug, Args)]
+pub(crate) struct ReplicaAcceptLossArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Broker name of the replica group
+    #[arg(value_name = "BROKER")]
+    pub(crate) name: String,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Print the result as a JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Runs a `replica` subcommand.
+pub(crate) async fn run(command: ReplicaCommand) -> Result<(), Failure> {
+    let servers = match &command {
+        ReplicaCommand::Status(args) => &args.servers,
+        ReplicaCommand::Transfer(args) => &args.servers,
+        ReplicaCommand::Add(args) => &args.servers,
+        ReplicaCommand::Remove(args) => &args.servers,
+        ReplicaCommand::AcceptLoss(args) => &args.servers,
+    };
+    let tool = Tool::start(servers.namesrv.clone())?;
+    let result = match &command {
+        ReplicaCommand::Status(args) => status(&tool, args).await,
+        ReplicaCommand::Transfer(args) => transfer(&tool, args).await,
+        ReplicaCommand::Add(args) => add(&tool, args).await,
+        ReplicaCommand::Remove(args) => remove(&tool, args).await,
+        ReplicaCommand::AcceptLoss(args) => accept_loss(&tool, args).await,
+    };
+    tool.client.shutdown().await;
+    output::write(result?.as_bytes()).map(drop)
+}
+
+/// Returns the JSON result of a change to one replica.
+fn changed(broker: &str, number: u64, result: &str) -> serde_json::Value {
+    json!({ "broker": broker, "member": name(number), "result": result })
+}
+
+/// Parses a replica ID in `dLegerPeers` format, such as `n0`.
+fn number(name: &str) -> Result<u64, String> {
+    member_number(name).ok_or_else(|| "expected a replica ID from dLegerPeers, such as n1".into())
+}
+
+/// Parses a replica ID with its address, such as `n3-HOST:PORT`.
+fn peer(text: &str) -> Result<(u64, String), String> {
+    let expected = "expected n3-HOST:PORT, as listed in the replica's own dLegerPeers";
+    let (name, address) = text.trim().split_once('-').ok_or(expected)?;
+    let address = Address::parse(address.trim()).map_err(|error| format!("{expected}: {error}"))?;
+    Ok((member_number(name).ok_or(expected)?, address.to_string()))
+}
+
+fn name(number: u64) -> String {
+    format!("n{}", number.saturating_sub(1))
+}
+
+/// Returns the replica's membership state as its table label and its JSON value.
+fn standing(row: &Row) -> (&'static str, &'static str) {
+    match row.standing {
+        Some(Standing::Member) => ("voter", "member"),
+        Some(Standing::Joining) => ("joining", "joining"),
+        Some(Standing::Learner) => ("learner", "learner"),
+        None if row.is_known => ("unknown", "unknown"),
+        None => ("not a member", "no member"),
+    }
+}
+
+/// The state of one replica, combined from its own status and its peers' statuses.
+#[derive(Clone, Debug, Default)]
+struct Row {
+    address: String,
+    /// True if any replica lists this replica as a member, regardless of its standing.
+    is_known: bool,
+    standing: Option<Standing>,
+    status: Option<Status>,
+    /// The time since the last contact, as reported by the leader or else by another reachable
+    /// replica.
+    silent_ms: Option<u64>,
+    behind_bytes: Option<u64>,
+}
+
+/// Merges the statuses of a replica group's brokers into one row per replica number.
+fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
+    let mut rows: BTreeMap<u64, Row> = BTreeMap::new();
+    let statuses = || found.iter().filter_map(|(_, status)| status.as_ref().ok());
+    // Apply the leader's status last, because it has the most recent membership.
+    let mut all: Vec<&Status> = statuses().filter(|status| status.number.is_some()).collect();
+    all.sort_by_key(|status| (status.leads, status.epoch));
+    for status in &all {
+        for member in &status.members {
+            let row = rows.entry(member.id).or_default();
+            row.address.clone_from(&member.address);
+            row.is_known = true;
+            (row.standing, row.silent_ms) = (member.standing, member.silent_ms);
+        }
+    }
+    for status in all {
+        let Some(number) = status.number else { continue };
+        let row = rows.entry(number).or_default();
+        (row.status, row.silent_ms) = (Some(status.clone()), Some(0));
+        let leader = statuses().find(|other| other.leads);
+        let replicas = leader.map_or(&[][..], |leader| &leader.replicas);
+        let replica = replicas.iter().find(|replica| replica.address == status.address);
+        row.behind_bytes = replica.map(|replica| replica.behind_bytes);
+    }
+    rows
+}
+
+/// Formats the status of every replica in the selected replica groups.
+async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
+    let found = fetch_statuses(tool, args.name.as_deref()).await?;
+    let mut names: Vec<&String> = found.iter().map(|(member, _)| &member.name).collect();
+    names.dedup();
+    let (mut lines, mut cells) = (String::new(), Vec::new());
+    for broker in names {
+        let own: Vec<ReplicaStatus> =
+            found.iter().filter(|(member, _)| member.name == *broker).cloned().collect();
+        for (number, row) in rows(&own) {
+            let status = row.status.as_ref();
+            let leads = status.map(|status| status.leads);
+            let (membership, standing) = standing(&row);
+            lines += &format!(
+                "{}\n",
+                json!({
+                    "broker": broker,
+                    "member": name(number),
+                    "address": row.address,
+                    "standing": standing,
+                    "leads": leads,
+                    "epoch": status.map(|status| status.epoch),
+                    "end": status.map(|status| status.end),
+                    "behindBytes": row.behind_bytes,
+                    "silentMs": row.silent_ms,
+                    "trouble": status.and_then(|status| status.trouble.clone()),
+                })
+            );
+            let role = match (leads, status.and_then(|status| status.trouble.as_ref())) {
+                (None, _) => "unreachable".to_owned(),
+                (Some(true), None) => "leader".to_owned(),
+                (Some(true), Some(trouble)) => format!("leader: {trouble}"),
+                (Some(false), None) => "follower".to_owned(),
+                (Some(false), Some(trouble)) => format!("not following: {trouble}"),
+            };
+            let or_dash = |value: Option<u64>| value.map_or("-".to_owned(), grouped);
+            cells.push(vec![
+                broker.clone(),
+                name(number),
+                row.address.clone(),
+                membership.to_owned(),
+                or_dash(status.map(|status| status.end)),
+                or_dash(row.behind_bytes),
+                or_dash(row.silent_ms),
+                role,
+            ]);
+        }
+    }
+    if args.json {
+        return Ok(lines);
+    }
+    if cells.is_empty() {
+        return Err(Failure::new("no replica group found")
+            .remedy("run `hotfire replicas` to list masters and slaves"));
+    }
+    let names = [
+        "BROKER",
+        "REPLICA",
+        "ADDRESS",
+        "MEMBERSHIP",
+        "LOG END",
+        "LAG BYTES",
+        "LAST SEEN MS",
+        "ROLE",
+    ];
+    Ok(table(&names, cells))
+}
+
+/// Fetches the replicas of one replica group. Fails if no replica responds.
+async fn members(
+    tool: &Tool,
+    broker: &str,
+) -> Result<(Vec<ReplicaStatus>, BTreeMap<u64, Row>), Failure> {
+    let found = fetch_statuses(tool, Some(broker)).await?;
+    let rows = rows(&found);
+    if rows.is_empty() {
+        let causes = found.iter().filter_map(|(member, status)| {
+            Some(format!("{}: {}", member.address, status.as_ref().err()?))
+        });
+        let causes: Vec<String> = causes.collect();
+        let failure = Failure::new(format!(
+            "{broker} is not a replica group, or none of its replicas is reachable"
+        ));
+        return Err(if causes.is_empty() { failure } else { failure.because(causes.join("; ")) });
+    }
+    Ok((found, rows))
+}
+
+/// Returns the replica to send a request to: the leader, or else any reachable replica.
+fn coordinator(rows: &BTreeMap<u64, Row>) -> Option<&Status> {
+    let reachable = || rows.values().filter_map(|row| row.status.as_ref());
+    reachable().find(|status| status.leads).or_else(|| reachable().next())
+}
+
+/// Transfers leadership to the requested follower, or else to the follower with the longest log.
+async fn transfer(tool: &Tool, args: &ReplicaTransferArgs) -> Result<String, Failure> {
+    let (_, rows) = members(tool, &args.name).await?;
+    let followers = rows.iter().filter_map(|(number, row)| {
+        let status = row.status.as_ref().filter(|status| !status.leads)?;
+        (row.standing == Some(Standing::Member)).then_some((*number, status))
+    });
+    let wanted = followers.filter(|(number, _)| args.member.is_none_or(|wanted| wanted == *number));
+    let furthest = wanted.max_by_key(|(_, status)| (status.epoch, status.end));
+    let (number, status) = furthest.ok_or_else(|| {
+        let what = match args.member {
+            Some(number) => format!("{} is not a reachable voting follower", name(number)),
+            None => "no voting follower is reachable".to_owned(),
+        };
+        Failure::new(what).remedy(format!("see `hotfire replica status {}`", args.name))
+    })?;
+    let promoted = tool.client.promote(&status.address).await;
+    promoted.map_err(|error| {
+        tool.failed(format!("failed to transfer leadership to {}", name(number)), &error)
+    })?;
+    let leads = |rows: &BTreeMap<u64, Row>| {
+        rows.get(&number).and_then(|row| row.status.as_ref()).is_some_and(|status| status.leads)
+    };
+    if wait_until(tool, &args.name, leads, CHANGE_TIMEOUT).await {
+        let text = format!("{} is now the leader of {}", name(number), args.name);
+        return Ok(output::result_line(args.json, &changed(&args.name, number, "leader"), &text));
+    }
+    Err(Failure::new(format!(
+        "{} did not become the leader within {} s",
+        name(number),
+        CHANGE_TIMEOUT.as_secs()
+    ))
+    .because("a replica cannot become the leader while it is missing messages that the leader has"))
+}
+
+/// Polls the replica group until `condition` is true. Returns false on timeout.
+async fn wait_until(
+    tool: &Tool,
+    broker: &str,
+    condition: impl Fn(&BTreeMap<u64, Row>) -> bool,
+    within: Duration,
+) -> bool {
+    let rounds = within.as_millis() / POLL_INTERVAL.as_millis();
+    for _ in 0..rounds {
+        if let Ok((_, rows)) = members(tool, broker).await
+            && condition(&rows)
+        {
+            return true;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    false
+}
+
+async fn change(
+    tool: &Tool,
+    broker: &str,
+    change: MemberChange,
+    is_done: impl Fn(&BTreeMap<u64, Row>) -> bool,
+) -> Result<(), Failure> {
+    let (_, rows) = members(tool, broker).await?;
+    let reachable = rows.values().filter_map(|row| row.status.as_ref());
+    let older = reachable.flat_map(|it| &it.members).any(|member| member.standing.is_none());
+    if older {
+        return Err(Failure::new("nothing was changed")
+            .because("a replica runs an older version that does not support membership changes")
+            .remedy("upgrade all replicas first"));
+    }
+    let member = coordinator(&rows).map(|status| status.address.clone()).unwrap_or_default();
+    // Resubmit the change, because the replicas discard it if they cannot commit it within a few
+    // seconds.
+    for _ in 0..CHANGE_ATTEMPTS {
+        let response = tool.client.change_members(&member, &change).await;
+        response.map_err(|error| tool.failed("failed to change the membership", &error))?;
+        if wait_until(tool, broker, &is_done, CHANGE_TIMEOUT / CHANGE_ATTEMPTS).await {
+            return Ok(());
+        }
+    }
+    Err(Failure::new(format!(
+        "the membership change was not committed within {} s",
+        CHANGE_TIMEOUT.as_secs()
+    ))
+    .because("a quorum of replicas must be reachable and caught up with the leader")
+    .remedy(format!("see `hotfire replica status {broker}`, then run the command again")))
+}
+
+/// Adds a replica, or updates the address of an existing replica.
+async fn add(tool: &Tool, args: &ReplicaAddArgs) -> Result<String, Failure> {
+    let (number, address) = &args.member;
+    let add =
+        MemberChange::Add { number: *number, address: address.clone(), learner: args.learner };
+    let is_added = |rows: &BTreeMap<u64, Row>| {
+        rows.get(number).is_some_and(|row| row.address == *address && row.standing.is_some())
+    };
+    change(tool, &args.name, add, is_added).await?;
+    let member = name(*number);
+    let becomes = match args.learner {
+        true => "was added as a learner, which replicates the log but never votes",
+        false => "was added and becomes a voter once it has caught up",
+    };
+    let text = format!(
+        "{member} {becomes}. Its dLegerPeers must list all replicas, including itself as \
+         {member}-{address}. Run `hotfire replica status {}` to see its progress",
+        args.name
+    );
+    Ok(output::result_line(args.json, &changed(&args.name, *number, "added"), &text))
+}
+
+/// Removes a replica from its replica group.
+async fn remove(tool: &Tool, args: &ReplicaRemoveArgs) -> Result<String, Failure> {
+    let (_, rows) = members(tool, &args.name).await?;
+    if !rows.contains_key(&args.member) {
+        return Err(Failure::new(format!(
+            "{} is not a replica of {}",
+            name(args.member),
+            args.name
+        )));
+    }
+    let is_removed = |rows: &BTreeMap<u64, Row>| {
+        coordinator(rows).is_some_and(|status| {
+            status.leads
+                && status.number != Some(args.member)
+                && status.members.iter().all(|member| member.id != args.member)
+        })
+    };
+    change(tool, &args.name, MemberChange::Remove { number: args.member }, is_removed).await?;
+    let text = format!("removed {} from {}; stop that broker now", name(args.member), args.name);
+    Ok(output::result_line(args.json, &changed(&args.name, args.member, "removed"), &text))
+}
+
+/// A plan for recovering a replica group that has permanently lost its quorum.
+struct RecoveryPlan {
+    /// The consequences of the plan, phrased to follow "This will".
+    what: String,
+    member: u64,
+    address: String,
+}
+
+/// Selects the reachable replica with the longest log as the survivor, and describes the data loss.
+async fn plan_recovery(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<RecoveryPlan, Failure> {
+    let (_, rows) = members(tool, &args.name).await?;
+    let reachable = rows.iter().filter_map(|(number, row)| Some((*number, row.status.as_ref()?)));
+    if let Some((leader, _)) =
+        reachable.clone().find(|(_, status)| status.leads && status.trouble.is_none())
+    {
+        return Err(Failure::new("the quorum is not lost").because(format!(
+            "{} is the leader of {} and has a quorum",
+            name(leader),
+            args.name
+        )));
+    }
+    let longest = reachable.clone().max_by_key(|(_, status)| (status.epoch, status.end));
+    let (member, status) = longest.ok_or_else(|| Failure::new("no replica is reachable"))?;
+    let others = rows.iter().filter(|(number, _)| **number != member).map(|(number, row)| {
+        let at = row.status.as_ref().map_or("is unreachable".to_owned(), |status| {
+            format!("has messages up to offset {}", grouped(status.end))
+        });
+        format!("{} {at}", name(*number))
+    });
+    let others = others.collect::<Vec<_>>().join(", ");
+    let what = format!(
+        "force {}, whose log ends at offset {}, to lead {} without a quorum. Messages that only \
+         other replicas have will be lost, even if they were acknowledged ({others}). Those \
+         replicas will resynchronize from the new leader if they return. Make sure that they are \
+         stopped: a quorum that is still running but unreachable keeps accepting messages, which \
+         are lost when the partition heals",
+        name(member),
+        grouped(status.end),
+        args.name
+    );
+    Ok(RecoveryPlan { what, member, address: status.address.clone() })
+}
+
+/// After confirmation, forces the surviving replica to become the leader without a quorum.
+async fn accept_loss(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<String, Failure> {
+    let loss = plan_recovery(tool, args).await?;
+    confirm(&loss.what, args.yes)?;
+    let response = tool.client.change_members(&loss.address, &MemberChange::AcceptLoss).await;
+    response.map_err(|error| tool.failed("failed to change the membership", &error))?;
+    let leads = |rows: &BTreeMap<u64, Row>| {
+        let status = rows.get(&loss.member).and_then(|row| row.status.as_ref());
+        status.is_some_and(|status| status.leads && status.trouble.is_none())
+    };
+    if !wait_until(tool, &args.name, leads, CHANGE_TIMEOUT).await {
+        return Err(Failure::new(format!("{} has not become the leader yet", name(loss.member)))
+            .remedy(format!("see `hotfire replica status {}`", args.name)));
+    }
+    let text = format!(
+        "{} is now the leader of {} and accepts messages. Start the other replicas, with empty \
+         or existing stores; they become voters again once they have caught up",
+        name(loss.member),
+        args.name
+    );
+    Ok(output::result_line(args.json, &changed(&args.name, loss.member, "leader"), &text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_replica_ids_in_dledger_format() {
+        assert_eq!(number("n0"), Ok(1));
+        assert_eq!(peer(" n3-10.0.0.4:40911"), Ok((4, "10.0.0.4:40911".into())));
+        for wrong in ["", "3", "n3", "n3-10.0.0.4", "x-1:2"] {
+            assert!(peer(wrong).unwrap_err().contains("n3-HOST:PORT"), "{wrong}");
+        }
+    }
+}

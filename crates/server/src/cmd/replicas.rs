@@ -1,0 +1,132 @@
+//! `hotfire replicas`: lists masters and slaves with their replication lag.
+
+use clap::Args;
+use ha::Status;
+use hotfire_client::Member;
+use serde_json::{Value, json};
+
+use super::common::args::NameServers;
+use super::common::tool::Tool;
+use crate::failure::Failure;
+use crate::term::output;
+use crate::term::table::table;
+
+/// A broker with its replication status, or the error from requesting the status.
+pub(crate) type ReplicaStatus = (Member, Result<Status, String>);
+
+/// Arguments of `replicas` and `replica status`.
+#[derive(Debug, Args)]
+pub(crate) struct ReplicasArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Broker name to show [default: all]
+    #[arg(value_name = "BROKER")]
+    pub(crate) name: Option<String>,
+    /// Print one JSON object per replica
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Prints the replicas of each broker name.
+pub(crate) async fn run(args: ReplicasArgs) -> Result<(), Failure> {
+    let tool = Tool::start(args.servers.namesrv.clone())?;
+    let found = fetch_statuses(&tool, args.name.as_deref()).await;
+    tool.client.shutdown().await;
+    let found = found?;
+    let text = match args.json {
+        true => found.iter().map(|member| format!("{}\n", as_json(member))).collect(),
+        false => as_table(&found),
+    };
+    output::write(text.as_bytes()).map(drop)
+}
+
+/// Fetches the replication status of every registered broker, or only of the brokers called `name`.
+pub(crate) async fn fetch_statuses(
+    tool: &Tool,
+    name: Option<&str>,
+) -> Result<Vec<ReplicaStatus>, Failure> {
+    let members = tool.client.brokers().await;
+    let members = members.map_err(|error| tool.failed("failed to list the brokers", &error))?;
+    let mut found = Vec::new();
+    for member in members.into_iter().filter(|member| name.is_none_or(|name| name == member.name)) {
+        let status = match tool.client.copies(&member.address).await {
+            Ok(body) => Status::read(&body),
+            Err(error) => Err(error.to_string()),
+        };
+        found.push((member, status));
+    }
+    match (found.is_empty(), name) {
+        (true, Some(name)) => Err(Failure::new(format!("broker {name} not found"))
+            .because(format!("it is not registered at {}", tool.namesrv))),
+        _ => Ok(found),
+    }
+}
+
+/// Returns the replication state that the master reports for the slave `of`.
+fn master_view<'a>(found: &'a [ReplicaStatus], of: &Member) -> Option<&'a ha::Replica> {
+    let masters = found.iter().filter(|(member, _)| member.name == of.name);
+    let mut replicas =
+        masters.filter_map(|(_, status)| status.as_ref().ok()).flat_map(|it| &it.replicas);
+    replicas.find(|replica| replica.address == of.address)
+}
+
+fn as_table(found: &[ReplicaStatus]) -> String {
+    let rows = found.iter().map(|(member, status)| {
+        let head = [member.name.clone(), member.id.to_string(), member.address.clone()];
+        let rest = match status {
+            Err(cause) => [
+                format!("unknown: {cause}"),
+                "-".into(),
+                "-".into(),
+                "-".into(),
+                "-".into(),
+                "-".into(),
+            ],
+            Ok(status) => {
+                let of = master_view(found, member);
+                let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".into());
+                let role = match (status.leads, &status.trouble) {
+                    (true, _) if status.sync => "SYNC_MASTER".into(),
+                    (true, _) => "ASYNC_MASTER".into(),
+                    (false, Some(trouble)) => format!("SLAVE, not following: {trouble}"),
+                    (false, None) => "SLAVE".into(),
+                };
+                [
+                    role,
+                    status.epoch.to_string(),
+                    status.end.to_string(),
+                    or_dash(of.map(|it| it.behind_bytes.to_string())),
+                    or_dash(of.map(|it| it.behind_ms.to_string())),
+                    or_dash(of.map(|it| it.silent_ms.to_string())),
+                ]
+            }
+        };
+        head.into_iter().chain(rest).collect()
+    });
+    let names = [
+        "BROKER",
+        "ID",
+        "ADDRESS",
+        "ROLE",
+        "EPOCH",
+        "LOG END",
+        "LAG BYTES",
+        "LAG MS",
+        "LAST SEEN MS",
+    ];
+    table(&names, rows)
+}
+
+fn as_json((member, status): &ReplicaStatus) -> Value {
+    let (status, error) = match status {
+        Ok(status) => (json!(status), Value::Null),
+        Err(cause) => (Value::Null, json!(cause)),
+    };
+    json!({
+        "broker": member.name,
+        "id": member.id,
+        "address": member.address,
+        "status": status,
+        "error": error,
+    })
+}

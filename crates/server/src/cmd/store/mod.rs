@@ -1,0 +1,38 @@
+//! `hotfire store`: inspects and repairs a store's files without a broker.
+
+mod check;
+mod directory;
+mod dump;
+mod progress;
+mod render;
+mod repair;
+
+use clap::Subcommand;
+
+use crate::failure::Failure;
+use check::StoreCheckArgs;
+use dump::StoreDumpArgs;
+use repair::StoreRepairArgs;
+
+/// Subcommands of `store`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum StoreCommand {
+    /// Verify that the CommitLog, ConsumeQueues, index, checkpoint and configuration files are
+    /// consistent, without modifying them. Exit code: 0 valid, 1 errors found, 2 check could not
+    /// run
+    Check(StoreCheckArgs),
+    /// Print stored messages in CommitLog order or in queue order
+    Dump(StoreDumpArgs),
+    /// Rebuild or remove files that are inconsistent with the CommitLog, after confirmation. The
+    /// CommitLog is never modified
+    Repair(StoreRepairArgs),
+}
+
+/// Runs a `store` subcommand.
+pub(crate) async fn run(command: StoreCommand) -> Result<(), Failure> {
+    match command {
+        StoreCommand::Check(args) => check::run(args).await,
+        StoreCommand::Dump(args) => dump::run(args).await,
+        StoreCommand::Repair(args) => repair::run(args).await,
+    }
+}

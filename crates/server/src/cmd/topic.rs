@@ -1,0 +1,312 @@
+//! `hotfire topic`: lists, inspects, creates, updates and deletes topics.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use message::{MessageQueue, permission, topic};
+use protocol::body::TopicConfig;
+use serde_json::json;
+use text::{grouped, utc};
+
+use super::common::admin::AdminSession;
+use super::common::args::NameServers;
+use crate::failure::Failure;
+use crate::term::output;
+use crate::term::prompt::confirm;
+use crate::term::table::table;
+
+/// The default queue count of a new topic, the same as in RocketMQ's tools.
+const QUEUES_DEFAULT: u32 = 8;
+
+/// Subcommands of `topic`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum TopicCommand {
+    /// List topics with their queue counts and permissions
+    List(TopicListArgs),
+    /// Show a topic's queue offsets and consumer groups
+    Show(TopicNameArgs),
+    /// Create a topic
+    Create(TopicPutArgs),
+    /// Update an existing topic
+    Update(TopicPutArgs),
+    /// Delete a topic and all its messages
+    Delete(TopicDeleteArgs),
+}
+
+/// Arguments of `topic list`.
+#[derive(Debug, Args)]
+pub(crate) struct TopicListArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Include system, retry and dead-letter topics
+    #[arg(long)]
+    pub(crate) all: bool,
+    /// Print one JSON object per topic
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments that select a single topic.
+#[derive(Debug, Args)]
+pub(crate) struct TopicNameArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Topic name
+    #[arg(value_name = "TOPIC")]
+    pub(crate) topic: String,
+    /// Print the result as a JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments of `topic create` and `topic update`.
+#[derive(Debug, Args)]
+pub(crate) struct TopicPutArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Topic name
+    #[arg(value_name = "TOPIC")]
+    pub(crate) topic: String,
+    /// Set the number of queues per broker [default for a new topic: 8]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=16_384))]
+    pub(crate) queues: Option<u32>,
+    /// Set client permissions: r (read), w (write), rw, or - (none)
+    #[arg(long, value_name = "LETTERS", value_parser = parse_permission)]
+    pub(crate) permission: Option<u32>,
+    /// Set the RocketMQ 5 message type: normal, fifo, delay, transaction or mixed
+    #[arg(long, value_name = "TYPE")]
+    pub(crate) message_type: Option<String>,
+    /// Apply the change to this broker only
+    #[arg(long, value_name = "NAME")]
+    pub(crate) broker: Option<String>,
+    /// Print one JSON object per broker
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments of `topic delete`.
+#[derive(Debug, Args)]
+pub(crate) struct TopicDeleteArgs {
+    #[command(flatten)]
+    pub(crate) name: TopicNameArgs,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
+
+/// Parses `r`, `w`, `rw` or `-` into RocketMQ's permission bits.
+fn parse_permission(text: &str) -> Result<u32, String> {
+    match text {
+        "r" => Ok(permission::READ),
+        "w" => Ok(permission::WRITE),
+        "rw" | "wr" => Ok(permission::READ | permission::WRITE),
+        "-" => Ok(0),
+        _ => Err("expected r, w, rw or -".to_owned()),
+    }
+}
+
+/// Runs a `topic` subcommand.
+pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
+    let servers = match &command {
+        TopicCommand::List(args) => &args.servers,
+        TopicCommand::Show(args) => &args.servers,
+        TopicCommand::Create(args) | TopicCommand::Update(args) => &args.servers,
+        TopicCommand::Delete(args) => &args.name.servers,
+    };
+    let session = AdminSession::start(servers)?;
+    let result = match &command {
+        TopicCommand::List(args) => list(&session, args).await,
+        TopicCommand::Show(args) => show(&session, args).await,
+        TopicCommand::Create(args) => put(&session, args, false).await,
+        TopicCommand::Update(args) => put(&session, args, true).await,
+        TopicCommand::Delete(args) => delete(&session, args).await,
+    };
+    session.finish(result).await
+}
+
+/// Fetches the topic configurations of all masters, keyed by topic and then by broker name.
+async fn all(
+    session: &AdminSession,
+) -> Result<BTreeMap<String, BTreeMap<String, TopicConfig>>, Failure> {
+    let mut topics: BTreeMap<String, BTreeMap<String, TopicConfig>> = BTreeMap::new();
+    for master in session.masters(None).await? {
+        let found = session.admin.topics_at(&master.address).await;
+        let found = found.map_err(|error| {
+            session.tool.failed(format!("failed to list the topics on {}", master.name), &error)
+        })?;
+        for (name, config) in found {
+            topics.entry(name).or_default().insert(master.name.clone(), config);
+        }
+    }
+    Ok(topics)
+}
+
+async fn list(session: &AdminSession, args: &TopicListArgs) -> Result<String, Failure> {
+    let mut topics = all(session).await?;
+    // Each broker has one system topic named after the broker and one named after its cluster.
+    let masters = session.masters(None).await?;
+    let own = |name: &str| {
+        topic::is_system(name)
+            || name.ends_with(topic::REPLY_SUFFIX)
+            || masters.iter().any(|master| master.name == name || master.cluster == name)
+    };
+    let is_retry_or_dlq = |name: &str| topic::is_retry(name) || topic::is_dead_letter(name);
+    topics.retain(|name, _| args.all || !own(name) && !is_retry_or_dlq(name));
+    if args.json {
+        let line = |(name, brokers): (&String, &BTreeMap<String, TopicConfig>)| {
+            let brokers: BTreeMap<_, _> =
+                brokers.iter().map(|(broker, config)| (broker, as_json(config))).collect();
+            json!({ "topic": name, "brokers": brokers }).to_string() + "\n"
+        };
+        return Ok(topics.iter().map(line).collect());
+    }
+    let rows = topics.iter().flat_map(|(name, brokers)| {
+        brokers.iter().map(move |(broker, config)| {
+            let (write, read) = (config.write_queue_nums, config.read_queue_nums);
+            let queues = if write == read {
+                write.to_string()
+            } else {
+                format!("{write} write, {read} read")
+            };
+            vec![name.clone(), queues, permissions(config.perm), broker.clone()]
+        })
+    });
+    Ok(table(&["TOPIC", "QUEUES", "PERMISSION", "BROKER"], rows))
+}
+
+fn as_json(config: &TopicConfig) -> serde_json::Value {
+    json!({
+        "writeQueues": config.write_queue_nums,
+        "readQueues": config.read_queue_nums,
+        "permission": permissions(config.perm),
+        "ordered": config.order,
+        "attributes": config.attributes,
+    })
+}
+
+/// Formats permission bits as `rw`, `r`, `w` or `-`.
+fn permissions(perm: u32) -> String {
+    let letter = |bit, letter| if perm & bit == bit { letter } else { "" };
+    match format!("{}{}", letter(permission::READ, "r"), letter(permission::WRITE, "w")) {
+        none if none.is_empty() => "-".to_owned(),
+        some => some,
+    }
+}
+
+async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Failure> {
+    let name = &args.topic;
+    let failed = |error| session.tool.failed(format!("failed to query topic {name}"), &error);
+    let stats = session.admin.topic_stats(name).await.map_err(failed)?.offset_table;
+    if stats.is_empty() {
+        return Err(unknown(name));
+    }
+    let groups = session.admin.groups_of(name).await.map_err(failed)?;
+    if args.json {
+        let queues: Vec<_> = stats
+            .iter()
+            .map(|(queue, offsets)| {
+                json!({
+                    "broker": queue.broker_name,
+                    "queue": queue.queue_id,
+                    "first": offsets.min_offset,
+                    "end": offsets.max_offset,
+                    "lastStoredMs": offsets.last_update_timestamp,
+                })
+            })
+            .collect();
+        return Ok(json!({ "topic": name, "queues": queues, "groups": groups }).to_string() + "\n");
+    }
+    let number = |offset: i64| grouped(u64::try_from(offset).unwrap_or(0));
+    let rows = stats.iter().map(|(queue, offsets)| {
+        let MessageQueue { broker_name, queue_id, .. } = queue;
+        let last = u64::try_from(offsets.last_update_timestamp).unwrap_or(0);
+        vec![
+            format!("{broker_name}:{queue_id}"),
+            number(offsets.max_offset - offsets.min_offset),
+            number(offsets.min_offset),
+            number(offsets.max_offset),
+            if last > 0 { utc(last) } else { "-".to_owned() },
+        ]
+    });
+    let groups = if groups.is_empty() { "none".to_owned() } else { groups.join(", ") };
+    let table = table(&["BROKER:QUEUE", "MESSAGES", "FIRST", "END", "LAST STORED"], rows);
+    Ok(format!("{table}consumed by: {groups}\n"))
+}
+
+fn unknown(name: &str) -> Failure {
+    Failure::new(format!("topic {name} not found"))
+        .remedy("list the topics with `hotfire topic list`")
+}
+
+/// Creates a topic, or updates an existing topic if `exists` is set.
+async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Result<String, Failure> {
+    let name = &args.topic;
+    let topics = all(session).await?;
+    let known = topics.get(name);
+    if known.is_none() && exists {
+        return Err(unknown(name));
+    }
+    let mut text = String::new();
+    for master in session.masters(args.broker.as_deref()).await? {
+        let here = known.and_then(|brokers| brokers.get(&master.name));
+        if here.is_some() && !exists {
+            return Err(Failure::new(format!("topic {name} already exists on {}", master.name))
+                .remedy(format!("change it with `hotfire topic update {name}`")));
+        }
+        if here.is_none() && exists {
+            continue;
+        }
+        let mut config = here.cloned().unwrap_or_else(|| TopicConfig {
+            topic_name: name.clone(),
+            read_queue_nums: QUEUES_DEFAULT,
+            write_queue_nums: QUEUES_DEFAULT,
+            ..TopicConfig::default()
+        });
+        if let Some(queues) = args.queues {
+            (config.read_queue_nums, config.write_queue_nums) = (queues, queues);
+        }
+        if let Some(perm) = args.permission {
+            config.perm = perm;
+        }
+        if let Some(kind) = &args.message_type {
+            config.attributes.insert("message.type".to_owned(), kind.to_uppercase());
+        }
+        session.admin.put_topic_at(&master.address, &config).await.map_err(|error| {
+            let verb = if exists { "update" } else { "create" };
+            session.tool.failed(format!("failed to {verb} topic {name} on {}", master.name), &error)
+        })?;
+        let verb = if exists { "updated" } else { "created" };
+        let mut object = as_json(&config);
+        object["topic"] = json!(name);
+        object["broker"] = json!(master.name);
+        object["result"] = json!(verb);
+        let line = format!("{verb} {name} on {}: {} queues", master.name, config.write_queue_nums);
+        text += &output::result_line(args.json, &object, &line);
+    }
+    Ok(text)
+}
+
+async fn delete(session: &AdminSession, args: &TopicDeleteArgs) -> Result<String, Failure> {
+    let name = &args.name.topic;
+    let topics = all(session).await?;
+    let Some(brokers) = topics.get(name) else { return Err(unknown(name)) };
+    confirm(&format!("delete topic {name} and all its messages"), args.yes)?;
+    let mut masters = session.masters(None).await?;
+    masters.retain(|master| brokers.contains_key(&master.name));
+    let deleted = session.admin.delete_topic(name, &masters).await;
+    deleted.map_err(|error| {
+        session.tool.failed(format!("failed to delete topic {name} from all servers"), &error)
+    })?;
+    let object = json!({ "topic": name, "result": "deleted" });
+    Ok(output::result_line(args.name.json, &object, &format!("deleted {name}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn formats_permissions_as_letters() {
+        assert_eq!([6, 4, 2, 1].map(permissions), ["rw", "r", "w", "-"]);
+    }
+}

@@ -1,0 +1,11 @@
+//! Starts, runs and stops servers. The server subcommands and the embeddable
+//! [`Standalone`](embedded::Standalone) share this code.
+
+pub(crate) mod broker;
+pub(crate) mod control;
+pub(crate) mod embedded;
+mod open_files;
+pub(crate) mod standalone;
+pub(crate) mod startup;
+pub(crate) mod tls;
+pub(crate) mod topology;

@@ -1,0 +1,164 @@
+//! Runs a name server and one or more brokers in a single process.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use broker::{Broker, BrokerConfig};
+use namesrv::{Namesrv, NamesrvConfig};
+use runtime::{Monotonic, Runtime};
+use store::StorePaths;
+
+use super::broker::RunningBroker;
+use super::control::Control;
+use super::startup::{check_free, open_runtime, start_namesrv};
+use super::tls;
+use super::topology::Topology;
+use crate::config::address::{Address, reachable};
+use crate::config::broker::{Endpoints, broker_config};
+use crate::config::paths::{acl_file, store_paths};
+use crate::config::{ConfigArgs, Role, Settings};
+use crate::failure::Failure;
+
+/// The configuration of a standalone server.
+pub(crate) struct Options {
+    /// The broker settings.
+    pub(crate) settings: Settings,
+    /// The sources of `settings`, from which the TLS settings are reloaded.
+    pub(crate) sources: ConfigArgs,
+    /// The store directory of the first broker. Additional brokers use subdirectories.
+    pub(crate) data: PathBuf,
+    /// The name server's listen address.
+    pub(crate) namesrv: Address,
+    /// The first broker's listen address. The default is `listenPort` on the loopback interface.
+    pub(crate) listen: Option<Address>,
+    /// The number and roles of the brokers.
+    pub(crate) topology: Topology,
+    /// The console's listen address, which accepts plaintext connections in every TLS mode.
+    pub(crate) console: Option<String>,
+}
+
+/// A started name server and its brokers. Call [`Servers::run_brokers`], then
+/// [`Servers::shutdown`].
+pub(crate) struct Servers {
+    runtime: Runtime,
+    began: Monotonic,
+    namesrv: Namesrv,
+    brokers: Vec<RunningBroker>,
+}
+
+/// Starts the name server and then the brokers. Returns `None` if a stop request interrupted
+/// startup. In that case, and after an error, no server is left running.
+pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<Servers>, Failure> {
+    let Options { settings, sources, data, namesrv, listen, topology, console } = options;
+    let endpoints = Endpoints { listen, host_default: "127.0.0.1", namesrv: Vec::new() };
+    let mut config = broker_config(&settings, endpoints)?;
+    config.store.paths = store_paths(&settings, &data)?;
+    config.acl_file = acl_file(&settings, sources.file.as_deref());
+    let others = topology.expand(&mut config)?;
+    let mut wanted = vec![namesrv.to_string()];
+    for broker in [&config].into_iter().chain(others.iter().map(|(_, other)| other)) {
+        wanted.push(broker.listen.clone());
+        wanted.extend(broker.ha_listen.clone());
+    }
+    let addresses: Vec<&str> = wanted.iter().map(String::as_str).collect();
+    check_free(&addresses).await?;
+    let runtime = open_runtime(&data, &config.store.paths, &config.acl_file)?;
+    let tls = tls::start(&runtime, &settings, &sources)?;
+    let runtime = tls::over(&tls, runtime, &[&config.metrics_listen, &console]);
+    let began = runtime.clock.monotonic();
+    let namesrv = NamesrvConfig {
+        listen: namesrv.to_string(),
+        properties: Settings::check(Role::Namesrv, Vec::new())?.all(),
+        ..NamesrvConfig::default()
+    };
+    let namesrv = start_namesrv(&runtime, namesrv).await?;
+    let address = namesrv.local_addr().to_string();
+    let configured = settings.text("namesrvAddr");
+    if !configured.is_empty() && configured != address {
+        tracing::warn!("namesrvAddr={configured} is ignored: standalone runs its own name server");
+    }
+    config.namesrv = vec![reachable(&address)];
+    let all = [(runtime.clone(), config.clone())].into_iter().map(Ok);
+    let all = all.chain(others.into_iter().map(|(directory, other)| {
+        let runtime = open_runtime(&data.join(directory), &StorePaths::default(), &other.acl_file)?;
+        let runtime = tls::over(&tls, runtime, &[&other.metrics_listen]);
+        Ok((runtime, BrokerConfig { namesrv: config.namesrv.clone(), ..other }))
+    }));
+    let all = all.collect::<Result<Vec<_>, Failure>>();
+    let started = match all {
+        Ok(all) => start_all(all, control).await,
+        Err(failure) => Err(failure),
+    };
+    match started {
+        Ok(Some(brokers)) => Ok(Some(Servers { runtime, began, namesrv, brokers })),
+        aborted => {
+            namesrv.shutdown().await;
+            aborted.map(|_| None)
+        }
+    }
+}
+
+/// Starts the brokers in order. If a broker fails to start or is interrupted, stops the others.
+async fn start_all(
+    all: Vec<(Runtime, BrokerConfig)>,
+    control: &Control,
+) -> Result<Option<Vec<RunningBroker>>, Failure> {
+    let mut started: Vec<RunningBroker> = Vec::new();
+    for (runtime, config) in all {
+        match RunningBroker::start(runtime, config, control).await {
+            Ok(Some(broker)) => started.push(broker),
+            aborted => {
+                let mut stopped = Ok(());
+                for broker in started {
+                    stopped = stopped.and(broker.shutdown().await);
+                }
+                return aborted.and(stopped).map(|()| None);
+            }
+        }
+    }
+    Ok(Some(started))
+}
+
+impl Servers {
+    /// Returns the runtime of the name server and the first broker.
+    pub(crate) fn runtime(&self) -> &Runtime {
+        &self.runtime
+    }
+
+    /// Returns the time since the name server began to start.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.runtime.clock.monotonic().since(self.began)
+    }
+
+    /// Returns the address that the name server listens on.
+    pub(crate) fn namesrv_addr(&self) -> SocketAddr {
+        self.namesrv.local_addr()
+    }
+
+    /// Returns the brokers in startup order.
+    pub(crate) fn brokers(&self) -> impl Iterator<Item = &Broker> {
+        self.brokers.iter().map(RunningBroker::broker)
+    }
+
+    /// Runs the brokers until all of them have stopped, and returns the first failure.
+    pub(crate) async fn run_brokers(&mut self, control: &Control) -> Result<(), Failure> {
+        let mut running = tokio::task::JoinSet::new();
+        for broker in self.brokers.drain(..) {
+            let control = control.clone();
+            running.spawn(async move { broker.run(&control).await });
+        }
+        let panicked =
+            |error| Err(Failure::from_error("a broker panicked; this is a bug in hotfire", &error));
+        let mut result = Ok(());
+        while let Some(joined) = running.join_next().await {
+            result = result.and(joined.unwrap_or_else(panicked));
+        }
+        result
+    }
+
+    /// Shuts down the name server.
+    pub(crate) async fn shutdown(self) {
+        self.namesrv.shutdown().await;
+    }
+}

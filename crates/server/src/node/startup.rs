@@ -1,0 +1,86 @@
+//! Startup steps that all servers share: loading settings, checking ports and opening the runtime.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+
+use namesrv::{Namesrv, NamesrvConfig};
+use runtime::Runtime;
+use runtime_tokio::{TokioRuntime, raise_open_files};
+use store::StorePaths;
+use tokio::net::TcpSocket;
+
+use crate::config::paths::directories;
+use crate::config::{self, ConfigArgs, Role, Settings};
+use crate::failure::Failure;
+
+/// Loads a server's settings and logs a warning for each ignored setting.
+pub(crate) fn load_settings(role: Role, args: &ConfigArgs) -> Result<Settings, Failure> {
+    let settings = config::load(role, args.file.as_deref(), &args.set)?;
+    for warning in settings.warnings() {
+        tracing::warn!("{warning}");
+    }
+    Ok(settings)
+}
+
+/// Raises the open-file limit and opens a runtime whose disk covers `root` and the given paths.
+pub(crate) fn open_runtime(
+    root: &Path,
+    paths: &StorePaths,
+    acl_file: &Option<String>,
+) -> Result<Runtime, Failure> {
+    if let Err(error) = raise_open_files() {
+        tracing::warn!(%error, "failed to raise the open-file limit");
+    }
+    TokioRuntime::open_with(root, &directories(paths, acl_file)).map_err(|error| {
+        Failure::from_error("failed to open the data directory", &error)
+            .remedy("pass --data DIR with a directory that this user can write to")
+    })
+}
+
+/// Starts a name server.
+pub(crate) async fn start_namesrv(
+    runtime: &Runtime,
+    config: NamesrvConfig,
+) -> Result<Namesrv, Failure> {
+    Namesrv::start(runtime, config).await.map_err(|error| {
+        Failure::from_error("failed to start the name server", &error)
+            .remedy("stop the process that uses the address, or choose another address")
+    })
+}
+
+/// Fails if any address cannot be bound. Servers call this before they write any file.
+pub(crate) async fn check_free(addresses: &[&str]) -> Result<(), Failure> {
+    let net = open_runtime(Path::new("."), &StorePaths::default(), &None)?.net;
+    for address in addresses {
+        let found = net.resolve(address).await;
+        let bound = found.and_then(|found| {
+            let results = found.into_iter().map(bind);
+            results.reduce(|first, next| first.or(next)).unwrap_or(Ok(()))
+        });
+        bound.map_err(|error| {
+            Failure::from_error(
+                format!("failed to listen on {address}; nothing was started"),
+                &error,
+            )
+            .remedy("stop the process that uses the address, or choose another address")
+        })?;
+    }
+    Ok(())
+}
+
+/// Binds an address briefly without listening, so that no client can connect before the server is
+/// ready.
+fn bind(address: SocketAddr) -> io::Result<()> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
+}
+
+/// Returns `count` unused loopback ports. All are bound at the same time, so they are distinct.
+pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
+    let bound: Result<Vec<TcpListener>, _> =
+        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
+    let ports = bound.and_then(|all| all.iter().map(|it| Ok(it.local_addr()?.port())).collect());
+    ports.map_err(|error| Failure::from_error("failed to find free ports", &error))
+}

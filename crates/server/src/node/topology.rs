@@ -1,0 +1,165 @@
+//! Derives the configurations of a standalone server's additional brokers from its first broker.
+
+use std::collections::BTreeMap;
+
+use broker::{BrokerConfig, Peers, Role};
+use store::StorePaths;
+
+use super::startup::free_ports;
+use crate::config::address::Address;
+use crate::config::broker::ELECTION_TICK_MS;
+use crate::failure::Failure;
+
+/// The subdirectory of the master's store that contains the slave's store.
+const SLAVE_DATA: &str = "slave";
+
+/// The number and roles of the brokers in a standalone server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Topology {
+    /// One broker.
+    #[default]
+    Single,
+    /// A master and a slave.
+    MasterSlave,
+    /// A replica group with this many voters.
+    ReplicaGroup(u16),
+}
+
+impl Topology {
+    /// Adapts `first` to the topology, and returns the additional brokers, each with the name of
+    /// its store subdirectory.
+    pub(super) fn expand(
+        self,
+        first: &mut BrokerConfig,
+    ) -> Result<Vec<(String, BrokerConfig)>, Failure> {
+        match self {
+            Self::Single => Ok(Vec::new()),
+            Self::MasterSlave => Ok(vec![(SLAVE_DATA.to_owned(), add_slave(first)?)]),
+            Self::ReplicaGroup(count) => replica_group(first, count),
+        }
+    }
+}
+
+/// Makes `first` one of `count` voters, and returns the other voters with their subdirectories.
+fn replica_group(
+    first: &mut BrokerConfig,
+    count: u16,
+) -> Result<Vec<(String, BrokerConfig)>, Failure> {
+    let mut members = local_brokers(first, count)?;
+    let addresses = members.iter().filter_map(|member| member.ha_listen.clone());
+    let addresses: BTreeMap<u64, String> = (1..).zip(addresses).collect();
+    for (own, member) in (1..).zip(&mut members) {
+        member.peers = Some(Peers {
+            group: member.name.clone(),
+            own,
+            addresses: addresses.clone(),
+            preferred: None,
+            write_names: true,
+            tick_ms: ELECTION_TICK_MS,
+        });
+    }
+    let others = members.split_off(1);
+    *first = members.remove(0);
+    Ok((2..).map(|number| format!("member-{number}")).zip(others).collect())
+}
+
+/// Returns the configuration of a slave for `master`. The master becomes a `SYNC_MASTER` unless the
+/// user has configured its replication.
+fn add_slave(master: &mut BrokerConfig) -> Result<BrokerConfig, Failure> {
+    let mut pair = local_brokers(master, 2)?;
+    let (slave, first) = (pair.remove(1), pair.remove(0));
+    (master.listen, master.advertise) = (first.listen, first.advertise);
+    if master.ha_listen.is_none() {
+        master.role = Role::SyncMaster;
+        master.ha_listen = first.ha_listen;
+    }
+    master.ha_optional = false;
+    Ok(BrokerConfig {
+        role: Role::Slave,
+        id: 1,
+        configured_id: 1,
+        ha_master: master.ha_listen.clone(),
+        ha_optional: false,
+        ..slave
+    })
+}
+
+/// Returns `count` variants of `first` that can run side by side on this machine.
+///
+/// Each broker's client port is 10 higher than the previous broker's, and its replication port is
+/// the next port. If `first` listens on port 0, free ports are chosen here instead, because the
+/// brokers need each other's ports before they start.
+fn local_brokers(first: &BrokerConfig, count: u16) -> Result<Vec<BrokerConfig>, Failure> {
+    let listen = Address::parse(&first.listen);
+    let port = listen.as_ref().ok().and_then(|listen| listen.port.parse::<u16>().ok());
+    let (Ok(listen), Some(port @ 0..=65_000)) = (listen, port) else {
+        return Err(Failure::new("no ports are available above the first broker's port")
+            .remedy("pass --listen HOST:PORT with a port from 0 to 65000"));
+    };
+    let ports = match port {
+        0 => free_ports(2 * usize::from(count))?,
+        _ => (0..count).flat_map(|number| [port + 10 * number, port + 10 * number + 1]).collect(),
+    };
+    let at = |port: u16| Address::new(&listen.host, &port.to_string()).to_string();
+    let brokers = ports.chunks(2).enumerate().map(|(number, ports)| {
+        let mut broker = BrokerConfig {
+            listen: at(ports[0]),
+            ha_listen: Some(at(ports[1])),
+            metrics_listen: (0..number)
+                .try_fold(first.metrics_listen.clone(), |address, _| Some(next_port(&address?)))
+                .flatten(),
+            ..first.clone()
+        };
+        if number > 0 {
+            // Path overrides apply only to the first broker.
+            broker.store.paths = StorePaths::default();
+        }
+        if let Some(advertised) = &mut broker.advertise
+            && let Some((host, _)) = advertised.rsplit_once(':')
+        {
+            *advertised = format!("{host}:{}", ports[0]);
+        }
+        broker
+    });
+    Ok(brokers.collect())
+}
+
+/// Returns `address` with its port incremented.
+fn next_port(address: &str) -> Option<String> {
+    let address = Address::parse(address).ok()?;
+    let port = address.port.parse::<u16>().ok()?;
+    // Port 0 selects any free port, so it needs no increment.
+    let port = if port == 0 { 0 } else { port.checked_add(1)? };
+    Some(Address::new(&address.host, &port.to_string()).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use store::StoreConfig;
+
+    use super::*;
+
+    fn listening_on(address: &str) -> BrokerConfig {
+        BrokerConfig {
+            listen: address.to_owned(),
+            ..BrokerConfig::new("b", StoreConfig::default())
+        }
+    }
+
+    #[test]
+    fn slave_ports_are_ten_above_the_master_ports() {
+        let mut master = listening_on("127.0.0.1:10911");
+        let (directory, slave) = Topology::MasterSlave.expand(&mut master).unwrap().remove(0);
+        assert_eq!((master.role, master.listen.as_str()), (Role::SyncMaster, "127.0.0.1:10911"));
+        assert_eq!((directory.as_str(), slave.listen.as_str()), ("slave", "127.0.0.1:10921"));
+        assert_eq!(slave.ha_master.as_deref(), Some("127.0.0.1:10912"));
+    }
+
+    #[test]
+    fn port_zero_gives_every_replica_distinct_free_ports() {
+        let brokers = local_brokers(&listening_on("127.0.0.1:0"), 3).unwrap();
+        let addresses = brokers.into_iter().flat_map(|it| [it.listen, it.ha_listen.unwrap()]);
+        let addresses: std::collections::BTreeSet<String> = addresses.collect();
+        assert!(addresses.len() == 6 && !addresses.contains("127.0.0.1:0"), "{addresses:?}");
+    }
+}

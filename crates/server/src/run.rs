@@ -1,0 +1,107 @@
+//! The entry point of the `hotfire` command: parses the arguments, sets up logging and the tokio
+//! runtime, and dispatches the subcommand.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{CommandFactory, Parser};
+
+use crate::cli::{Cli, Command};
+use crate::cmd;
+use crate::cmd::broker::BrokerArgs;
+use crate::failure::Failure;
+use crate::node::control::Control;
+use crate::node::tls;
+use crate::term::{logging, output};
+
+/// How long the exiting process waits for abandoned blocking system calls.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs the `hotfire` command with the arguments of this process, and returns its exit code.
+///
+/// This function exists for the binary and is not a stable API.
+pub fn run_cli() -> ExitCode {
+    let result = match Cli::try_parse() {
+        Ok(cli) => run(cli),
+        Err(usage) => match output::written(usage.print()) {
+            Ok(_) => return ExitCode::from(u8::try_from(usage.exit_code()).unwrap_or(2)),
+            Err(failure) => Err(failure),
+        },
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => failure.report(),
+    }
+}
+
+fn run(cli: Cli) -> Result<(), Failure> {
+    let has_settings = match &cli.command {
+        Command::Standalone(_) | Command::Namesrv(_) => true,
+        Command::Broker(args) => args.command.is_none(),
+        _ => false,
+    };
+    let is_server = has_settings || matches!(cli.command, Command::Console(_));
+    let filter = cli.log.as_deref().unwrap_or(if is_server { "info" } else { "warn" });
+    logging::start(cli.log_format, filter)?;
+    if cli.tls || cli.tls_config.is_some() {
+        if has_settings {
+            return Err(Failure::new("--tls and --tls-config apply only to client commands")
+                .remedy(
+                    "for a server, use --set tls.enable=true or --set tls.server.mode=enforcing",
+                ));
+        }
+        tls::use_for_tools(cli.tls_config.as_deref())?;
+    }
+    let threads = tokio::runtime::Builder::new_multi_thread()
+        .thread_name("hotfire")
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::from_error("failed to start the worker threads", &error))?;
+    // Run the command on a worker. Polling it on the main thread would cause cross-thread wakeups.
+    let command = threads.spawn(dispatch(cli.command));
+    let result = threads.block_on(command).unwrap_or_else(|error| {
+        Err(Failure::from_error("the command panicked; this is a bug in hotfire", &error))
+    });
+    // An interrupted startup may still be reading or writing a file on a blocking thread.
+    threads.shutdown_timeout(EXIT_TIMEOUT);
+    result
+}
+
+async fn dispatch(command: Command) -> Result<(), Failure> {
+    // Servers install their signal handlers first, so that a signal during startup also causes a
+    // graceful shutdown.
+    let signals = Control::from_signals;
+    match command {
+        Command::Standalone(args) => cmd::standalone::run(args, &signals()?).await,
+        Command::Namesrv(args) => cmd::namesrv::run(args, &signals()?).await,
+        Command::Broker(BrokerArgs { command: Some(command), .. }) => {
+            cmd::broker::administer(command).await
+        }
+        Command::Broker(args) => cmd::broker::run(args, &signals()?).await,
+        Command::Console(args) => cmd::console::run(args, &signals()?).await,
+        Command::Topic(command) => cmd::topic::run(command).await,
+        Command::Group(command) => cmd::group::run(command).await,
+        Command::Lag(args) => cmd::lag::run(args).await,
+        Command::Cluster(args) => cmd::cluster::run(args).await,
+        Command::Top(args) => cmd::top::run(args).await,
+        Command::Clients(args) => cmd::clients::run(args).await,
+        Command::Produce(args) => cmd::produce::run(args).await,
+        Command::Consume(args) => cmd::consume::run(args).await,
+        Command::Query(args) => cmd::query::run(args).await,
+        Command::Delayed(command) => cmd::delayed::run(command).await,
+        Command::Tx(command) => cmd::tx::run(command).await,
+        Command::Dlq(command) => cmd::dlq::run(command).await,
+        Command::Acl(command) => cmd::acl::run(command).await,
+        Command::Replica(command) => cmd::replica::run(command).await,
+        Command::Replicas(args) => cmd::replicas::run(args).await,
+        Command::Promote(args) => cmd::promote::run(args).await,
+        Command::Bench(command) => cmd::bench::run(command).await,
+        Command::Store(command) => cmd::store::run(command).await,
+        Command::Drill(command) => cmd::drill::run(command).await,
+        Command::Doctor(args) => cmd::doctor::run(args).await,
+        Command::Config(args) => cmd::config::run(&args),
+        Command::Completion(args) => cmd::completion::run(&args, Cli::command()),
+        Command::Man(args) => cmd::man::run(&args, Cli::command()),
+        Command::Reference(args) => cmd::reference::run(args, Cli::command()).await,
+    }
+}

@@ -1,0 +1,60 @@
+//! Writes command output to standard output and status messages to standard error.
+
+use std::io::{self, ErrorKind, Write};
+
+use serde_json::Value;
+
+use crate::failure::Failure;
+
+/// Writes `text` to standard output and flushes it. Returns false if the reader has closed the
+/// pipe, which is not an error.
+///
+/// # Errors
+/// Returns an error if the write fails, for example because the disk is full.
+pub(crate) fn write(text: &[u8]) -> Result<bool, Failure> {
+    let mut out = io::stdout().lock();
+    written(out.write_all(text).and_then(|()| out.flush()))
+}
+
+/// Formats a result as one line of output: `object` if `--json` was given, otherwise `text`.
+pub(crate) fn result_line(is_json: bool, object: &Value, text: &str) -> String {
+    if is_json { format!("{object}\n") } else { format!("{text}\n") }
+}
+
+/// Prints a status line to standard error, ignoring write errors.
+pub(crate) fn status(text: &str) {
+    let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// Prints a server's startup banner to standard output in a single write.
+pub(crate) fn announce(lines: &[String]) {
+    let text = lines.join("\n") + "\n";
+    let mut out = std::io::stdout().lock();
+    // A server must keep running even if its standard output is closed.
+    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+}
+
+/// Interprets the result of a write: true on success, false if the reader has closed the pipe.
+///
+/// # Errors
+/// Returns an error if the write failed for any other reason.
+pub(crate) fn written(result: io::Result<()>) -> Result<bool, Failure> {
+    match result {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Failure::from_error("failed to write the output", &error)
+            .remedy("free up space at the destination, then run the command again")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_closed_pipe_is_not_an_error() {
+        assert!(written(Ok(())).unwrap());
+        assert!(!written(Err(ErrorKind::BrokenPipe.into())).unwrap());
+        assert!(written(Err(ErrorKind::StorageFull.into())).is_err());
+    }
+}
