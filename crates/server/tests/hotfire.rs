@@ -1,6 +1,6 @@
-//! The binary as an operator meets it: processes, arguments, output and exit codes.
+//! End-to-end tests of the `hotfire` binary: its arguments, output and exit codes.
 
-#![expect(clippy::disallowed_methods, reason = "the tests stand where the operator does")]
+#![expect(clippy::disallowed_methods, reason = "end-to-end tests use real processes and files")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -10,7 +10,7 @@ use hotfire_client::{Client, ClientConfig, Producer, ProducerConfig};
 use message::Message;
 use runtime_tokio::TokioRuntime;
 
-/// The binary under test.
+/// Returns a command that runs the binary under test.
 fn hotfire() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hotfire"));
     command.env_remove("NAMESRV_ADDR");
@@ -38,12 +38,12 @@ fn text_of(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A standalone server on free ports, killed when dropped.
+/// A `hotfire standalone` process on free ports. It is killed when dropped.
 struct Standalone {
     child: Child,
     namesrv: String,
-    /// What it said when it was ready.
-    said: String,
+    /// The startup banner.
+    printed: String,
 }
 
 impl Standalone {
@@ -57,18 +57,19 @@ impl Standalone {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut said = String::new();
+        let mut printed = String::new();
         for line in BufReader::new(child.stdout.take().unwrap()).lines() {
-            said.push_str(&(line.unwrap() + "\n"));
-            if said.contains("Next, ") {
+            printed.push_str(&(line.unwrap() + "\n"));
+            if printed.contains("Next, ") {
                 break;
             }
         }
         let after = |label: &str| {
-            let (_, rest) = said.split_once(label).unwrap_or_else(|| panic!("no {label}: {said}"));
+            let (_, rest) =
+                printed.split_once(label).unwrap_or_else(|| panic!("no {label}: {printed}"));
             rest.split_whitespace().next().unwrap().to_owned()
         };
-        Self { child, namesrv: after("name server"), said }
+        Self { child, namesrv: after("name server"), printed }
     }
 
     fn produce(&self, topic: &str, input: &str) {
@@ -76,7 +77,7 @@ impl Standalone {
         text_of(&output);
     }
 
-    /// What `--max` messages from the first on are.
+    /// Consumes the first `max` messages of the topic and returns their bodies.
     fn consume(&self, topic: &str, max: u64) -> Vec<String> {
         let max = max.to_string();
         let arguments =
@@ -102,37 +103,37 @@ impl Drop for Standalone {
 }
 
 #[test]
-fn lines_that_are_produced_are_consumed_also_after_a_clean_restart() {
+fn produced_lines_survive_a_graceful_restart() {
     let data = tempfile::tempdir().unwrap();
     let mut server = Standalone::start(data.path(), &[]);
     server.produce("demo", "one\ntwo\n\nthree\n");
     assert_eq!(server.consume("demo", 4), ["one", "two", "", "three"], "in the order of the input");
     server.signal("-TERM");
-    assert_eq!(server.wait().code(), Some(0), "SIGTERM is no failure");
+    assert_eq!(server.wait().code(), Some(0), "SIGTERM causes a graceful shutdown");
     let server = Standalone::start(data.path(), &[]);
     assert_eq!(server.consume("demo", 4), ["one", "two", "", "three"]);
 }
 
 #[test]
-fn a_console_that_cannot_listen_stops_no_broker() {
+fn console_bind_failure_does_not_stop_the_broker() {
     let data = tempfile::tempdir().unwrap();
     let holder = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = holder.local_addr().unwrap().to_string();
     let server = Standalone::start(data.path(), &["--console", &taken]);
-    assert!(server.said.contains("console      none: "), "{}", server.said);
-    assert!(server.said.contains("--console"), "{}", server.said);
+    assert!(server.printed.contains("console      none: "), "{}", server.printed);
+    assert!(server.printed.contains("--console"), "{}", server.printed);
     server.produce("demo", "one\n");
     assert_eq!(server.consume("demo", 1), ["one"]);
     drop((server, holder));
     let server = Standalone::start(data.path(), &["--console", "off"]);
-    assert!(server.said.contains("console      none\n"), "{}", server.said);
+    assert!(server.printed.contains("console      none\n"), "{}", server.printed);
     drop(server);
     let server = Standalone::start(data.path(), &["--console", "127.0.0.1:0"]);
-    assert!(server.said.contains("console      http://127.0.0.1:"), "{}", server.said);
+    assert!(server.printed.contains("console      http://127.0.0.1:"), "{}", server.printed);
 }
 
 #[test]
-fn what_was_produced_under_sync_flush_survives_a_kill() {
+fn sync_flush_messages_survive_sigkill() {
     let data = tempfile::tempdir().unwrap();
     let sync = ["--set", "flushDiskType=SYNC_FLUSH"];
     let mut server = Standalone::start(data.path(), &sync);
@@ -145,9 +146,9 @@ fn what_was_produced_under_sync_flush_survives_a_kill() {
 }
 
 #[test]
-fn a_server_that_is_stopped_while_it_starts_ends_cleanly() {
+fn signal_during_startup_shuts_down_gracefully() {
     for signal in ["-TERM", "-INT", "-HUP"] {
-        // Who starts the tests with `nohup` gives this to the server, too, which then minds no SIGHUP.
+        // Under `nohup`, the server inherits the ignored SIGHUP and does not react to it.
         if signal == "-HUP" && is_hangup_ignored() {
             continue;
         }
@@ -161,9 +162,10 @@ fn a_server_that_is_stopped_while_it_starts_ends_cleanly() {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        // The first thing it writes: from here on a kill would leave an unclean store.
+        // Wait for the server's first write. From then on, an unhandled signal would leave an
+        // unclean store.
         while !data.exists() {
-            assert_eq!(child.try_wait().unwrap(), None, "it ended before it wrote anything");
+            assert_eq!(child.try_wait().unwrap(), None, "the server exited before writing a file");
             std::thread::yield_now();
         }
         let pid = child.id().to_string();
@@ -173,7 +175,7 @@ fn a_server_that_is_stopped_while_it_starts_ends_cleanly() {
     }
 }
 
-/// Whether this process, and so each that it starts, ignores SIGHUP.
+/// Returns true if this process, and therefore its children, ignore SIGHUP.
 fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
@@ -181,7 +183,7 @@ fn is_hangup_ignored() -> bool {
 }
 
 #[test]
-fn a_start_without_its_address_writes_nothing() {
+fn unusable_address_fails_startup_before_any_write() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = taken.local_addr().unwrap().to_string();
     let dir = tempfile::tempdir().unwrap();
@@ -195,7 +197,7 @@ fn a_start_without_its_address_writes_nothing() {
         let output = run(&[&on[..], &addresses[..]].concat(), "");
         assert_eq!(output.status.code(), Some(code), "{}", error_of(&output));
         assert!(error_of(&output).contains(cause), "{}", error_of(&output));
-        assert!(!data.exists(), "{addresses:?} left something behind");
+        assert!(!data.exists(), "{addresses:?} created the store directory");
     }
 }
 
@@ -203,11 +205,15 @@ fn a_start_without_its_address_writes_nothing() {
 fn name_servers_with_a_comma_between_them_are_refused() {
     let output = run(&["broker", "-n", "127.0.0.1:1,127.0.0.1:2"], "");
     assert_eq!(output.status.code(), Some(2));
-    assert!(error_of(&output).contains("put ; between addresses"), "{}", error_of(&output));
+    assert!(
+        error_of(&output).contains("separate addresses with semicolons"),
+        "{}",
+        error_of(&output)
+    );
 }
 
 #[test]
-fn a_group_goes_on_where_it_stopped() {
+fn consumer_group_resumes_at_its_committed_offsets() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     server.produce("demo", "a\nb\nc\nd\n");
@@ -233,10 +239,10 @@ fn keys_and_tags_are_carried_and_tags_are_selected() {
     }
     let mut arguments = vec!["consume", "-n", &server.namesrv, "--topic", "demo", "--json"];
     arguments.extend(["--from", "first", "--tag", "green||blue", "--max", "1"]);
-    let said: serde_json::Value = serde_json::from_str(&text_of(&run(&arguments, ""))).unwrap();
-    assert_eq!(said["body"], "green");
-    assert_eq!(said["tag"], "green");
-    assert_eq!(said["keys"], "k1 k2");
+    let printed: serde_json::Value = serde_json::from_str(&text_of(&run(&arguments, ""))).unwrap();
+    assert_eq!(printed["body"], "green");
+    assert_eq!(printed["tag"], "green");
+    assert_eq!(printed["keys"], "k1 k2");
 }
 
 #[test]
@@ -248,20 +254,20 @@ fn messages_are_found_by_key_and_by_id() {
     text_of(&run(&produce.concat(), "seventeen\n"));
     text_of(&run(&[&["produce", "--key", "o-18"], &on[..]].concat(), "eighteen\n"));
     let by = |more: &[&str]| run(&[&["query"], &on[..], more].concat(), "");
-    // What is acknowledged is indexed a moment later.
+    // Retry, because messages are indexed shortly after they are acknowledged.
     let mut tries = (0..100).map(|_| by(&["--key", "o-17", "--json"]));
-    let found = text_of(&tries.find(|output| output.status.success()).expect("it is indexed"));
+    let found = text_of(&tries.find(|output| output.status.success()).expect("the key is indexed"));
     let found: serde_json::Value = serde_json::from_str(found.trim()).unwrap();
     assert_eq!((&found["body"], &found["tag"]), (&"seventeen".into(), &"Paid".into()));
     let table = text_of(&by(&["--id", found["messageId"].as_str().unwrap()]));
     let lines: Vec<&str> = table.lines().collect();
     assert!(lines.len() == 2 && lines[0].starts_with("STORED"), "{table}");
     assert!(lines[1].contains("o-17 north") && lines[1].ends_with("seventeen"), "{table}");
-    let place = found["offsetMessageId"].as_str().unwrap();
-    assert_eq!(text_of(&by(&["--id", place])), table);
+    let offset_id = found["offsetMessageId"].as_str().unwrap();
+    assert_eq!(text_of(&by(&["--id", offset_id])), table);
     let none = by(&["--key", "o-19"]);
     assert_eq!(none.status.code(), Some(1));
-    assert!(error_of(&none).contains("no message of Orders matches"), "{}", error_of(&none));
+    assert!(error_of(&none).contains("no matching message found in Orders"), "{}", error_of(&none));
 }
 
 #[test]
@@ -274,23 +280,23 @@ fn a_delayed_message_is_listed_and_cancelled() {
         let text = text_of(&run(&[&["delayed", "list", "--json"], &on[..], more].concat(), ""));
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     };
-    // What is acknowledged is seen to a moment later.
+    // Retry, because delayed messages are scheduled shortly after they are acknowledged.
     let mut lists = (0..100).map(|_| list(&[]));
-    let waiting = lists.find(|list| !list.is_empty()).expect("it waits");
+    let waiting = lists.find(|list| !list.is_empty()).expect("the message is pending");
     assert_eq!((waiting.len(), &waiting[0]["keys"]), (1, &"k".into()));
-    assert_eq!(list(&["--from", "9999-01-01"]).len(), 0, "it is due before");
+    assert_eq!(list(&["--from", "9999-01-01"]).len(), 0, "the message is due earlier");
     let id = waiting[0]["messageId"].as_str().unwrap();
     let cancelled = run(&[&["delayed", "cancel"], &on[..], &[id, "other"]].concat(), "");
     assert_eq!(cancelled.status.code(), Some(1));
     assert_eq!(String::from_utf8_lossy(&cancelled.stdout), format!("cancelled {id}\n"));
     let error = error_of(&cancelled);
-    assert!(error.contains("no message that waits has the id other"), "{error}");
+    assert!(error.contains("no pending delayed message has the ID other"), "{error}");
     let mut lists = (0..100).map(|_| list(&[]));
-    assert!(lists.any(|list| list.is_empty()), "it is gone");
+    assert!(lists.any(|list| list.is_empty()), "the message is no longer pending");
 }
 
 #[test]
-fn a_dead_letter_is_listed_and_sent_again() {
+fn dead_letter_is_listed_and_resent() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     let threads = tokio::runtime::Runtime::new().unwrap();
@@ -309,13 +315,13 @@ fn a_dead_letter_is_listed_and_sent_again() {
     assert!(list.lines().count() == 2 && list.ends_with("dead\n"), "{list}");
     let none = dlq(&["resend", "other"]);
     assert_eq!(none.status.code(), Some(1));
-    assert!(error_of(&none).contains("other is no dead letter of g"), "{}", error_of(&none));
-    assert_eq!(text_of(&dlq(&["resend", "--all"])), "sent 1 dead letter again\n");
+    assert!(error_of(&none).contains("other is not a dead letter of g"), "{}", error_of(&none));
+    assert_eq!(text_of(&dlq(&["resend", "--all"])), "resent 1 dead letter\n");
     assert_eq!(server.consume("demo", 1), ["dead"]);
 }
 
 #[test]
-fn a_second_server_on_the_same_store_says_who_holds_it() {
+fn second_server_on_a_store_reports_the_lock_holder() {
     let data = tempfile::tempdir().unwrap();
     let first = Standalone::start(data.path(), &[]);
     let path = data.path().to_str().unwrap();
@@ -327,7 +333,7 @@ fn a_second_server_on_the_same_store_says_who_holds_it() {
 }
 
 #[test]
-fn a_measurement_writes_its_figures() {
+fn benchmarks_report_their_results() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     let bench = |verb: &str, more: &[&str]| {
@@ -339,7 +345,7 @@ fn a_measurement_writes_its_figures() {
     assert_eq!(bench("produce", &[&count[..], &["--size", "100"]].concat())["messages"], 500);
     assert_eq!(bench("produce", &[&count[..], &["--batch", "10"]].concat())["messages"], 500);
     assert_eq!(bench("produce", &[&count[..], &["--rate", "5000"]].concat())["messages"], 500);
-    // And the one message that each run begins with.
+    // Each of the three runs also sent one initial message to create the topic.
     let read = bench("consume", &[]);
     assert_eq!(read["messages"], 1503);
     assert!(read["latencyMicros"]["p50"].as_u64().unwrap() > 0);
@@ -370,7 +376,7 @@ fn a_measurement_writes_its_figures() {
 }
 
 #[test]
-fn an_output_that_cannot_be_written_is_a_failure_and_a_closed_pipe_is_none() {
+fn write_error_fails_but_closed_pipe_does_not() {
     let data = tempfile::tempdir().unwrap();
     let mut server = Standalone::start(data.path(), &[]);
     text_of(&run(&["produce", "-n", &server.namesrv, "-t", "demo", "--key", "k"], "hello\n"));
@@ -378,8 +384,8 @@ fn an_output_that_cannot_be_written_is_a_failure_and_a_closed_pipe_is_none() {
     let on = ["-n", &namesrv, "-t", "demo"];
     let consume = [&["consume"], &on[..], &["--from", "first", "--max", "1"]].concat();
     let query = [&["query"], &on[..], &["--key", "k"]].concat();
-    // What is acknowledged is indexed a moment later.
-    assert!((0..100).any(|_| run(&query, "").status.success()), "it is indexed");
+    // Retry, because messages are indexed shortly after they are acknowledged.
+    assert!((0..100).any(|_| run(&query, "").status.success()), "the key is indexed");
     let ends = |arguments: &[&str], out: Stdio| {
         let mut child = hotfire();
         child.args(arguments).stdout(out).stderr(Stdio::piped()).stdin(Stdio::null());
@@ -391,7 +397,7 @@ fn an_output_that_cannot_be_written_is_a_failure_and_a_closed_pipe_is_none() {
             let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
             let (code, error) = ends(arguments, full.into());
             assert_eq!(code, Some(1), "{arguments:?}: {error}");
-            assert!(error.contains("the output is incomplete"), "{arguments:?}: {error}");
+            assert!(error.contains("failed to write the output"), "{arguments:?}: {error}");
             let (reader, writer) = std::io::pipe().unwrap();
             drop(reader);
             let (code, error) = ends(arguments, writer.into());
@@ -425,17 +431,17 @@ fn a_consumer_that_is_started_first_waits_and_gets_the_first_message() {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let (mut said, mut errors) =
+        let (mut printed, mut errors) =
             (String::new(), BufReader::new(consumer.stderr.take().unwrap()));
-        errors.read_line(&mut said).unwrap();
-        assert!(said.contains(&format!("topic {topic} does not exist yet")), "{said}");
+        errors.read_line(&mut printed).unwrap();
+        assert!(printed.contains(&format!("topic {topic} does not exist yet")), "{printed}");
         server.produce(&topic, "hello\n");
         assert_eq!(text_of(&consumer.wait_with_output().unwrap()), "hello\n");
     }
 }
 
 #[test]
-fn a_new_group_begins_where_it_is_told_to() {
+fn new_group_starts_at_the_requested_position() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     server.produce("demo", "old\n");
@@ -448,18 +454,18 @@ fn a_new_group_begins_where_it_is_told_to() {
     let early = consume("early", "first", "1");
     assert_eq!(text_of(&early.wait_with_output().unwrap()), "old\n");
     let mut late = consume("late", "last", "1");
-    // It has asked where to begin once it says so.
-    let mut said = BufReader::new(late.stderr.take().unwrap()).lines();
+    // This log line shows that the consumer has resolved its start offset.
+    let mut printed = BufReader::new(late.stderr.take().unwrap()).lines();
     let begins = |line: String| line.contains("begins queue=demo@") && line.contains(":0 ");
-    assert!(said.any(|line| begins(line.unwrap() + " ")), "it never began");
-    std::thread::spawn(move || said.for_each(drop));
+    assert!(printed.any(|line| begins(line.unwrap() + " ")), "the consumer never started");
+    std::thread::spawn(move || printed.for_each(drop));
     let arguments = ["produce", "-n", &server.namesrv, "-t", "demo", "--queue", "0"];
     text_of(&run(&arguments, "new\n"));
     assert_eq!(text_of(&late.wait_with_output().unwrap()), "new\n");
 }
 
 #[test]
-fn messages_go_to_the_queue_that_is_asked_for() {
+fn messages_go_to_the_requested_queue() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
     let dir = tempfile::tempdir().unwrap();
@@ -486,7 +492,7 @@ fn messages_go_to_the_queue_that_is_asked_for() {
 }
 
 #[test]
-fn a_file_is_checked_line_by_line_without_a_start() {
+fn config_check_lists_settings_by_line() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("broker.conf");
     let file = path.to_str().unwrap();
@@ -494,15 +500,19 @@ fn a_file_is_checked_line_by_line_without_a_start() {
         .unwrap();
     let text = text_of(&run(&["config", "check", file], ""));
     assert!(text.contains("    2  fileReservedTime=48\n"), "{text}");
-    assert!(text.contains("without effect:\n    3  brokerTopicEnable=false  (remove"), "{text}");
+    assert!(text.contains("ignored:\n    3  brokerTopicEnable=false  (remove"), "{text}");
     std::fs::write(&path, "namesrvAddr = a:1,b:2\n").unwrap();
     let refused = run(&["config", "check", file], "");
     assert_eq!(refused.status.code(), Some(2));
-    assert!(error_of(&refused).contains("put ; between addresses"), "{}", error_of(&refused));
+    assert!(
+        error_of(&refused).contains("separate addresses with semicolons"),
+        "{}",
+        error_of(&refused)
+    );
 }
 
 #[test]
-fn a_configuration_that_is_refused_says_why_and_starts_nothing() {
+fn invalid_configuration_is_reported_before_startup() {
     let data = tempfile::tempdir().unwrap();
     let conf = data.path().join("broker.conf");
     std::fs::write(&conf, "brokerName=a\nflushDiskTyp=SYNC_FLUSH\nlistenPort=x\n").unwrap();
@@ -512,12 +522,12 @@ fn a_configuration_that_is_refused_says_why_and_starts_nothing() {
     assert_eq!(output.status.code(), Some(2));
     let error = error_of(&output);
     assert!(error.contains("broker.conf:2: unknown key flushDiskTyp; did you mean flushDiskType?"));
-    assert!(error.contains("broker.conf:3: listenPort=x: expected a whole number from 0 to 65535"));
+    assert!(error.contains("broker.conf:3: listenPort=x: expected an integer from 0 to 65535"));
     assert!(!store.exists());
 }
 
 #[test]
-fn a_cluster_that_is_not_there_is_a_failure_with_a_remedy() {
+fn unreachable_cluster_fails_with_a_suggested_fix() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
@@ -528,7 +538,7 @@ fn a_cluster_that_is_not_there_is_a_failure_with_a_remedy() {
 }
 
 #[test]
-fn a_broker_without_a_name_server_is_told_how_to_get_one() {
+fn broker_without_name_server_suggests_standalone() {
     let output = run(&["broker"], "");
     assert_eq!(output.status.code(), Some(1));
     assert!(error_of(&output).contains("hotfire standalone"), "{}", error_of(&output));
@@ -538,5 +548,89 @@ fn a_broker_without_a_name_server_is_told_how_to_get_one() {
 fn the_keys_are_listed_with_their_defaults() {
     let text = text_of(&run(&["config"], ""));
     let line = text.lines().find(|line| line.starts_with("flushDiskType ")).unwrap();
-    assert!(line.contains("ASYNC_FLUSH") && line.ends_with("acts"), "{line}");
+    assert!(line.contains("ASYNC_FLUSH") && line.ends_with("supported"), "{line}");
+}
+
+fn json_lines(output: &Output) -> Vec<serde_json::Value> {
+    text_of(output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn config_check_recommends_existing_features() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("broker.conf");
+    std::fs::write(&path, "minInSyncReplicas=2\nenableCalcFilterBitMap=true\n").unwrap();
+    let text = text_of(&run(&["config", "check", path.to_str().unwrap()], ""));
+    assert!(text.contains("enableDLegerCommitLog") && text.contains("SQL92"), "{text}");
+}
+
+#[test]
+fn admin_changes_print_json() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    let admin = |words: &[&str]| {
+        json_lines(&run(&[words, &["-n", &server.namesrv, "--json"]].concat(), "")).remove(0)
+    };
+    let created = admin(&["topic", "create", "Orders", "--queues", "2"]);
+    assert_eq!((&created["result"], &created["writeQueues"]), (&"created".into(), &2.into()));
+    assert_eq!(admin(&["topic", "update", "Orders", "--queues", "3"])["readQueues"], 3);
+    assert_eq!(admin(&["topic", "delete", "Orders", "--yes"])["result"], "deleted");
+    assert_eq!(
+        admin(&["broker", "config", "brokerPermission=4"])["changed"]["brokerPermission"],
+        "4"
+    );
+}
+
+#[test]
+fn replica_commands_are_hidden_in_group_help() {
+    let (replica, group) = (run(&["replica", "--help"], ""), run(&["group", "--help"], ""));
+    for name in ["status", "transfer", "add", "remove", "accept-loss"] {
+        let line = format!("\n  {name} ");
+        assert!(text_of(&replica).contains(&line) && !text_of(&group).contains(&line), "{name}");
+    }
+}
+
+#[test]
+fn replica_commands_work_under_both_spellings() {
+    let data = tempfile::tempdir().unwrap();
+    let group = ["--cluster", "3", "--set", "brokerName=b", "--set", "vipPortEnable=false"];
+    let server = Standalone::start(data.path(), &group);
+    for spelling in ["replica", "group"] {
+        let command =
+            |words: &[&str]| run(&[&[spelling], words, &["-n", &server.namesrv]].concat(), "");
+        // Waits until a leader and two followers are healthy, and returns the leader's ID.
+        let leader = || {
+            let poll = |_| {
+                std::thread::sleep(std::time::Duration::from_millis(200));
+                let output = command(&["status", "b", "--json"]);
+                let rows = if output.status.success() { json_lines(&output) } else { Vec::new() };
+                let healthy = |row: &&serde_json::Value| {
+                    row["standing"] == "member"
+                        && row["trouble"].is_null()
+                        && (row["leads"] == true || row["behindBytes"].is_number())
+                };
+                let is_ready = rows.iter().filter(healthy).count() == 3;
+                let leader = rows.iter().find(|row| is_ready && row["leads"] == true)?;
+                Some(leader["member"].clone())
+            };
+            (0..300).find_map(poll).expect("the replica group elects a leader")
+        };
+        let before = leader();
+        assert!(text_of(&command(&["status"])).contains("voter"), "{spelling}");
+
+        for (words, code, cause) in [
+            (&["accept-loss", "b", "--yes"][..], 1, "the quorum is not lost"),
+            (&["remove", "b", "n7"], 1, "n7 is not a replica of b"),
+            (&["add", "other", "n3-127.0.0.1:1"], 1, "broker other not found"),
+            (&["add", "b", "n3"], 2, "expected n3-HOST:PORT"),
+            (&["transfer", "b", "n7"], 1, "hotfire replica status b"),
+        ] {
+            let output = command(words);
+            assert_eq!(output.status.code(), Some(code), "{spelling} {words:?}");
+            assert!(error_of(&output).contains(cause), "{spelling}: {}", error_of(&output));
+        }
+
+        let transferred = json_lines(&command(&["transfer", "b", "--json"])).remove(0);
+        assert_ne!(transferred["member"], before, "{spelling}");
+    }
 }

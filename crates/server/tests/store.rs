@@ -1,6 +1,6 @@
-//! `hotfire store` as an operator meets it, on a store that a broker has written.
+//! End-to-end tests of `hotfire store` on stores written by a real broker.
 
-#![expect(clippy::disallowed_methods, reason = "the tests stand where the operator does")]
+#![expect(clippy::disallowed_methods, reason = "end-to-end tests use real processes and files")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -29,14 +29,15 @@ fn err(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Runs `hotfire store` with its JSON result and exit code.
+/// Runs `hotfire store check --json` and returns its report and exit code.
 fn check(dir: &Path) -> (Value, Option<i32>) {
     let output = run(&["store", "check", dir.to_str().unwrap(), "--json"], "");
     let value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     (value, output.status.code())
 }
 
-/// A broker on free ports, killed when dropped.
+/// A `hotfire standalone` process on free ports, with its name server address. It is killed when
+/// dropped.
 struct Broker(Child, String);
 
 impl Broker {
@@ -48,14 +49,14 @@ impl Broker {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut said = String::new();
+        let mut banner = String::new();
         for line in BufReader::new(child.stdout.take().unwrap()).lines() {
-            said.push_str(&(line.unwrap() + "\n"));
-            if said.contains("Next, ") {
+            banner.push_str(&(line.unwrap() + "\n"));
+            if banner.contains("Next, ") {
                 break;
             }
         }
-        let (_, rest) = said.split_once("name server").unwrap();
+        let (_, rest) = banner.split_once("name server").unwrap();
         let namesrv = rest.split_whitespace().next().unwrap().to_owned();
         Self(child, namesrv)
     }
@@ -74,7 +75,7 @@ impl Drop for Broker {
     }
 }
 
-/// A store with so many messages in topic `demo`; the broker that wrote it still runs.
+/// Starts a broker, sends `count` messages to the topic `demo`, and returns the running broker.
 fn written(data: &Path, count: u32) -> Broker {
     let broker = Broker::start(data);
     let lines: String = (0..count).map(|number| format!("line {number}\n")).collect();
@@ -84,7 +85,7 @@ fn written(data: &Path, count: u32) -> Broker {
     broker
 }
 
-/// The one file of a directory and of those below it that is there first.
+/// Returns the first file under `dir` in name order, descending into subdirectories.
 fn first_file(dir: &Path) -> std::path::PathBuf {
     let mut names: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap()).collect();
     names.sort_by_key(|entry| entry.file_name());
@@ -99,7 +100,7 @@ fn flip(path: &Path, at: usize) {
 }
 
 #[test]
-fn a_sound_store_is_told_to_be_sound_and_one_in_use_is_refused() {
+fn valid_store_passes_and_running_store_requires_live() {
     let data = tempfile::tempdir().unwrap();
     let broker = written(data.path(), 50);
     let dir = data.path().to_str().unwrap();
@@ -109,18 +110,20 @@ fn a_sound_store_is_told_to_be_sound_and_one_in_use_is_refused() {
     assert!(err(&output).contains(&pid) && err(&output).contains("--live"), "{}", err(&output));
     let live = run(&["store", "check", dir, "--live"], "");
     assert_eq!(live.status.code(), Some(0), "{}{}", out(&live), err(&live));
+    assert!(out(&live).contains("a running broker has the store open"), "{}", out(&live));
+    assert!(!out(&live).contains("store repair"), "{}", out(&live));
     broker.stop();
 
     let output = run(&["store", "check", dir], "");
     assert_eq!(output.status.code(), Some(0), "{}", out(&output));
     let text = out(&output);
-    assert!(text.contains("sound: 0 errors") && text.contains("ConsumeQueues"), "{text}");
+    assert!(text.contains("valid: 0 errors") && text.contains("ConsumeQueues"), "{text}");
     let (report, _) = check(data.path());
     assert_eq!((&report["sound"], &report["records"]), (&Value::Bool(true), &Value::from(50)));
 }
 
 #[test]
-fn what_cannot_be_checked_is_another_exit_code() {
+fn missing_store_exits_with_code_2() {
     let data = tempfile::tempdir().unwrap();
     let missing = data.path().join("nowhere");
     for dir in [data.path(), &missing] {
@@ -128,11 +131,11 @@ fn what_cannot_be_checked_is_another_exit_code() {
         assert_eq!(output.status.code(), Some(2), "{}", err(&output));
         assert!(err(&output).contains("storePathRootDir"), "{}", err(&output));
     }
-    assert!(!missing.exists(), "a check makes nothing");
+    assert!(!missing.exists(), "a check creates no files");
 }
 
 #[test]
-fn damage_is_named_repaired_where_that_is_safe_and_found_no_more() {
+fn corrupt_consume_queue_is_reported_and_repaired() {
     let data = tempfile::tempdir().unwrap();
     written(data.path(), 50).stop();
     let dir = data.path().to_str().unwrap();
@@ -141,11 +144,15 @@ fn damage_is_named_repaired_where_that_is_safe_and_found_no_more() {
     assert_eq!(output.status.code(), Some(1));
     let text = out(&output);
     assert!(text.contains("[queue-entry]") && text.contains("hotfire store repair"), "{text}");
-    assert_eq!(err(&output), "", "everything was said before");
+    assert_eq!(err(&output), "", "all findings go to standard output");
 
-    let asked = run(&["store", "repair", dir], "y\n");
-    assert_eq!(asked.status.code(), Some(1), "it asks at a terminal only");
-    assert!(err(&asked).contains("--yes") && out(&asked).contains("remove"), "{}", err(&asked));
+    let unconfirmed = run(&["store", "repair", dir], "y\n");
+    assert_eq!(unconfirmed.status.code(), Some(1), "confirmation requires a terminal");
+    assert!(
+        err(&unconfirmed).contains("--yes") && out(&unconfirmed).contains("remove"),
+        "{}",
+        err(&unconfirmed)
+    );
     let output = run(&["store", "repair", dir, "--yes"], "");
     assert_eq!(output.status.code(), Some(0), "{}", err(&output));
     let again = run(&["store", "repair", dir, "--yes"], "");
@@ -158,7 +165,7 @@ fn damage_is_named_repaired_where_that_is_safe_and_found_no_more() {
 }
 
 #[test]
-fn a_flipped_byte_of_a_body_is_an_error_that_no_repair_touches() {
+fn corrupt_body_is_reported_and_left_unmodified() {
     let data = tempfile::tempdir().unwrap();
     written(data.path(), 50).stop();
     let segment = first_file(&data.path().join("commitlog"));
@@ -191,20 +198,20 @@ fn messages_are_dumped_as_columns_or_as_json_lines() {
     assert_eq!(lines[7]["body"], "line 7");
     assert_eq!(lines[7]["properties"]["TAGS"], "a");
     let queue = lines[7]["queue"].to_string();
-    let place = lines[7]["queueOffset"].to_string();
+    let offset = lines[7]["queueOffset"].to_string();
     let arguments = ["store", "dump", dir, "--json", "--topic", "demo", "--queue", &queue];
-    let output = run(&[&arguments[..], &["--from", &place, "--count", "1"]].concat(), "");
+    let output = run(&[&arguments[..], &["--from", &offset, "--count", "1"]].concat(), "");
     assert_eq!(serde_json::from_str::<Value>(&out(&output)).unwrap(), lines[7]);
 
-    let astray = (lines[7]["offset"].as_u64().unwrap() + 1).to_string();
-    let output = run(&["store", "dump", dir, "--offset", &astray], "");
+    let misaligned = (lines[7]["offset"].as_u64().unwrap() + 1).to_string();
+    let output = run(&["store", "dump", dir, "--offset", &misaligned], "");
     assert_eq!(output.status.code(), Some(2));
     let next = lines[8]["offset"].to_string();
     assert!(err(&output).contains(&next), "{}", err(&output));
 }
 
 #[test]
-fn a_dump_whose_reader_leaves_ends_quietly() {
+fn dump_to_a_closed_pipe_succeeds() {
     let data = tempfile::tempdir().unwrap();
     written(data.path(), 2_000).stop();
     let mut child = hotfire(&["store", "dump", data.path().to_str().unwrap()]).spawn().unwrap();

@@ -1,15 +1,15 @@
-//! Keys of the name server (`NamesrvConfig`).
+//! The name server's keys (RocketMQ's `NamesrvConfig`).
 
 use crate::config::key::Key;
 
-/// In the order of the reference.
+/// The keys, in the order in which the configuration reference lists them.
 pub(crate) const KEYS: &[Key] = &[
-    Key::number("listenPort", "9876").within(0, 65535).acts(),
-    Key::text("rocketmqHome", "").moot(),
-    Key::text("kvConfigPath", "").acts(),
+    Key::number("listenPort", "9876").within(0, 65535).supported(),
+    Key::text("rocketmqHome", "").not_applicable(),
+    Key::text("kvConfigPath", "").supported(),
     Key::text("configStorePath", ""),
     Key::text("productEnvName", "center"),
     Key::flag("clusterTest", "false"),
-    Key::flag("orderMessageEnable", "false").acts(),
+    Key::flag("orderMessageEnable", "false").supported(),
     Key::flag("returnOrderTopicConfigToBroker", "true"),
 ];
