@@ -1,5 +1,5 @@
-//! Who has logged in. The console has no accounts of its own: a visitor's requests are signed with his, and
-//! brokers decide what he may do.
+//! Login sessions. The console has no accounts of its own: it signs each user's requests with that
+//! user's ACL credentials, and the brokers authorize them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,27 +11,27 @@ use runtime::{Monotonic, Rng, Runtime};
 use crate::cluster::Cluster;
 use crate::response::Trouble;
 
-/// How long a login lasts.
+/// The lifetime of a session, measured from login.
 const LASTS: Duration = Duration::from_secs(12 * 3_600);
-/// Logins at a time; the oldest ends for the next one.
+/// The maximum number of sessions. At the limit, a new login evicts the oldest session.
 const SESSIONS_MAX: usize = 64;
-/// How long a wrong secret takes, so that nobody tries many.
+/// The delay before a failed login is reported, which slows down brute-force attacks.
 const WRONG_PAUSE: Duration = Duration::from_secs(1);
-/// Attempts at a time.
+/// The maximum number of concurrent login attempts.
 const ATTEMPTS_MAX: usize = 4;
 
-/// Somebody who has logged in.
+/// The session of a logged-in user.
 #[derive(Clone)]
 pub(crate) struct Session {
     pub(crate) account: String,
-    /// The cluster as his account sees it.
+    /// The cluster, accessed with this user's credentials.
     pub(crate) cluster: Arc<Cluster>,
-    /// What his forms bring back.
+    /// The CSRF token that this user's forms must include.
     pub(crate) token: String,
     since: Monotonic,
 }
 
-/// All who have.
+/// The active login sessions, keyed by the value of the session cookie.
 pub(crate) struct Sessions {
     runtime: Runtime,
     rng: Rng,
@@ -40,7 +40,7 @@ pub(crate) struct Sessions {
     attempts: tokio::sync::Semaphore,
 }
 
-/// A text that nobody guesses.
+/// Generates a random 192-bit secret, encoded as hex.
 pub(crate) fn secret(rng: &Rng) -> String {
     let mut bytes = [0; 24];
     rng.fill(&mut bytes);
@@ -62,19 +62,22 @@ impl Sessions {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The session of that secret.
+    /// Returns the session with this cookie value, unless it has expired.
     pub(crate) fn get(&self, secret: &str) -> Option<Session> {
         let now = self.runtime.clock.monotonic();
         self.all().get(secret).filter(|session| now.since(session.since) < LASTS).cloned()
     }
 
-    /// Whoever logged in last.
+    /// Returns the session of the user who logged in most recently.
     pub(crate) fn newest(&self) -> Option<Session> {
         self.all().values().max_by_key(|session| session.since).cloned()
     }
 
-    /// Lets somebody in whom a broker knows. `stranger` is the cluster without an account: a broker that
-    /// serves it, too, has not checked anything. Gives the secret of his session.
+    /// Verifies `credentials` with the brokers, creates a session and returns its cookie value.
+    ///
+    /// `anonymous` accesses the cluster without credentials. The login succeeds only if a broker
+    /// accepts the credentials and also rejects anonymous requests, because a broker that serves
+    /// anonymous requests has not verified the credentials.
     pub(crate) async fn begin(
         &self,
         credentials: Credentials,
@@ -116,7 +119,7 @@ impl Sessions {
         Ok(key)
     }
 
-    /// Ends a session.
+    /// Removes a session and shuts down its client.
     pub(crate) fn end(&self, secret: &str) {
         let ended = self.all().remove(secret);
         if let Some(session) = ended {
@@ -147,7 +150,7 @@ impl Sessions {
         self.runtime.tasks.detach("console.logout", ending);
     }
 
-    /// Ends all.
+    /// Removes all sessions and shuts down their clients.
     pub(crate) async fn shutdown(&self) {
         let all = std::mem::take(&mut *self.all());
         for session in all.into_values() {

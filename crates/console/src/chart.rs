@@ -1,4 +1,4 @@
-//! Charts of the last hours, drawn as SVG here: browsers need no script for them.
+//! Time series charts. They are rendered as SVG on the server, so they work without JavaScript.
 
 use maud::{Markup, html};
 use text::grouped;
@@ -6,16 +6,17 @@ use text::grouped;
 use crate::history::Series;
 use crate::show;
 
-/// The width of the drawing, in units of its own; on the page it is as wide as there is room.
+/// The chart width in SVG units. The browser scales the chart to the available width.
 const WIDTH: f64 = 640.0;
-/// Its height.
+/// The chart height in SVG units.
 const HEIGHT: f64 = 140.0;
-/// The least time that it spans, in ms, so that a console which has just started draws no cliffs.
+/// The minimum time span of the x-axis, in ms. It prevents the first few samples after startup from
+/// being stretched across the whole chart.
 const SPAN_MS_MIN: u64 = 10 * 60_000;
-/// Two values further apart have a gap between them, in ms.
+/// The maximum interval, in ms, between two samples that are connected by a line.
 const GAP_MS: u64 = 150_000;
 
-/// A chart of values over time, with the newest beside its name.
+/// Renders a line chart. The legend shows the latest value of each series.
 pub(crate) fn chart(title: &str, series: &[(&str, &Series)]) -> Markup {
     let times = || series.iter().flat_map(|(_, series)| series.iter());
     let values = || times().filter_map(|(_, value)| *value);
@@ -57,7 +58,8 @@ pub(crate) fn chart(title: &str, series: &[(&str, &Series)]) -> Markup {
     }
 }
 
-/// A line through all that is known; what is not known interrupts it.
+/// Builds the SVG path of a series. Unknown values and intervals longer than `GAP_MS` break the
+/// line.
 fn path(series: &Series, x: impl Fn(u64) -> f64, y: impl Fn(f64) -> f64) -> String {
     let (mut path, mut last) = (String::new(), None);
     for (at, value) in series {
@@ -67,7 +69,7 @@ fn path(series: &Series, x: impl Fn(u64) -> f64, y: impl Fn(f64) -> f64) -> Stri
         };
         let is_next = last.is_some_and(|last| at.saturating_sub(last) <= GAP_MS);
         let (command, x, y) = (if is_next { 'L' } else { 'M' }, x(*at), y(*value));
-        // A point alone is seen, too.
+        // A short horizontal segment makes an isolated sample visible.
         let dot = if is_next { "" } else { "h0.1" };
         path.push_str(&format!("{command}{x:.1} {y:.1}{dot}"));
         last = Some(*at);
@@ -75,7 +77,7 @@ fn path(series: &Series, x: impl Fn(u64) -> f64, y: impl Fn(f64) -> f64) -> Stri
     path
 }
 
-/// The next of 1, 2, 5, 10, 20, 50 …; at least 1.
+/// Rounds `value` up to the next number in the sequence 1, 2, 5, 10, 20, 50, ...
 fn round_up(value: f64) -> f64 {
     let mut power = 1.0;
     loop {
@@ -93,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_known_interrupts_the_line() {
+    fn missing_samples_break_the_line() {
         let series = Series::from([(0, Some(1.0)), (10, Some(2.0)), (20, None), (30, Some(4.0))]);
         let drawn = path(&series, |at| at as f64, |value| value);
         assert_eq!(drawn, "M0.0 1.0h0.1L10.0 2.0M30.0 4.0h0.1");
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_top_is_a_round_number() {
+    fn axis_maximum_is_rounded_up() {
         assert_eq!([0.0, 1.0, 3.2, 51.0, 100.0].map(round_up), [1.0, 1.0, 5.0, 100.0, 100.0]);
     }
 }

@@ -1,7 +1,8 @@
-//! What one account sees of the cluster: brokers, topics and groups, each asked of all brokers at once.
+//! The cluster as seen by one account: cached lists of brokers, topics and consumer groups, fetched
+//! from all brokers concurrently.
 //!
-//! *Invariant:* a broker that does not answer holds nobody up and is never taken for an empty one: what it
-//! said before stands, with the trouble beside it.
+//! *Invariant:* an unresponsive broker never blocks a page and is never treated as empty. Its last
+//! known data is shown together with a warning.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,16 +18,16 @@ use tokio::sync::mpsc;
 
 use crate::live::{Live, Seen};
 
-/// How long one answer is waited for.
+/// The timeout for a single request.
 const ASKED_MAX: Duration = Duration::from_secs(3);
-/// How long a long list is, in the background.
+/// The timeout for fetching a broker's topic list or group list in the background.
 const LIST_MAX: Duration = Duration::from_secs(15);
-/// How long a page waits for one broker.
+/// The time that a page waits for each broker when it queries all masters.
 const PAGE_MAX: Duration = Duration::from_millis(1_500);
-/// The id of a master.
+/// The broker ID of a master.
 const MASTER: i64 = 0;
 
-/// A cluster as one account sees it.
+/// A client for one account, with the cluster metadata cached for that account.
 pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) clock: Clock,
@@ -36,30 +37,31 @@ pub(crate) struct Cluster {
     groups: Arc<Live<Groups>>,
 }
 
-/// All brokers, by name and id.
+/// All registered brokers, sorted by name and ID.
 #[derive(Clone, Default)]
 pub(crate) struct Brokers {
-    /// Why the list may be an old one.
+    /// The error that prevented a refresh. If set, the list may be stale.
     pub(crate) trouble: Option<String>,
     pub(crate) list: Vec<Broker>,
 }
 
-/// One broker.
+/// A registered broker and its last reported status.
 #[derive(Clone)]
 pub(crate) struct Broker {
     pub(crate) cluster: String,
     pub(crate) name: String,
     pub(crate) id: i64,
     pub(crate) address: String,
-    /// What it says of itself, by name, or why nothing.
+    /// The broker's runtime statistics by name, or the error that prevented fetching them.
     pub(crate) figures: Result<BTreeMap<String, String>, String>,
-    /// Whether it wants to know who asks, and does not take us for somebody who may.
+    /// True if the broker's ACL rejected the request for its statistics.
     pub(crate) is_denied: bool,
-    /// What it says of its copies; RocketMQ's say something else.
+    /// The replication status. `None` if the request failed or the broker is a RocketMQ broker,
+    /// whose response has a different format.
     pub(crate) copies: Option<ha::Status>,
 }
 
-/// All topics, by name.
+/// All topics, sorted by name.
 #[derive(Default)]
 pub(crate) struct Topics {
     pub(crate) troubles: Vec<String>,
@@ -67,15 +69,15 @@ pub(crate) struct Topics {
     tables: BTreeMap<String, Arc<BTreeMap<String, TopicConfig>>>,
 }
 
-/// One topic.
+/// A topic, merged across the brokers that host it.
 pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) kind: Kind,
-    /// Its settings by broker name.
+    /// The topic's configuration on each broker, keyed by broker name.
     pub(crate) at: BTreeMap<String, TopicConfig>,
 }
 
-/// What a topic is for.
+/// The category of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Users,
@@ -84,7 +86,7 @@ pub(crate) enum Kind {
     System,
 }
 
-/// All groups, by name.
+/// All consumer groups, sorted by name.
 #[derive(Default)]
 pub(crate) struct Groups {
     pub(crate) troubles: Vec<String>,
@@ -92,36 +94,36 @@ pub(crate) struct Groups {
     parts: BTreeMap<String, Arc<Part>>,
 }
 
-/// A long list, part by part, by the brokers' names.
+/// The result of refreshing a list from all masters. `parts` is keyed by broker name.
 struct Renewed<P> {
     masters: Vec<Master>,
     troubles: Vec<String>,
     parts: BTreeMap<String, Arc<P>>,
 }
 
-/// What one broker says of groups.
+/// The consumer groups on one broker, and their lag by group and topic.
 struct Part {
     names: Vec<String>,
     lags: BTreeMap<(String, String), Lag>,
 }
 
-/// One group.
+/// A consumer group, merged across brokers.
 pub(crate) struct Group {
     pub(crate) name: String,
     pub(crate) is_system: bool,
-    /// How far it is in each topic that it has consumed.
+    /// The group's lag in each topic that it has consumed.
     pub(crate) topics: BTreeMap<String, Lag>,
 }
 
 impl Group {
-    /// How many messages it has not consumed; `None` for one that never consumed any.
+    /// Returns the group's total lag in messages, or `None` if it has not consumed any topic.
     pub(crate) fn lag(&self) -> Option<i64> {
         (!self.topics.is_empty()).then(|| self.topics.values().map(|lag| lag.messages).sum())
     }
 }
 
 impl Brokers {
-    /// The masters.
+    /// Returns the brokers whose ID is that of a master.
     pub(crate) fn masters(&self) -> impl Iterator<Item = &Broker> {
         self.list.iter().filter(|broker| broker.id == MASTER)
     }
@@ -140,13 +142,14 @@ impl Cluster {
         })
     }
 
-    /// Something was changed: the next page waits for what is true now.
+    /// Marks the cached topics and groups as stale, so that the next page waits for fresh data.
     pub(crate) fn outdate(&self) {
         self.topics.outdate();
         self.groups.outdate();
     }
 
-    /// All brokers. Empty with a trouble when not even a name server has answered yet.
+    /// Returns all brokers. If no name server has responded yet, the list is empty and carries a
+    /// warning.
     pub(crate) async fn brokers(self: &Arc<Self>) -> Arc<Brokers> {
         let cluster = self.clone();
         let seen = self.brokers.get(|last| async move { cluster.ask_brokers(last).await });
@@ -194,7 +197,7 @@ impl Cluster {
         Brokers { trouble: None, list }
     }
 
-    /// All topics.
+    /// Returns all topics, from the cache if it is fresh.
     pub(crate) async fn topics(self: &Arc<Self>) -> Arc<Topics> {
         let cluster = self.clone();
         let seen = self.topics.get(|last| async move { cluster.ask_topics(last).await });
@@ -210,7 +213,7 @@ impl Cluster {
         topics(troubles, parts, &masters)
     }
 
-    /// All groups.
+    /// Returns all consumer groups, from the cache if it is fresh.
     pub(crate) async fn groups(self: &Arc<Self>) -> Arc<Groups> {
         let cluster = self.clone();
         let seen = self.groups.get(|last| async move { cluster.ask_groups(last).await });
@@ -230,7 +233,8 @@ impl Cluster {
         groups(troubles, parts)
     }
 
-    /// Asks all masters for their parts of a long list. Of one that does not answer, the last part stands.
+    /// Fetches each master's part of a list. If a master fails to respond, keeps its part from
+    /// `last` and adds a warning.
     async fn renew<P, F>(
         self: &Arc<Self>,
         last: &BTreeMap<String, Arc<P>>,
@@ -265,8 +269,9 @@ impl Cluster {
         renewed
     }
 
-    /// Asks all masters at once, for a page that waits. Each comes with its answer or why there is none; one
-    /// that did not answer a moment ago is not waited for.
+    /// Queries all masters concurrently while a page is being rendered, and returns each master's
+    /// result. A master that failed the last statistics request is reported as failed without being
+    /// queried, unless that failure was an ACL rejection.
     pub(crate) async fn everywhere<T, F>(
         self: &Arc<Self>,
         ask: impl Fn(Client, Master) -> F,
@@ -306,8 +311,8 @@ impl Cluster {
         said
     }
 
-    /// The same question about each of several things, at once; in their order. What is not answered in
-    /// time is unknown.
+    /// Runs one request per item concurrently and returns the results in item order. A request that
+    /// does not complete within `timeout` yields a timeout error.
     pub(crate) async fn ask_all<Q, T, F>(
         &self,
         about: Vec<Q>,
@@ -323,7 +328,7 @@ impl Cluster {
         for (number, one) in about.iter().enumerate() {
             let (sender, asked) = (sender.clone(), ask(self.client.clone(), one.clone()));
             self.tasks.detach("console.ask_one", async move {
-                // The page may have gone on without it.
+                // The receiver is gone if the caller has already timed out.
                 let _ = sender.send((number, asked.await.map_err(|error| words(&error))));
             });
         }
@@ -339,7 +344,7 @@ impl Cluster {
         }
     }
 
-    /// The answer to one question that a page waits for.
+    /// Awaits a single request for up to `REQUEST_TIMEOUT`, and formats any error for display.
     pub(crate) async fn ask<T>(
         &self,
         asked: impl Future<Output = Result<T, ClientError>>,
@@ -367,7 +372,7 @@ fn topics(
         }
     }
     let list = all.into_iter().map(|(name, at)| {
-        // A broker has a topic of its own name, and one for its cluster.
+        // Each broker has two system topics, named after the broker and after its cluster.
         let is_own = |master: &Master| master.name == name || master.cluster == name;
         let kind = match name {
             _ if topic::is_retry(name) => Kind::Retry,
@@ -420,7 +425,7 @@ fn no_namesrv(cause: &str) -> String {
     format!("the name servers do not say which brokers there are: {cause}")
 }
 
-/// Whether a broker refuses because it does not know who asks, or knows that he may not.
+/// Returns true if the broker rejected the request because authentication or authorization failed.
 fn is_denied(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { code, remark, .. } => {
@@ -430,7 +435,7 @@ fn is_denied(error: &ClientError) -> bool {
     }
 }
 
-/// An error as an operator reads it.
+/// Formats a client error for display.
 pub(crate) fn words(error: &ClientError) -> String {
     match error {
         ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. } => {

@@ -1,30 +1,31 @@
-//! What a request asks for: the fields of its query or of its form.
+//! Request parameters, parsed from a query string or a form body.
 
 use text::Position;
 
 use crate::response::Trouble;
 
-/// Fields by name, in the order in which they were sent.
+/// Name-value pairs in the order in which they were sent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fields(Vec<(String, String)>);
 
 impl Fields {
-    /// Reads a query or the body of a form. Bytes that are no text become signs that say so.
+    /// Parses a URL-encoded query string or form body. Invalid UTF-8 is replaced with U+FFFD.
     pub(crate) fn read(encoded: &[u8]) -> Self {
         Self(form_urlencoded::parse(encoded).into_owned().collect())
     }
 
-    /// The first field of that name, without blanks around it; `None` when it is empty, too.
+    /// Returns the first non-blank value of the field, trimmed.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.all(name).map(str::trim).find(|value| !value.is_empty())
     }
 
-    /// The first field of that name as it was sent; empty when there is none.
+    /// Returns the first value of the field without trimming it, or an empty string if the field is
+    /// absent.
     pub(crate) fn verbatim(&self, name: &str) -> &str {
         self.all(name).next().unwrap_or_default()
     }
 
-    /// All fields of that name.
+    /// Returns all values of the field.
     pub(crate) fn all<'a, 'n>(
         &'a self,
         name: &'n str,
@@ -32,21 +33,22 @@ impl Fields {
         self.0.iter().filter(move |(field, _)| field == name).map(|(_, value)| value.as_str())
     }
 
-    /// A field that must be there. `what` says what it is.
+    /// Returns the value of a required field. `label` names the field in the error message.
     pub(crate) fn need(&self, name: &str, what: &str) -> Result<&str, Trouble> {
         self.get(name).ok_or_else(|| {
             Trouble::request(format!("{what} is missing")).remedy("go back and fill it in")
         })
     }
 
-    /// A place in a topic: a time, or one of its ends. Times without a zone are UTC, as on every page.
+    /// Parses the field as a position in a topic: a timestamp, `first` or `last`. Timestamps
+    /// without a time zone are UTC, like all times in the console.
     pub(crate) fn position(&self, name: &str, now_ms: u64) -> Result<Option<Position>, Trouble> {
         let Some(text) = self.get(name) else { return Ok(None) };
         let wrong = |cause| Trouble::request(format!("{text:?} is no place in a topic: {cause}"));
         Position::in_utc(text, now_ms).map(Some).map_err(wrong)
     }
 
-    /// The page that is wanted, from 0; the address and the form count from 1.
+    /// Returns the zero-based page index. The `page` parameter itself is one-based.
     pub(crate) fn page(&self) -> Result<usize, Trouble> {
         let Some(text) = self.get("page") else { return Ok(0) };
         match text.parse::<usize>() {
@@ -59,7 +61,7 @@ impl Fields {
     }
 }
 
-/// An address of this console with these fields.
+/// Builds a relative URL with `fields` as its query string.
 pub(crate) fn link(path: &str, fields: &[(&str, &str)]) -> String {
     let mut query = form_urlencoded::Serializer::new(String::new());
     query.extend_pairs(fields);
@@ -71,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_link_says_is_read_again() {
+    fn link_parameters_round_trip() {
         let name = "a&b=<c> %é+/..";
         let link = link("/topic", &[("name", name), ("q", "")]);
         let (path, query) = link.split_once('?').expect("a query");
@@ -82,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_a_number_from_1_on() {
+    fn page_parameter_is_one_based() {
         let page = |text: &str| Fields::read(text.as_bytes()).page().ok();
         assert_eq!(["", "page=1", "page=3"].map(page), [Some(0), Some(0), Some(2)]);
         assert_eq!(["page=0", "page=-1", "page=x"].map(page), [None, None, None]);

@@ -1,8 +1,9 @@
-//! Which requests come from the reader of our own pages.
+//! Protection against cross-site request forgery (CSRF) and DNS rebinding.
 //!
-//! A browser sends requests for every site that it shows. Another site may aim a form at this console, or
-//! give itself a DNS name that leads here. So a request must name this console as its reader would, and one
-//! that changes something must come from one of its pages, and bring the token that only they know.
+//! Another website can submit a form to the console through the user's browser, or point its own
+//! DNS name at the console's address. Every request must therefore have an allowed `Host` header. A
+//! request that changes state must also originate from a console page and include the CSRF token
+//! embedded in that page.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,20 +12,20 @@ use hyper::header::{self, HeaderMap, HeaderName};
 
 use crate::response::Trouble;
 
-/// Where browsers say what kind of site a request comes from.
+/// The header in which browsers report whether a request is same-origin or cross-site.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Under which names the console is there, and for whom.
+/// The host names that the console accepts in the `Host` header.
 pub(crate) struct Names {
-    /// Where it listens.
+    /// The address on which the console listens.
     pub(crate) local: SocketAddr,
-    /// Names that the operator gave it, besides addresses and `localhost`.
+    /// The host names configured by the operator. IP addresses and `localhost` are always accepted.
     pub(crate) given: Vec<String>,
 }
 
 impl Names {
-    /// Whether the request calls the console by a name that is its own. Gives whether it is one that only
-    /// this machine can use.
+    /// Validates the `Host` header. Returns true if the request is local, which means that both the
+    /// `Host` header and the listen address refer to the loopback interface.
     pub(crate) fn check(&self, headers: &HeaderMap) -> Result<bool, Trouble> {
         let host = text(headers, &header::HOST).unwrap_or_default();
         let name = without_port(host);
@@ -42,7 +43,8 @@ impl Names {
     }
 }
 
-/// Whether a request that changes something comes from one of our own pages, as far as browsers say.
+/// Rejects a request if its `Origin` or `Sec-Fetch-Site` header shows that it came from another
+/// origin.
 pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Trouble> {
     let host = text(headers, &header::HOST).unwrap_or_default();
     let is_ours = |origin: &str| {
@@ -61,18 +63,19 @@ pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Trouble> {
     Ok(())
 }
 
-/// Whether two secrets are the same, in a time that does not say how much of them is.
+/// Compares two secrets in constant time, so that timing does not reveal the length of a matching
+/// prefix.
 pub(crate) fn is_same(one: &str, other: &str) -> bool {
     let differing = one.bytes().zip(other.bytes()).fold(0, |all, (one, other)| all | (one ^ other));
     one.len() == other.len() && differing == 0
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    // One that is no text is nobody's.
+    // A value that is not visible ASCII becomes "?", which matches no host or origin.
     headers.get(name).map(|value| value.to_str().unwrap_or("?"))
 }
 
-/// The host of `HOST[:PORT]`, of an IPv6 address without its brackets.
+/// Extracts the host from `HOST[:PORT]`, removing the brackets around an IPv6 address.
 fn without_port(host: &str) -> &str {
     match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),
@@ -89,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn only_addresses_and_own_names_lead_here() {
+    fn only_ip_addresses_and_allowed_hosts_are_accepted() {
         let names = |local: &str| Names {
             local: local.parse().expect("an address"),
             given: vec!["console.example".to_owned()],
@@ -100,7 +103,7 @@ mod tests {
             ("localhost:8082", Some(true)),
             ("[::1]:8082", Some(true)),
             ("a.localhost", Some(true)),
-            // Through something that passes it on.
+            // These requests arrive through a proxy, so they are not local.
             ("Console.Example", Some(false)),
             ("10.0.0.7:8082", Some(false)),
             ("evil.example:8082", None),
@@ -115,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_own_pages_change_something() {
+    fn cross_origin_requests_are_rejected() {
         let check = |name: HeaderName, value| {
             check_origin(&headers(&[(header::HOST, "localhost:8082"), (name, value)])).is_ok()
         };
@@ -128,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_the_same_or_not() {
+    fn secret_comparison_requires_an_exact_match() {
         assert!(is_same("abc", "abc") && is_same("", ""));
         assert!(!is_same("abc", "abd") && !is_same("abc", "ab") && !is_same("", "a"));
     }

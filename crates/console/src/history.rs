@@ -1,6 +1,6 @@
-//! The last hours: what passed through the cluster, and how far groups were behind.
+//! In-memory history of throughput and consumer lag, for the charts.
 //!
-//! *Invariant:* a time at which something was not known is a gap, never a zero.
+//! *Invariant:* an unknown value is recorded as a gap, never as zero.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,21 +8,23 @@ use std::time::Duration;
 
 use crate::cluster::{Brokers, Groups};
 
-/// How often the cluster is looked at.
+/// The interval between throughput samples.
 pub(crate) const PAUSE: Duration = Duration::from_secs(10);
-/// How often groups are at least: that is the larger question.
+/// The upper bound on the interval for sampling consumer lag, which is more expensive to fetch than
+/// throughput.
 pub(crate) const PAUSE_OF_GROUPS_MAX: Duration = Duration::from_secs(60);
-/// Groups are asked about for one in so many parts of the time.
+/// The interval for sampling consumer lag is this multiple of the time that the last fetch took.
 pub(crate) const PART_FOR_GROUPS: u32 = 100;
-/// How far back the charts go.
+/// The retention period of samples, in ms.
 pub(crate) const KEPT_MS: u64 = 6 * 3_600_000;
-/// Groups whose past is kept; of more, those furthest behind.
+/// The maximum number of groups with their own lag history. Groups with the highest lag are
+/// admitted first.
 const GROUPS_MAX: usize = 1_000;
 
-/// A value over time, in ms since 1970.
+/// A time series of Unix timestamps in ms and values. `None` marks an unknown value.
 pub(crate) type Series = VecDeque<(u64, Option<f64>)>;
 
-/// What is kept.
+/// The recorded throughput and lag samples.
 #[derive(Default)]
 pub(crate) struct History(Mutex<Kept>);
 
@@ -39,9 +41,9 @@ impl History {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what brokers say now.
+    /// Records the current produce and consume rates, summed over all masters.
     pub(crate) fn note_brokers(&self, now_ms: u64, brokers: &Brokers) {
-        // The sum is known only when each part is.
+        // The total is unknown unless every master reported its rate.
         let sum = |name: &str| {
             let known = brokers.trouble.is_none() && brokers.masters().next().is_some();
             let rates = brokers.masters().map(|broker| rate(broker.figures.as_ref().ok()?, name));
@@ -52,7 +54,7 @@ impl History {
         push(&mut kept.given, now_ms, sum("getTransferedTps"));
     }
 
-    /// Notes how far groups are behind now.
+    /// Records the current total lag and the lag of each group. System groups are excluded.
     pub(crate) fn note_groups(&self, now_ms: u64, groups: &Groups) {
         let is_known = groups.troubles.is_empty();
         let mut lags: Vec<(i64, &str)> = groups
@@ -73,27 +75,27 @@ impl History {
                 push(series, now_ms, is_known.then_some(lag as f64));
             }
         }
-        // One that was not heard of for so long makes room.
+        // Drop groups that have no sample within the retention period, to free their slots.
         let oldest = now_ms.saturating_sub(KEPT_MS);
         kept.groups.retain(|_, series| series.back().is_some_and(|(at, _)| *at > oldest));
     }
 
-    /// Messages stored a second.
+    /// Returns the history of messages stored per second.
     pub(crate) fn stored(&self) -> Series {
         self.kept().stored.clone()
     }
 
-    /// Messages given to consumers a second.
+    /// Returns the history of messages delivered to consumers per second.
     pub(crate) fn given(&self) -> Series {
         self.kept().given.clone()
     }
 
-    /// Messages that groups have not consumed, all together.
+    /// Returns the history of the total lag of all consumer groups.
     pub(crate) fn behind(&self) -> Series {
         self.kept().behind.clone()
     }
 
-    /// The same of one group.
+    /// Returns the lag history of one consumer group.
     pub(crate) fn behind_of(&self, group: &str) -> Series {
         self.kept().groups.get(group).cloned().unwrap_or_default()
     }
@@ -101,12 +103,13 @@ impl History {
 
 fn push(series: &mut Series, now_ms: u64, value: Option<f64>) {
     let oldest = now_ms.saturating_sub(KEPT_MS);
-    // A clock that was put back leaves nothing behind it.
+    // Also drop samples from the future, so that the series stays sorted if the clock moves
+    // backward.
     series.retain(|(at, _)| (oldest..now_ms).contains(at));
     series.push_back((now_ms, value));
 }
 
-/// The first of RocketMQ's rates, that of the last 10 s.
+/// Parses a RocketMQ TPS statistic and returns its first value, the average over the last 10 s.
 pub(crate) fn rate(figures: &BTreeMap<String, String>, name: &str) -> Option<f64> {
     figures.get(name)?.split(' ').next()?.parse().ok()
 }
@@ -130,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_of_a_known_and_an_unknown_is_unknown() {
+    fn total_rate_is_unknown_if_any_broker_is_unknown() {
         let history = History::default();
         let mut list = vec![broker("a", Ok("5.5 1.0 1.0")), broker("b", Ok("2.0 "))];
         history.note_brokers(1, &Brokers { trouble: None, list: list.clone() });
@@ -142,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_than_the_charts_goes() {
+    fn expired_samples_are_dropped() {
         let mut series = Series::new();
         for at in [10, 20, KEPT_MS + 15, 12] {
             push(&mut series, at, Some(1.0));

@@ -1,4 +1,4 @@
-//! The frame of every page, and the parts that several have.
+//! The page layout and the components that pages share.
 
 use maud::{DOCTYPE, Markup, html};
 
@@ -6,9 +6,9 @@ use crate::fields::link;
 use crate::response::{Page, Trouble};
 use crate::visit::Visit;
 
-/// Rows of a list on one page.
+/// The number of rows per page of a list.
 pub(crate) const ROWS_MAX: usize = 100;
-/// Where each list is, its name, and the key that leads there after `g`.
+/// The navigation entries: path, label and keyboard shortcut (pressed after `g`).
 const PLACES: [(&str, &str, &str); 7] = [
     ("/", "Overview", "o"),
     ("/topics", "Topics", "t"),
@@ -19,7 +19,7 @@ const PLACES: [(&str, &str, &str); 7] = [
     ("/transactions", "Transactions", "x"),
 ];
 
-/// A whole page.
+/// Wraps a page's content in the header, navigation and footer.
 pub(crate) fn frame(visit: &Visit, page: &Page) -> Markup {
     let note = visit.fields.get("note").and_then(|id| visit.notes.take(id));
     document(
@@ -56,7 +56,7 @@ pub(crate) fn frame(visit: &Visit, page: &Page) -> Markup {
     )
 }
 
-/// A page for somebody who is not let in further, or for a request that is not served.
+/// Renders a page without navigation, for the login form and for errors.
 pub(crate) fn bare(title: &str, body: Markup) -> Markup {
     document(
         title,
@@ -67,7 +67,7 @@ pub(crate) fn bare(title: &str, body: Markup) -> Markup {
     )
 }
 
-/// What is wrong, and the way out.
+/// Renders an error page with the message and the suggested fix, if any.
 pub(crate) fn trouble(trouble: &Trouble) -> Markup {
     bare(
         "That did not work",
@@ -97,18 +97,19 @@ fn document(title: &str, body: Markup) -> Markup {
     }
 }
 
-/// Whether a page belongs to a list: `/topic` to `/topics`.
+/// Returns true if the path `at` belongs to the navigation entry `section`. For example, `/topic`
+/// belongs to `/topics`.
 fn is_here(at: &str, place: &str) -> bool {
     let singular = place.trim_end_matches('s');
     at == place || (place != "/" && (at == singular || at.starts_with(&format!("{singular}/"))))
 }
 
-/// What is wrong with what is shown.
+/// Renders each warning as an alert.
 pub(crate) fn troubles<'a>(troubles: impl IntoIterator<Item = &'a String>) -> Markup {
     html! { @for trouble in troubles { p .trouble role="alert" { (trouble) } } }
 }
 
-/// A field to search a list with, and what else it sends along.
+/// Renders the search form of a list. `controls` contains additional form controls.
 pub(crate) fn search(path: &str, query: &str, what: &str, further: Markup) -> Markup {
     html! {
         form .search action=(path) role="search" {
@@ -119,13 +120,13 @@ pub(crate) fn search(path: &str, query: &str, what: &str, further: Markup) -> Ma
     }
 }
 
-/// Those of a list that are on this page.
+/// Returns the items on the zero-based page `page`.
 pub(crate) fn on_page<T>(list: &[T], page: usize) -> &[T] {
     let begin = page.saturating_mul(ROWS_MAX).min(list.len());
     &list[begin..list.len().min(begin + ROWS_MAX)]
 }
 
-/// The ways to the other pages of a list.
+/// Renders the pagination links of a list.
 pub(crate) fn pager(path: &str, fields: &[(&str, &str)], page: usize, total: usize) -> Markup {
     let last = total.saturating_sub(1) / ROWS_MAX;
     let to = |page: usize| {
@@ -150,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_place_is_marked() {
+    fn exactly_one_navigation_entry_is_current() {
         for (at, place) in [
             ("/", "/"),
             ("/topic", "/topics"),

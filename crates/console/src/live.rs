@@ -1,4 +1,5 @@
-//! A value that is asked for in the background: whoever wants it has what is known, at once.
+//! A cached value that is refreshed in the background (stale-while-revalidate). A reader waits
+//! briefly for a refresh and then falls back to the last known value.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -7,30 +8,31 @@ use runtime::sync::race;
 use runtime::{Clock, Monotonic, Tasks};
 use tokio::sync::watch;
 
-/// A value younger than this is not asked for again.
+/// The minimum time for which a cached value is fresh.
 const FRESH: Duration = Duration::from_secs(2);
-/// Nor is one that is younger than so many times what it took to get: it is work for brokers, too.
+/// A value stays fresh for this multiple of the time taken to fetch it, which limits the load on
+/// the brokers.
 const FRESH_TIMES: u32 = 20;
-/// But for so long at most.
+/// The maximum time for which a cached value is fresh.
 const FRESH_MAX: Duration = Duration::from_secs(30);
-/// One that is older is no answer to somebody who looks now.
+/// A value older than this is expired, and readers wait for the refresh as if the cache were empty.
 const OLD: Duration = Duration::from_secs(90);
-/// How long a page waits for a newer value when it has one.
+/// The time that a reader waits for a refresh when a stale but usable value is cached.
 const PATIENCE: Duration = Duration::from_millis(50);
-/// How long a page waits when it has none, only an old one, or one from before a change that its reader made.
+/// The time that a reader waits for a refresh when the value is missing, expired or invalidated.
 const PATIENCE_AT_FIRST: Duration = Duration::from_millis(2_500);
 
-/// The value, and who asks for it.
+/// A cached value with at most one refresh in flight.
 pub(crate) struct Live<T> {
     seen: watch::Sender<Option<Seen<T>>>,
-    /// Since when somebody asks.
+    /// The start time of the refresh in flight, if any.
     asked: Mutex<Option<Monotonic>>,
     changed: Mutex<Monotonic>,
     clock: Clock,
     tasks: Tasks,
 }
 
-/// A value, and when it was asked for.
+/// A fetched value, with the start time and duration of the fetch.
 pub(crate) struct Seen<T> {
     at: Monotonic,
     took: Duration,
@@ -38,7 +40,7 @@ pub(crate) struct Seen<T> {
 }
 
 impl<T> Seen<T> {
-    /// For how long it is as good as a new one.
+    /// Returns the time for which this value is fresh.
     fn lasts(&self) -> Duration {
         (self.took * FRESH_TIMES).clamp(FRESH, FRESH_MAX)
     }
@@ -54,7 +56,7 @@ fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Somebody asks; no more when this is dropped.
+/// Clears the in-flight marker of a refresh when dropped.
 struct Asking<'a>(&'a Mutex<Option<Monotonic>>);
 
 impl Drop for Asking<'_> {
@@ -64,7 +66,7 @@ impl Drop for Asking<'_> {
 }
 
 impl<T: Send + Sync + 'static> Live<T> {
-    /// Nothing is known yet.
+    /// Creates an empty cache.
     pub(crate) fn new(clock: &Clock, tasks: &Tasks) -> Arc<Self> {
         Arc::new(Self {
             seen: watch::Sender::new(None),
@@ -75,7 +77,7 @@ impl<T: Send + Sync + 'static> Live<T> {
         })
     }
 
-    /// Whether nobody asked until now.
+    /// Marks a refresh as in flight. Returns false if another refresh is already in flight.
     fn begin(&self, now: Monotonic) -> bool {
         let mut asked = lock(&self.asked);
         let is_first = asked.is_none();
@@ -83,12 +85,16 @@ impl<T: Send + Sync + 'static> Live<T> {
         is_first
     }
 
-    /// Something was changed: what was asked for before is not good enough for the next page.
+    /// Invalidates values whose fetch started before now, so that the next reader waits for a
+    /// refresh.
     pub(crate) fn outdate(&self) {
         *lock(&self.changed) = self.clock.monotonic();
     }
 
-    /// The value as it is known after a short wait; `None` when it never was. `ask` is given the last one.
+    /// Returns the cached value. If it is not fresh, starts a refresh with `fetch` and waits
+    /// briefly for the result. `fetch` receives the previous value.
+    ///
+    /// Returns `None` if no fetch has completed yet.
     pub(crate) async fn get<F>(
         self: &Arc<Self>,
         ask: impl FnOnce(Option<Arc<T>>) -> F,
@@ -110,7 +116,8 @@ impl<T: Send + Sync + 'static> Live<T> {
                 Some(seen) if seen.at >= changed && now.since(seen.at) < OLD => PATIENCE,
                 _ => PATIENCE_AT_FIRST,
             };
-            // Whoever comes while others wait does not begin anew: a page asks for several things.
+            // Measure the wait from the start of the refresh in flight. A page reads several
+            // caches, and would otherwise wait repeatedly for the same refresh.
             let since = lock(&self.asked).map_or(began, |asked| asked.min(began));
             let waited = now.since(since);
             if waited >= patience {

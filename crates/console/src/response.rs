@@ -1,4 +1,4 @@
-//! What a request is answered with: a page, a way to another one, or what is wrong.
+//! Handler results (pages, redirects and errors) and their conversion to HTTP responses.
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -6,31 +6,33 @@ use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
 use maud::Markup;
 
-/// Pages load nothing but our own two files, run no other script, and stand in nobody's frame.
+/// The Content Security Policy. It allows only the console's own style sheet and script, and
+/// forbids embedding pages in frames.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
                       img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
-/// For everything.
+/// The security headers of every response.
 const HEADERS: [(HeaderName, &str); 4] = [
     (header::CONTENT_SECURITY_POLICY, POLICY),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::X_FRAME_OPTIONS, "DENY"),
-    // A form says where it comes from, and other sites learn nothing.
+    // This policy keeps the `Origin` header on the console's own forms, but sends no referrer to
+    // other sites.
     (header::REFERRER_POLICY, "same-origin"),
 ];
 
-/// The answer to a request that can be served.
+/// The result of a successful request.
 pub(crate) enum Reply {
-    /// A page.
+    /// An HTML page.
     Page(Page),
-    /// Another address, to be asked for with GET.
+    /// A redirect to this URL, which the browser follows with GET.
     Go(String),
 }
 
-/// A page without its frame.
+/// The content of a page, without the shared layout.
 pub(crate) struct Page {
     pub(crate) title: String,
     pub(crate) body: Markup,
-    /// Whether it asks again by itself while somebody looks at it.
+    /// True if the browser refreshes the page periodically while it is visible.
     pub(crate) is_live: bool,
 }
 
@@ -39,7 +41,7 @@ impl Page {
         Self { title: title.into(), body, is_live: false }
     }
 
-    /// The same page, kept up to date.
+    /// Enables periodic refresh for this page.
     pub(crate) fn live(self) -> Self {
         Self { is_live: true, ..self }
     }
@@ -51,7 +53,7 @@ impl From<Page> for Reply {
     }
 }
 
-/// Why a request is not served, and the way out.
+/// A failed request: the HTTP status, the error message and an optional suggested fix.
 #[derive(Debug)]
 pub(crate) struct Trouble {
     pub(crate) status: StatusCode,
@@ -64,17 +66,17 @@ impl Trouble {
         Self { status, what: what.into(), remedy: None }
     }
 
-    /// The request makes no sense.
+    /// Creates a 400 Bad Request error.
     pub(crate) fn request(what: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, what)
     }
 
-    /// There is no such thing.
+    /// Creates a 404 Not Found error.
     pub(crate) fn missing(what: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, what)
     }
 
-    /// The cluster did not do it.
+    /// Creates a 502 Bad Gateway error, for a failed request to the cluster.
     pub(crate) fn cluster(what: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_GATEWAY, what)
     }
@@ -84,10 +86,11 @@ impl Trouble {
     }
 }
 
-/// An answer as it leaves.
+/// An HTTP response with a fully buffered body.
 pub(crate) type Answer = Response<Full<Bytes>>;
 
-/// HTML that is not to be kept: it is old in a moment, and may be for one reader only.
+/// Builds an HTML response. Caching is disabled because pages become stale quickly and may be
+/// specific to one user.
 pub(crate) fn html(status: StatusCode, page: Markup) -> Answer {
     let mut answer = file("text/html; charset=utf-8", page.into_string());
     *answer.status_mut() = status;
@@ -95,7 +98,7 @@ pub(crate) fn html(status: StatusCode, page: Markup) -> Answer {
     answer
 }
 
-/// A text of that type.
+/// Builds a response with the given content type and the security headers.
 pub(crate) fn file(kind: &'static str, text: impl Into<Bytes>) -> Answer {
     let mut answer = Response::new(Full::new(text.into()));
     let headers = answer.headers_mut();
@@ -107,7 +110,7 @@ pub(crate) fn file(kind: &'static str, text: impl Into<Bytes>) -> Answer {
     answer
 }
 
-/// The way to another page.
+/// Builds a 303 redirect to `to`, or to `/` if `to` is not a valid header value.
 pub(crate) fn go(to: &str) -> Answer {
     let mut answer = html(StatusCode::SEE_OTHER, Markup::default());
     match HeaderValue::from_str(to) {

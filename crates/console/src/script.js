@@ -1,4 +1,4 @@
-// What pages cannot do without a script: keys, ticking all, and staying up to date. All else works without.
+// Keyboard shortcuts, the select-all checkbox and automatic refresh. All other features work without JavaScript.
 'use strict';
 
 const isTyping = (target) => target.matches('input, select, textarea');
@@ -9,8 +9,8 @@ document.addEventListener('keydown', (event) => {
   const wasAfterG = afterG;
   afterG = false;
   if (wasAfterG) {
-    const place = document.querySelector(`nav a[data-key="${CSS.escape(event.key)}"]`);
-    if (place) place.click();
+    const link = document.querySelector(`nav a[data-key="${CSS.escape(event.key)}"]`);
+    if (link) link.click();
   } else if (event.key === 'g') {
     afterG = true;
   } else if (event.key === '/') {
@@ -29,18 +29,18 @@ document.addEventListener('change', (event) => {
   }
 });
 
-// Whoever has selected a text or stands on a link would lose it.
+// A refresh would discard the user's text selection or keyboard focus.
 const isInUse = (main) => getSelection().type === 'Range'
   || (main.contains(document.activeElement) && document.activeElement !== main);
 
-// A page that is looked at asks for its content again; one that cannot be had stays as it is and says so.
+// Refresh the page while it is visible. If the console is unreachable, keep the content and show a warning.
 setInterval(async () => {
   const main = document.querySelector('main[data-live]');
   if (!main || document.hidden || isInUse(main)) return;
   try {
-    const answer = await fetch(location.pathname, { signal: AbortSignal.timeout(8000) });
-    const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-    const fresh = answer.ok && page.querySelector('main[data-live]');
+    const response = await fetch(location.pathname, { signal: AbortSignal.timeout(8000) });
+    const page = new DOMParser().parseFromString(await response.text(), 'text/html');
+    const fresh = response.ok && page.querySelector('main[data-live]');
     if (fresh) main.replaceChildren(...fresh.childNodes);
     else location.reload();
   } catch {

@@ -1,4 +1,4 @@
-//! The console as something that runs: an address, and a look at the cluster now and then.
+//! Startup and shutdown of the console's HTTP server and its background sampling task.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,23 +13,25 @@ use web::Limits;
 use crate::guard::Names;
 use crate::site::Site;
 
-/// Browsers open six connections each.
+/// The connection limits. Each browser opens up to six connections.
 const LIMITS: Limits =
     Limits { connections_max: 256, connection_time_max: Duration::from_secs(300) };
 
-/// What a console needs to know.
+/// The configuration of a [`Console`].
 #[derive(Clone, Debug)]
 pub struct ConsoleConfig {
-    /// Where it listens, `HOST:PORT`. Elsewhere than on a loopback address it only shows, until the brokers
-    /// have accounts.
+    /// The listen address, as `HOST:PORT`. On a non-loopback address, the console is read-only
+    /// unless the brokers have ACL enabled.
     pub listen: String,
-    /// Names by which browsers may ask for it, besides addresses and `localhost`.
+    /// Additional host names accepted in the `Host` header. IP addresses and `localhost` are always
+    /// accepted.
     pub names: Vec<String>,
-    /// The cluster. With credentials, the charts are drawn before anybody logs in.
+    /// The client configuration for the cluster. If it includes credentials, the console uses them
+    /// to collect chart data even when no user is logged in.
     pub client: ClientConfig,
 }
 
-/// A console that runs.
+/// A running web console.
 pub struct Console {
     address: SocketAddr,
     stop: Stop,
@@ -38,10 +40,11 @@ pub struct Console {
 }
 
 impl Console {
-    /// Listens, and answers until it is shut down. The cluster need not be there yet.
+    /// Starts the console, which serves requests until it is shut down. The cluster does not need
+    /// to be running yet.
     ///
     /// # Errors
-    /// The address cannot be had.
+    /// Returns an error if the listen address cannot be bound.
     pub async fn start(runtime: &Runtime, config: ConsoleConfig) -> io::Result<Self> {
         let listener = runtime.net.listen(&config.listen).await?;
         let address = listener.local_addr();
@@ -60,12 +63,12 @@ impl Console {
         Ok(Self { address, stop, site, serving })
     }
 
-    /// Where it listens.
+    /// Returns the address on which the console listens.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    /// Ends it: requests that are at work are cut off.
+    /// Stops the console. Requests in flight are aborted.
     pub async fn shutdown(self) {
         self.stop.stop();
         self.serving.join().await;

@@ -1,19 +1,19 @@
-//! Numbers, times and bytes on a page. What is not known is said so, never as 0.
+//! Formatting of numbers, timestamps and message bodies. An unknown value is never displayed as 0.
 
 use maud::{Markup, html};
 use text::{grouped, preview, utc};
 
-/// Characters of a name, a key or a body in a table.
+/// The maximum number of characters of a name, key or body in a table cell.
 const SHOWN_MAX: usize = 60;
-/// Bytes of a body on its own page.
+/// The maximum number of body bytes on the message detail page.
 const BODY_MAX: usize = 64 << 10;
-/// Bytes in a line of a body that is no text.
+/// The number of bytes per line of a hex dump.
 const HEX_LEN: usize = 16;
 
-/// What stands for something that is not known or does not exist.
+/// The placeholder for an unknown or absent value.
 pub(crate) const NONE: &str = "–";
 
-/// A count.
+/// Formats a number with thousands separators.
 pub(crate) fn count(number: i64) -> String {
     match u64::try_from(number) {
         Ok(number) => grouped(number),
@@ -21,17 +21,17 @@ pub(crate) fn count(number: i64) -> String {
     }
 }
 
-/// A count that may be unknown.
+/// Formats a number with thousands separators, or returns the placeholder if it is unknown.
 pub(crate) fn count_or_none(number: Option<i64>) -> String {
     number.map_or_else(|| NONE.to_owned(), count)
 }
 
-/// So many things, by the word for one.
+/// Formats a number followed by a noun, which is pluralized unless the number is 1.
 pub(crate) fn things(number: u64, thing: &str) -> String {
     format!("{} {thing}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
-/// How many a second.
+/// Formats a rate per second, with one decimal place for fractional rates below 10.
 pub(crate) fn rate(rate: Option<f64>) -> String {
     match rate {
         None => "unknown".to_owned(),
@@ -40,7 +40,7 @@ pub(crate) fn rate(rate: Option<f64>) -> String {
     }
 }
 
-/// A time in ms since 1970; 0 is none.
+/// Renders a Unix timestamp in ms as UTC. Renders the placeholder for 0.
 pub(crate) fn time(ms: u64) -> Markup {
     let text = utc(ms);
     let seconds = text.get(..19).unwrap_or(&text).replace('T', " ");
@@ -49,32 +49,33 @@ pub(crate) fn time(ms: u64) -> Markup {
     }
 }
 
-/// The same for numbers of the wire.
+/// Renders a signed timestamp from the wire protocol. Renders the placeholder unless it is
+/// positive.
 pub(crate) fn wire_time(ms: i64) -> Markup {
     time(u64::try_from(ms).unwrap_or(0))
 }
 
-/// The hours and minutes of a time.
+/// Formats a timestamp as `HH:MM` in UTC.
 pub(crate) fn clock(ms: u64) -> String {
     utc(ms).get(11..16).unwrap_or_default().to_owned()
 }
 
-/// What somebody wrote, on one line.
+/// Shortens user-supplied text to one line for a table cell.
 pub(crate) fn short(text: Option<&str>) -> String {
     text.map_or_else(|| NONE.to_owned(), |text| preview(text.as_bytes(), SHOWN_MAX))
 }
 
-/// The beginning of a body.
+/// Formats the beginning of a message body for a table cell.
 pub(crate) fn body_short(body: &[u8]) -> String {
     preview(body, SHOWN_MAX)
 }
 
-/// A body: as text where it is one, else byte by byte.
+/// Renders a message body as text if it is printable UTF-8, and as a hex dump otherwise.
 pub(crate) fn body(body: &[u8]) -> Markup {
     let shown = &body[..body.len().min(BODY_MAX)];
     let text = match std::str::from_utf8(shown) {
         Ok(text) => Some(text),
-        // The cut may have gone through a character.
+        // Truncation may have split a multi-byte character.
         Err(error) if shown.len() < body.len() && error.error_len().is_none() => {
             std::str::from_utf8(&shown[..error.valid_up_to()]).ok()
         }
@@ -91,7 +92,7 @@ pub(crate) fn body(body: &[u8]) -> Markup {
     }
 }
 
-/// Bytes as numbers and, beside them, as far as they are letters.
+/// Formats bytes as a hex dump with an ASCII column.
 fn hex(bytes: &[u8]) -> String {
     let mut text = String::new();
     for (number, line) in bytes.chunks(HEX_LEN).enumerate() {
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bodies_are_text_whatever_is_in_them() {
+    fn bodies_are_escaped_or_hex_dumped() {
         assert_eq!(body(b"<b>&").into_string(), "<pre class=\"body\">&lt;b&gt;&amp;</pre>");
         let bytes = body(b"\0<b").into_string();
         assert!(bytes.contains("000000  00 3c 62 ") && bytes.contains("·&lt;b"), "{bytes}");
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_known_is_no_zero() {
+    fn unknown_values_are_not_shown_as_zero() {
         assert_eq!((count_or_none(None), count_or_none(Some(0))), (NONE.into(), "0".into()));
         assert_eq!(
             (rate(None), rate(Some(0.25)), rate(Some(1234.5))),

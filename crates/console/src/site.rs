@@ -1,4 +1,5 @@
-//! From a request to its answer: who asks, may he, and which page is it.
+//! Request handling: host and CSRF checks, login, access control and dispatch to the pages. Also
+//! contains the sampling loop for the charts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,25 +22,26 @@ use crate::pages;
 use crate::response::{Answer, Reply, Trouble, file, go, html};
 use crate::visit::{Notes, Visit};
 
-/// The most bytes of a form.
+/// The maximum size of a form body, in bytes.
 const FORM_LEN_MAX: usize = 8 << 20;
-/// The most bytes that are read of one that is too long.
+/// The maximum number of bytes drained from an oversized form body.
 const READ_LEN_MAX: usize = 64 << 20;
-/// Why somebody without an account may only look.
+/// The notice for anonymous users who are limited to read-only access.
 const FROM_ELSEWHERE: &str = "Read-only: without accounts (aclEnable), changes are made only at the \
                               console's own machine.";
 
-/// The console, whoever looks at it.
+/// The state shared by all requests.
 pub(crate) struct Site {
     names: Names,
-    /// The cluster as those see it who have no account.
+    /// The cluster, accessed without credentials.
     stranger: Arc<Cluster>,
-    /// The cluster as the account sees it that the console was started with, for the charts.
+    /// The cluster, accessed with the credentials from the console's configuration. It is used only
+    /// for the charts.
     own: Option<Arc<Cluster>>,
     sessions: Sessions,
-    /// Whether the brokers want accounts, as far as is known.
+    /// True if the brokers required authentication when they last responded.
     wants_accounts: AtomicBool,
-    /// What the forms of those without an account bring back.
+    /// The CSRF token for users who are not logged in.
     token: String,
     notes: Arc<Notes>,
     history: Arc<History>,
@@ -66,7 +68,7 @@ impl Site {
         }
     }
 
-    /// Ends all clients.
+    /// Shuts down all clients, including those of the login sessions.
     pub(crate) async fn shutdown(&self) {
         self.sessions.shutdown().await;
         for cluster in [&self.stranger].into_iter().chain(&self.own) {
@@ -74,7 +76,7 @@ impl Site {
         }
     }
 
-    /// Looks at the cluster for the charts, until the console ends.
+    /// Samples throughput and consumer lag for the charts until the future is dropped.
     pub(crate) async fn watch(&self) {
         let mut groups_at = self.clock.monotonic();
         loop {
@@ -93,7 +95,7 @@ impl Site {
             if begin >= groups_at {
                 let groups = cluster.groups().await;
                 self.history.note_groups(self.clock.now_ms(), &groups);
-                // So that the first page after a while finds them.
+                // Warm the topic cache, so that the first page after an idle period loads quickly.
                 cluster.topics().await;
                 let took = self.clock.monotonic().since(begin);
                 groups_at = begin + (took * PART_FOR_GROUPS).min(PAUSE_OF_GROUPS_MAX);
@@ -102,7 +104,8 @@ impl Site {
         }
     }
 
-    /// Whether the brokers want to know who asks. While none answers, what they said last.
+    /// Returns true if the brokers require authentication. Returns the last known value if no
+    /// broker responds.
     async fn wants_accounts(&self) -> bool {
         let brokers: Arc<Brokers> = self.stranger.brokers().await;
         if brokers.list.iter().any(|broker| broker.is_denied) {
@@ -113,12 +116,13 @@ impl Site {
         self.wants_accounts.load(Ordering::Relaxed)
     }
 
-    /// The name of the cookie: those of two consoles on one machine are not the same.
+    /// Returns the name of the session cookie. It includes the port so that two consoles on one
+    /// host do not share a cookie.
     fn cookie(&self) -> String {
         format!("hotfire-console-{}", self.names.local.port())
     }
 
-    /// The secret that a visitor's browser keeps.
+    /// Returns the value of the request's session cookie.
     fn key<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let name = self.cookie();
         let cookies = headers.get_all(header::COOKIE).into_iter().filter_map(|it| it.to_str().ok());
@@ -126,7 +130,7 @@ impl Site {
         pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
     }
 
-    /// Answers one request.
+    /// Handles one HTTP request, rendering any failure as an error page.
     pub(crate) async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Answer {
         match self.reply(request).await {
             Ok(answer) => answer,
@@ -249,7 +253,8 @@ impl Site {
             return Ok(go("/"));
         }
         let key = self.sessions.begin(credentials, &self.stranger).await?;
-        // Only to a page of ours: `//host` leads elsewhere, and browsers take `\` for `/`.
+        // Redirect only within the console: `//host` refers to another site, and browsers treat `\`
+        // as `/`.
         let then = fields.verbatim("then");
         let is_ours = then.starts_with('/') && !then[1..].starts_with(['/', '\\']);
         let mut answer = go(if is_ours { then } else { "/" });
@@ -261,8 +266,8 @@ impl Site {
     }
 }
 
-/// The fields of a form that was sent. Of one that is too long the rest is read, too, so that its sender
-/// gets an answer and not a broken connection.
+/// Reads and parses a form body. An oversized body is drained, up to `DRAIN_LEN_MAX`, so that the
+/// client receives an error response instead of a connection reset.
 async fn form(mut body: Incoming) -> Result<Fields, Trouble> {
     let (mut form, mut sent) = (Vec::new(), 0);
     while let Some(frame) = body.frame().await {

@@ -1,4 +1,4 @@
-//! One request of somebody who looks at the console: what he asks for, who he is, what he may do.
+//! The context that page handlers receive for each request, and flash messages.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,30 +11,32 @@ use crate::fields::Fields;
 use crate::history::History;
 use crate::response::Reply;
 
-/// Notes that wait for their page.
+/// The maximum number of flash messages waiting to be displayed.
 const NOTES_MAX: usize = 100;
 
-/// One request, let in by the guard.
+/// The parameters, user and permissions of a request that has passed the access checks.
 pub(crate) struct Visit {
-    /// The cluster as this visitor's account sees it.
+    /// The cluster, accessed with the user's credentials, or anonymously if the user is not logged
+    /// in.
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) history: Arc<History>,
     pub(crate) notes: Arc<Notes>,
-    /// The path that was asked for.
+    /// The request path.
     pub(crate) path: String,
     pub(crate) fields: Fields,
-    /// What a form must bring back.
+    /// The CSRF token to embed in forms.
     pub(crate) token: String,
-    /// His account, if he has logged in.
+    /// The user's access key, if the user is logged in.
     pub(crate) account: Option<String>,
-    /// Why he may only look, if so.
+    /// The notice to display if the user has read-only access.
     pub(crate) read_only: Option<&'static str>,
-    /// The name servers of the cluster.
+    /// The name server addresses, shown in the footer.
     pub(crate) namesrv: String,
 }
 
 impl Visit {
-    /// A form that changes something; for those who may only look, why it is not there.
+    /// Renders a POST form with the CSRF token. Renders the read-only notice instead if the user
+    /// cannot make changes.
     pub(crate) fn form(&self, action: &str, inside: Markup) -> Markup {
         html! {
             @if let Some(reason) = self.read_only { p .quiet { (reason) } }
@@ -47,15 +49,15 @@ impl Visit {
         }
     }
 
-    /// Something is done: says so on that page.
+    /// Redirects to `then` and displays `message` there as a confirmation.
     pub(crate) fn done(&self, what: impl Into<String>, then: String) -> Reply {
         let mark = if then.contains('?') { '&' } else { '?' };
         Reply::Go(format!("{then}{mark}note={}", self.notes.leave(what.into())))
     }
 }
 
-/// What was done, kept until the next page says it. It never travels in an address, where others could
-/// write it.
+/// Confirmation messages that are displayed once, on the page after a redirect. The URL carries
+/// only a random ID, so that a crafted link cannot inject its own text.
 pub(crate) struct Notes {
     rng: Rng,
     waiting: Mutex<VecDeque<(String, String)>>,
@@ -76,7 +78,7 @@ impl Notes {
         id
     }
 
-    /// The note of that id, once.
+    /// Removes and returns the message with this ID.
     pub(crate) fn take(&self, id: &str) -> Option<String> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let at = waiting.iter().position(|(waits, _)| waits == id)?;

@@ -1,4 +1,4 @@
-//! Brokers: who is there, how far each copy is, and what one says of itself.
+//! The broker list and the broker page, with replication status, statistics and configuration.
 
 use maud::{Markup, html};
 
@@ -10,7 +10,7 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show::{self, NONE};
 use crate::visit::Visit;
 
-/// All brokers, masters before their slaves.
+/// Renders the broker list. Each master precedes its slaves.
 pub(super) fn table(brokers: &Brokers) -> Markup {
     html! {
         @if brokers.list.is_empty() { p .quiet { "No broker is known." } } @else {
@@ -55,7 +55,7 @@ fn disk(ratio: Option<&String>) -> String {
     ratio.map_or_else(|| NONE.to_owned(), |ratio| format!("{:.0} %", ratio * 100.0))
 }
 
-/// What a copy lacks, as its master says.
+/// Formats a replica's lag in bytes, as reported by its master.
 fn behind(brokers: &Brokers, of: &Broker) -> String {
     let masters = brokers.list.iter().filter(|broker| broker.name == of.name);
     let mut replicas = masters.filter_map(|it| it.copies.as_ref()).flat_map(|it| &it.replicas);
@@ -69,7 +69,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
     let name = visit.fields.need("name", "the broker's name")?;
     let id = visit.fields.get("id").unwrap_or("0");
     let brokers = visit.cluster.brokers().await;
-    // Only a broker that the name servers know: an address of the reader's is never asked.
+    // Query only brokers that are registered with the name servers, never an address from the
+    // request.
     let found = brokers.list.iter().find(|it| it.name == name && it.id.to_string() == id);
     let broker = found.ok_or_else(|| {
         Trouble::missing(format!("no broker {name} with id {id} is registered"))

@@ -1,4 +1,4 @@
-//! Dead letters: which groups have some, what they are, and sending them again.
+//! The dead-letter pages, which list a group's dead letters and resend selected messages.
 
 use maud::{Markup, html};
 use message::topic;
@@ -10,7 +10,7 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show;
 use crate::visit::Visit;
 
-/// Letters that are shown at once, and looked through for those that are chosen.
+/// The number of most recent dead letters that are listed and can be selected for resending.
 const SHOWN_MAX: u32 = 200;
 
 pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
@@ -20,7 +20,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
     }
 }
 
-/// The groups that have some.
+/// Lists the consumer groups that have a dead-letter topic.
 async fn groups(visit: &Visit) -> Result<Reply, Trouble> {
     let (query, page) = (visit.fields.get("q").unwrap_or_default(), visit.fields.page()?);
     let topics = visit.cluster.topics().await;
@@ -92,7 +92,7 @@ fn unreadable(group: &str, cause: &str) -> Trouble {
     Trouble::cluster(format!("the dead letters of {group} cannot be read: {cause}"))
 }
 
-/// Sends the chosen ones again.
+/// Resends the selected dead letters to their original topics.
 pub(super) async fn resend(visit: &Visit) -> Result<Reply, Trouble> {
     let group = visit.fields.need("group", "the group")?;
     let back = link("/dead-letters", &[("group", group)]);

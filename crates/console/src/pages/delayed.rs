@@ -1,4 +1,4 @@
-//! Messages that wait for their time.
+//! The page that lists and cancels pending delayed messages.
 
 use hotfire_client::DelayedQuery;
 use maud::html;
@@ -9,7 +9,8 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show;
 use crate::visit::Visit;
 
-/// Messages that are shown: the earliest.
+/// The maximum number of delayed messages listed. Messages with the earliest delivery time come
+/// first.
 const SHOWN_MAX: u32 = 200;
 
 pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
@@ -68,7 +69,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
     Ok(Page::new("Delayed messages", body).into())
 }
 
-/// Takes one back.
+/// Cancels a delayed message using its recall handle.
 pub(super) async fn cancel(visit: &Visit) -> Result<Reply, Trouble> {
     let handle = visit.fields.need("handle", "the message")?;
     let recalled = visit.cluster.ask(visit.cluster.client.recall(handle)).await;

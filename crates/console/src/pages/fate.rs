@@ -1,5 +1,5 @@
-//! What became of a message: for each group of its topic, whether it has consumed it, failed on it, or is
-//! still on the way.
+//! The consumption status of a message in each consumer group of its topic: consumed, pending,
+//! filtered out, retried or dead-lettered.
 
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ use crate::layout::troubles;
 use crate::show;
 use crate::visit::Visit;
 
-/// Groups that are asked about.
+/// The maximum number of consumer groups queried for one message.
 const GROUPS_MAX: usize = 32;
-/// How long they are waited for.
+/// The timeout for querying the status in all groups.
 const PATIENCE: Duration = Duration::from_millis(1_500);
 
-/// What a group has done with a message.
+/// The status of a message in one consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Fate {
     Consumed,
-    /// So many messages before it are not consumed either.
+    /// Not consumed yet. The value is the number of unconsumed messages ahead of it in the queue.
     Waits(i64),
-    /// The group's members do not want its tag.
+    /// The message's tag does not match this subscription expression.
     Unwanted(String),
     Dead,
     Failed(u32),
-    /// The group keeps no offset of this queue at its broker.
+    /// The broker has no committed offset for this group and queue.
     Unknown,
 }
 
-/// A table of all groups.
+/// Renders a table with the message's status in each consumer group.
 pub(super) async fn show(visit: &Visit, stored: &MessageExt) -> Markup {
     let brokers = visit.cluster.brokers().await;
     let store = stored.store_host.to_string();
@@ -114,7 +114,8 @@ async fn ask(
     })
 }
 
-/// The copies of a message in another topic, which may not exist.
+/// Finds the messages with unique key `id` in a retry or dead-letter topic. Returns an empty list
+/// if the topic does not exist.
 async fn copies(client: &Client, topic: &str, id: &str) -> Result<Vec<MessageExt>, ClientError> {
     let query = KeyQuery {
         topic: topic.to_owned(),
@@ -130,7 +131,8 @@ async fn copies(client: &Client, topic: &str, id: &str) -> Result<Vec<MessageExt
     }
 }
 
-/// Whether a subscription by tags takes a message; one by a condition is not decided here.
+/// Returns true if the subscription matches the tag. SQL92 filters are not evaluated and always
+/// match.
 fn wants(wanted: &SubscriptionData, tag: Option<&str>) -> bool {
     wanted.expression_type == SubscriptionData::SQL92
         || wanted.tags_set.is_empty()
@@ -142,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_passes_over_tags_that_it_does_not_want() {
+    fn subscription_matches_only_its_tags() {
         let wanted = |tags| SubscriptionData::for_tags("T", tags).expect("tags");
         assert!(wants(&wanted("*"), None) && wants(&wanted("A || B"), Some("B")));
         assert!(!wants(&wanted("A || B"), Some("C")) && !wants(&wanted("A"), None));

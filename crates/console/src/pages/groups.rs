@@ -1,4 +1,4 @@
-//! Groups: how far each is behind, where it is in every queue, and who its members are.
+//! The consumer group list and the group page, with lag, offsets per queue and connected consumers.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show;
 use crate::visit::Visit;
 
-/// Topics that a list names of each group.
+/// The maximum number of topics named per group in a list.
 const TOPICS_SHOWN: usize = 3;
 
-/// The topics that a group consumes; its own retries are none of them.
+/// Renders links to the topics that a group consumes, excluding retry topics.
 pub(super) fn topics_of(group: &Group) -> Markup {
     let mut topics = group.topics.keys().filter(|name| !topic::is_retry(name));
     let shown: Vec<&String> = topics.by_ref().take(TOPICS_SHOWN).collect();
@@ -61,15 +61,15 @@ pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
     Ok(Page::new("Groups", body).into())
 }
 
-/// A queue, and where a group is in it.
+/// A queue and the group's offsets in it.
 type Place<'a> = (&'a MessageQueue, &'a OffsetWrapper);
 
-/// What all brokers say of one group.
+/// The offsets, consumers and subscriptions of one group, merged across all masters.
 #[derive(Default)]
 struct Found {
     queues: BTreeMap<MessageQueue, OffsetWrapper>,
     members: BTreeMap<String, Connection>,
-    /// What it wants, by topic.
+    /// The group's subscriptions, keyed by topic.
     wanted: BTreeMap<String, SubscriptionData>,
     troubles: Vec<String>,
 }
@@ -77,7 +77,7 @@ struct Found {
 impl Found {
     fn add(&mut self, members: ConsumerConnection) {
         self.wanted.extend(members.subscription_table);
-        // A member has a connection to each broker.
+        // A consumer connects to every broker, so deduplicate by client ID.
         let members = members.connection_set.into_iter();
         self.members.extend(members.map(|member| (member.client_id.clone(), member)));
     }

@@ -1,4 +1,4 @@
-//! Messages: by id, by key, by time, and one with all that it says.
+//! Message search by ID, key or time, and the message detail page.
 
 use std::time::Duration;
 
@@ -15,18 +15,18 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show;
 use crate::visit::Visit;
 
-/// The group in whose name messages are read. It commits nothing.
+/// The consumer group that the console uses to read messages. It never commits offsets.
 const GROUP: &str = "hotfire-console";
-/// Messages that are shown at once.
+/// The maximum number of messages in a search result.
 const SHOWN_MAX: usize = 64;
-/// Messages that are read from one queue.
+/// The maximum number of messages pulled from each queue.
 const PULLED: u32 = 32;
-/// Queues that are read from for one page: of more, those that were written last.
+/// The maximum number of queues read per search. The most recently written queues are preferred.
 const QUEUES_MAX: usize = 32;
-/// How long queues are waited for.
+/// The timeout for pulling from all queues.
 const PATIENCE: Duration = Duration::from_millis(1_500);
 
-/// What was found, and what may be missing.
+/// The messages found, with warnings if the result may be incomplete.
 #[derive(Default)]
 struct Found {
     messages: Vec<MessageExt>,
@@ -88,12 +88,12 @@ fn table(messages: &[MessageExt]) -> Markup {
     }
 }
 
-/// The address of a message's page.
+/// Returns the URL of a message's detail page.
 fn one(it: &MessageExt) -> String {
     link("/message", &[("topic", &it.message.topic), ("id", &it.message_id())])
 }
 
-/// Orders messages by when they were stored; those of one moment as they stand in their queue.
+/// Returns a key that sorts messages by store time, then by queue offset.
 fn age(message: &MessageExt) -> (u64, u64) {
     (message.store_timestamp, message.queue_offset.0)
 }
@@ -146,7 +146,8 @@ fn no_messages(topic: &str, cause: &str) -> Trouble {
         .remedy("check the topic's name; the list of topics has a search")
 }
 
-/// The first messages from a time on, or the newest.
+/// Finds the first messages at or after the position `at`. Finds the latest messages if `at` is
+/// absent or `last`.
 async fn by_time(visit: &Visit, topic: &str, at: Option<Position>) -> Result<Found, Trouble> {
     let name = topic.to_owned();
     let asked = visit.cluster.everywhere(|client, master| {
@@ -209,7 +210,8 @@ async fn pull(
     };
     let mut messages = consumer.pull(queue, from, PULLED, &PullOptions::default()).await?.messages;
     if let Some(Position::Time(ms)) = at {
-        // Where the time is behind the newest message, the search gives the newest.
+        // If the timestamp is later than the newest message, the offset search still returns that
+        // message.
         messages.retain(|message| message.store_timestamp >= ms);
     }
     Ok(messages)

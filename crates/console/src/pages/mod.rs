@@ -1,4 +1,4 @@
-//! The pages, and what their forms do.
+//! Routing to the page and form handlers.
 
 mod brokers;
 mod dead_letters;
@@ -17,7 +17,7 @@ use hyper::StatusCode;
 use crate::response::{Reply, Trouble};
 use crate::visit::Visit;
 
-/// What shows something.
+/// The paths that accept GET.
 const SHOWN: [&str; 12] = [
     "/",
     "/broker",
@@ -32,7 +32,7 @@ const SHOWN: [&str; 12] = [
     "/delayed",
     "/transactions",
 ];
-/// What changes something.
+/// The paths that accept POST.
 const DONE: [&str; 5] = [
     "/topic/send",
     "/group/reset",
@@ -41,7 +41,7 @@ const DONE: [&str; 5] = [
     "/transactions/decide",
 ];
 
-/// The answer to a request that was let in.
+/// Dispatches a request that has passed the access checks to its handler.
 pub(crate) async fn reply(visit: &Visit, is_post: bool) -> Result<Reply, Trouble> {
     match (is_post, visit.path.as_str()) {
         (false, "/") => overview::show(visit).await,

@@ -1,4 +1,5 @@
-//! The first page: what needs somebody, the last hours, the brokers, the groups furthest behind.
+//! The overview page: alerts, throughput and lag charts, brokers, and the groups with the highest
+//! lag.
 
 use maud::{Markup, html};
 
@@ -11,7 +12,7 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show;
 use crate::visit::Visit;
 
-/// Groups on the first page.
+/// The maximum number of consumer groups on the overview page.
 const GROUPS_SHOWN: usize = 8;
 
 pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
@@ -31,7 +32,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
     Ok(Page::new("Overview", body).live().into())
 }
 
-/// What an operator should look at.
+/// Renders alerts for the problems that need an operator's attention.
 fn concerns(brokers: &Brokers, groups: &Groups) -> Markup {
     let mut found: Vec<String> = brokers.trouble.clone().into_iter().collect();
     if brokers.trouble.is_none() && brokers.list.is_empty() {

@@ -1,4 +1,4 @@
-//! Letting a group go on somewhere else in a topic: first what would move, then the move.
+//! Resetting a consumer group's offsets for a topic, with a preview before the reset.
 
 use hotfire_client::{Move, ResetTo};
 use maud::{Markup, html};
@@ -9,7 +9,7 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show;
 use crate::visit::Visit;
 
-/// What the form asks for.
+/// The parameters of the reset form.
 struct Wanted<'a> {
     group: &'a str,
     topic: &'a str,
@@ -41,7 +41,7 @@ async fn plan(visit: &Visit, wanted: &Wanted<'_>, to: ResetTo) -> Result<Vec<Mov
     Ok(moves)
 }
 
-/// Asks where to, and shows what that would do.
+/// Renders the reset form. If a target position is given, also previews the new offsets.
 pub(super) async fn preview(visit: &Visit) -> Result<Reply, Trouble> {
     let wanted = read(visit)?;
     let text = visit.fields.get("to").unwrap_or_default();
@@ -73,7 +73,8 @@ pub(super) async fn preview(visit: &Visit) -> Result<Reply, Trouble> {
     Ok(Page::new("Move a group", body).into())
 }
 
-/// A place that means the same later on: an hour ago is another time in a minute.
+/// Formats the target position for the confirmation form. A relative time such as `1h` becomes an
+/// absolute timestamp, so that the reset uses the same time as the preview.
 fn fixed(to: ResetTo) -> String {
     match to {
         ResetTo::First => "first".to_owned(),
@@ -108,7 +109,7 @@ fn table(moves: &[Move]) -> Markup {
     }
 }
 
-/// Moves it.
+/// Resets the group's offsets and redirects to the group page.
 pub(super) async fn reset(visit: &Visit) -> Result<Reply, Trouble> {
     let wanted = read(visit)?;
     let to = wanted.to.ok_or_else(|| Trouble::request("where the group shall go on is missing"))?;

@@ -1,4 +1,4 @@
-//! A test message.
+//! Sending a test message from the topic page.
 
 use hotfire_client::{Producer, ProducerConfig, SendStatus};
 use maud::{Markup, html};
@@ -8,10 +8,10 @@ use crate::fields::link;
 use crate::response::{Reply, Trouble};
 use crate::visit::Visit;
 
-/// The group in whose name it is sent.
+/// The producer group that the console uses for test messages.
 const GROUP: &str = "hotfire-console";
 
-/// The form for a message to that topic.
+/// Renders the form for sending a test message to `topic`.
 pub(super) fn form(visit: &Visit, topic: &str) -> Markup {
     visit.form(
         "/topic/send",
@@ -29,10 +29,10 @@ pub(super) fn form(visit: &Visit, topic: &str) -> Markup {
     )
 }
 
-/// Sends it, and shows it.
+/// Sends the test message and redirects to its detail page.
 pub(super) async fn send(visit: &Visit) -> Result<Reply, Trouble> {
     let topic = visit.fields.need("topic", "the topic")?;
-    // Browsers send each line's end as two characters.
+    // Browsers submit line breaks as CRLF.
     let body = visit.fields.verbatim("body").replace("\r\n", "\n");
     let mut message = Message::new(topic, body);
     if let Some(tag) = visit.fields.get("tag") {

@@ -1,4 +1,4 @@
-//! Topics: all of them, and one with its queues and those who consume it.
+//! The topic list and the topic page, with queues and consumer groups.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show;
 use crate::visit::Visit;
 
-/// Which topics are listed, by what the address says.
+/// The filters of the topic list: value of the `kind` parameter, topic category and label.
 const KINDS: [(&str, Kind, &str); 4] = [
     ("", Kind::Users, "Users' topics"),
     ("retry", Kind::Retry, "Retries of groups"),
@@ -56,7 +56,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
     Ok(Page::new("Topics", body).into())
 }
 
-/// What is said of a topic at each broker; once, if all say the same.
+/// Formats one setting of a topic for each broker. Consecutive equal values are shown once.
 fn each(topic: &Topic, what: impl Fn(&TopicConfig) -> String) -> String {
     let mut said: Vec<String> = topic.at.values().map(what).collect();
     said.dedup();
@@ -83,7 +83,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
     let name = visit.fields.need("name", "the topic")?.to_owned();
     let mut topics = visit.cluster.topics().await;
     if topics.list.iter().all(|topic| topic.name != name) {
-        // The list is some seconds old, and the topic may be younger.
+        // The topic may have been created after the list was cached.
         visit.cluster.outdate();
         topics = visit.cluster.topics().await;
     }
@@ -157,7 +157,7 @@ fn table(queues: &BTreeMap<MessageQueue, TopicOffset>) -> Markup {
     }
 }
 
-/// The groups that consume it, with how far each is where brokers tell.
+/// Renders the consumer groups of a topic, with each group's lag if it is known.
 fn consumed(found: &BTreeMap<String, Option<Lag>>, topic: &str) -> Markup {
     html! {
         @if found.is_empty() { p .quiet { "No group has consumed it." } } @else {

@@ -1,4 +1,4 @@
-//! Transactions that nobody has decided, and deciding them in their producers' place.
+//! The page that lists pending transactions and lets an operator commit or roll them back.
 
 use hotfire_client::TransactionState;
 use maud::html;
@@ -8,7 +8,7 @@ use crate::response::{Page, Reply, Trouble};
 use crate::show;
 use crate::visit::Visit;
 
-/// Transactions that are shown: the oldest.
+/// The maximum number of pending transactions listed, oldest first.
 const SHOWN_MAX: u32 = 200;
 
 pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
@@ -64,7 +64,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
     Ok(Page::new("Transactions", body).into())
 }
 
-/// Decides one.
+/// Commits or rolls back a pending transaction on behalf of its producer.
 pub(super) async fn decide(visit: &Visit) -> Result<Reply, Trouble> {
     let (broker, id) =
         (visit.fields.need("broker", "the broker")?, visit.fields.need("id", "the id")?);

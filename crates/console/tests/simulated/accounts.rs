@@ -1,4 +1,4 @@
-//! Brokers that want to know who asks: so does the console.
+//! Tests of login and authorization when the brokers have ACL enabled.
 
 use crate::scene::{Scene, TOPIC, run};
 
@@ -7,7 +7,7 @@ const ACCOUNTS: &str = "accounts:
 - {accessKey: the-root, secretKey: 87654321, admin: true}
 ";
 
-/// Logs in; gives the browser's cookie.
+/// Logs in and returns the `Cookie` header, or the HTTP status if the login fails.
 async fn log_in(scene: &Scene, account: &str, secret: &str) -> Result<String, u16> {
     let form = format!("account={account}&secret={secret}&then=/topics");
     let answer = scene.post("/login", "/login", &form).await;
@@ -21,7 +21,7 @@ async fn log_in(scene: &Scene, account: &str, secret: &str) -> Result<String, u1
 }
 
 #[test]
-fn strangers_see_the_login_and_accounts_do_what_they_may() {
+fn login_is_required_and_account_permissions_apply() {
     run(40, "console:8082", Some(ACCOUNTS), async |scene| {
         let address = scene.runtime.net.resolve("console:8082").await.expect("an address")[0];
         let scene = scene.listening_at(&address.to_string());
@@ -38,7 +38,7 @@ fn strangers_see_the_login_and_accounts_do_what_they_may() {
 
         let root = log_in(&scene, "the-root", "87654321").await.expect("he is known");
         let form = format!("topic={TOPIC}&body=hello");
-        // From elsewhere, too: he has an account.
+        // A logged-in user can make changes even though the console is not on a loopback address.
         let sent = scene.post_with("/topics", "/topic/send", &form, &root).await;
         assert_eq!(sent.status, 303, "{}", sent.body);
         let shown = scene.get_with(&format!("/topic?name={TOPIC}"), &root).await;
@@ -63,7 +63,7 @@ fn strangers_see_the_login_and_accounts_do_what_they_may() {
 }
 
 #[test]
-fn a_login_leads_to_pages_of_this_console_only() {
+fn login_redirects_only_within_the_console() {
     run(41, "127.0.0.1:8082", Some(ACCOUNTS), async |scene| {
         for then in ["//evil.example", "/%5Cevil.example", "http://evil.example", "evil", ""] {
             let form = format!("account=the-root&secret=87654321&then={then}");

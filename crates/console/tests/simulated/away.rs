@@ -1,11 +1,11 @@
-//! A broker that is away holds no page up, and is not taken for an empty one.
+//! Tests that an unreachable broker does not block pages and is not treated as empty.
 
 use message::Message;
 
 use crate::scene::{SECOND, TOPIC, run};
 
 #[test]
-fn what_is_known_is_shown_while_a_broker_is_away() {
+fn cached_data_is_shown_while_a_broker_is_down() {
     run(30, "127.0.0.1:8082", None, async |scene| {
         scene.send(Message::new(TOPIC, "first")).await;
         scene.control.sleep(3 * SECOND).await;
@@ -22,7 +22,7 @@ fn what_is_known_is_shown_while_a_broker_is_away() {
             assert!(took < 5 * SECOND, "{path} took {took:?}");
             assert_eq!(page.status, 200, "{path}: {}", page.body);
         }
-        // By now the question for a long list is given up, too.
+        // Wait until the background request for the topic list has also timed out.
         scene.control.sleep(20 * SECOND).await;
         let topics = scene.get("/topics").await;
         assert!(topics.body.contains("/topic?name=TopicTest"), "{}", topics.body);

@@ -1,4 +1,5 @@
-//! What forms do: a test message, moving a group, dead letters sent again, a delayed message cancelled.
+//! Tests of the forms: sending a test message, resetting offsets, resending dead letters and
+//! cancelling a delayed message.
 
 use message::Message;
 use protocol::header::{ConsumerSendMsgBackRequestHeader, UpdateConsumerOffsetRequestHeader};
@@ -9,7 +10,7 @@ use crate::scene::{SECOND, Scene, TOPIC, run};
 
 const HERE: &str = "127.0.0.1:8082";
 
-/// Asks the broker as a consumer would.
+/// Sends a consumer request directly to the broker and asserts that it succeeds.
 async fn ask(scene: &Scene, code: RequestCode, header: &impl CommandHeader) {
     let client =
         remoting::Client::new(Handles::from(&scene.runtime), None, ClientConfig::default());
@@ -22,7 +23,7 @@ async fn ask(scene: &Scene, code: RequestCode, header: &impl CommandHeader) {
 }
 
 #[test]
-fn a_test_message_is_sent_and_shown_with_what_became_of_it() {
+fn test_message_is_sent_and_shown_with_its_consumption_status() {
     run(20, HERE, None, async |scene| {
         scene.send(Message::new(TOPIC, "first")).await;
         let page = format!("/topic?name={TOPIC}");
@@ -39,7 +40,7 @@ fn a_test_message_is_sent_and_shown_with_what_became_of_it() {
 }
 
 #[test]
-fn a_group_is_moved_as_the_preview_says() {
+fn offset_reset_matches_its_preview() {
     run(21, HERE, None, async |scene| {
         let sent = scene.send(Message::new(TOPIC, "first")).await;
         let header = UpdateConsumerOffsetRequestHeader {
@@ -69,10 +70,10 @@ fn a_group_is_moved_as_the_preview_says() {
 }
 
 #[test]
-fn chosen_dead_letters_are_sent_again() {
+fn selected_dead_letters_are_resent() {
     run(22, HERE, None, async |scene| {
         scene.send(Message::new(TOPIC, "doomed").with_keys("k")).await;
-        // To consume nothing is to have consumed it all: the group is known by its offsets.
+        // Pull the message to learn its CommitLog offset, which the send-back request needs.
         let client = scene.client.clone();
         let read = scene.control.on(&scene.here, async move {
             let consumer = hotfire_client::PullConsumer::new(&client, "CG").expect("a name");

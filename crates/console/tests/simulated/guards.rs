@@ -1,4 +1,4 @@
-//! Requests of other sites, and those that make no sense.
+//! Tests that cross-site, invalid and unauthorized requests are rejected.
 
 use crate::scene::{Scene, TOPIC, run};
 
@@ -11,7 +11,7 @@ async fn stored(scene: &Scene) -> usize {
 }
 
 #[test]
-fn other_sites_change_nothing() {
+fn cross_site_posts_are_rejected() {
     run(10, HERE, None, async |scene| {
         scene.send(message::Message::new(TOPIC, "first")).await;
         let page = format!("/topic?name={TOPIC}");
@@ -38,7 +38,7 @@ fn other_sites_change_nothing() {
 }
 
 #[test]
-fn a_name_that_somebody_else_gave_this_address_shows_nothing() {
+fn unknown_host_names_are_rejected() {
     run(11, HERE, None, async |scene| {
         for host in ["evil.example", "evil.example:8082", "127.0.0.1.evil.example"] {
             let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
@@ -50,7 +50,7 @@ fn a_name_that_somebody_else_gave_this_address_shows_nothing() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_a_reason() {
+fn invalid_requests_are_rejected_with_a_reason() {
     run(12, HERE, None, async |scene| {
         for (path, status, says) in [
             ("/nowhere", 404, "there is no page /nowhere"),
@@ -78,7 +78,7 @@ fn what_makes_no_sense_is_refused_with_a_reason() {
 }
 
 #[test]
-fn from_elsewhere_it_only_shows() {
+fn remote_access_without_acl_is_read_only() {
     run(13, "console:8082", None, async |scene| {
         scene.send(message::Message::new(TOPIC, "first")).await;
         let address = scene.runtime.net.resolve("console:8082").await.expect("an address")[0];
@@ -89,7 +89,8 @@ fn from_elsewhere_it_only_shows() {
         let page = scene.ask(get).await;
         assert_eq!(page.status, 200, "{}", page.body);
         assert!(page.body.contains("Read-only") && page.field("token").is_none(), "{}", page.body);
-        // The token is on the login page, too: it is no right to change anything.
+        // The login page also contains the CSRF token, so the token alone must not grant write
+        // access.
         let get = format!("GET /login HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         let token = scene.ask(get).await.field("token").expect("a form").to_owned();
         let form = format!("token={token}&{FORM}");

@@ -1,4 +1,5 @@
-//! The console in a simulated world: before a real broker, asked as browsers ask.
+//! Integration tests that send HTTP requests to the console, which runs with a real broker inside
+//! the simulator.
 
 mod accounts;
 mod away;

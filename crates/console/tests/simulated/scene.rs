@@ -1,4 +1,4 @@
-//! A world with a name server, a broker and a console, and a browser that sees only text.
+//! The test fixture: a simulated name server, broker and console, and a minimal HTTP client.
 
 use std::time::Duration;
 
@@ -14,23 +14,23 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const TOPIC: &str = "TopicTest";
-/// What somebody writes who wants to run a script on an operator's screen.
+/// A cross-site scripting payload.
 pub(crate) const EVIL: &str = "\"'><script>alert(1)</script>&amp;";
-/// Where the broker's accounts stand.
+/// The path of the broker's ACL file.
 pub(crate) const ACL_FILE: &str = "accounts.yml";
 
-/// Where things run.
+/// The simulated nodes and the client that a test uses.
 pub(crate) struct Scene {
     pub(crate) control: Control,
     pub(crate) broker: Node,
-    /// Where the console runs, and the browser.
+    /// The node that runs the console and the HTTP client.
     pub(crate) here: Node,
     pub(crate) runtime: Runtime,
     pub(crate) client: Client,
     listen: String,
 }
 
-/// An answer as a browser sees it.
+/// A parsed HTTP response.
 #[derive(Debug)]
 pub(crate) struct Seen {
     pub(crate) status: u16,
@@ -39,20 +39,21 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// A header's value.
+    /// Returns the value of the first header with this name.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let pairs = self.head.lines().filter_map(|line| line.split_once(": "));
         pairs.filter(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value).next()
     }
 
-    /// The value of the first field of that name.
+    /// Returns the value of the first form field with this name in the HTML body.
     pub(crate) fn field(&self, name: &str) -> Option<&str> {
         let (_, rest) = self.body.split_once(&format!("name=\"{name}\" value=\""))?;
         rest.split('"').next()
     }
 }
 
-/// Runs a scenario with a console that listens there, in front of a broker with that file of accounts.
+/// Runs `scenario` against a console that listens on `listen`. If `accounts` is given, it becomes
+/// the broker's ACL file.
 pub(crate) fn run<F: Future<Output = ()>>(
     seed: u64,
     listen: &str,
@@ -109,12 +110,12 @@ pub(crate) fn run<F: Future<Output = ()>>(
 }
 
 impl Scene {
-    /// The same console, called by another address.
+    /// Changes the address that the HTTP client connects to and sends in the `Host` header.
     pub(crate) fn listening_at(self, listen: &str) -> Self {
         Self { listen: listen.to_owned(), ..self }
     }
 
-    /// Sends a message.
+    /// Sends a message to the broker with a producer.
     pub(crate) async fn send(&self, message: Message) -> SendResult {
         let client = self.client.clone();
         let sent = self.control.on(&self.here, async move {
@@ -124,14 +125,15 @@ impl Scene {
         sent.await.expect("the node lives").expect("the broker takes it")
     }
 
-    /// Writes a request as it is.
+    /// Sends a raw HTTP request and parses the response.
     pub(crate) async fn ask(&self, request: String) -> Seen {
         let (net, listen) = (self.runtime.net.clone(), self.listen.clone());
         let answer = self.control.on(&self.here, async move {
             let mut stream = net.connect(&listen, SECOND).await.expect("it listens");
             stream.write_all(request.as_bytes()).await.expect("it reads");
             let mut answer = Vec::new();
-            // What was refused before it was read may end in a reset.
+            // The connection may be reset if the console rejects the request before reading all of
+            // it.
             let _ = stream.read_to_end(&mut answer).await;
             String::from_utf8(answer).expect("text")
         });
@@ -141,12 +143,12 @@ impl Scene {
         Seen { status: status.expect("a status"), head: head.to_owned(), body: body.to_owned() }
     }
 
-    /// Asks for a page.
+    /// Sends a GET request.
     pub(crate) async fn get(&self, path: &str) -> Seen {
         self.get_with(path, "").await
     }
 
-    /// The same with further headers, each ended by `\r\n`.
+    /// Sends a GET request with additional headers, each terminated by `\r\n`.
     pub(crate) async fn get_with(&self, path: &str, headers: &str) -> Seen {
         let host = &self.listen;
         let request =
@@ -154,12 +156,12 @@ impl Scene {
         self.ask(request).await
     }
 
-    /// Sends a form, with the token of the page that it stands on.
+    /// Posts a form to `path` with the CSRF token taken from `page`.
     pub(crate) async fn post(&self, page: &str, path: &str, form: &str) -> Seen {
         self.post_with(page, path, form, "").await
     }
 
-    /// The same with further headers.
+    /// Posts a form like [`Self::post`], with additional headers.
     pub(crate) async fn post_with(
         &self,
         page: &str,
@@ -172,7 +174,7 @@ impl Scene {
         self.submit(path, &form, headers).await
     }
 
-    /// Sends a form as it is.
+    /// Posts a form without adding a CSRF token.
     pub(crate) async fn submit(&self, path: &str, form: &str, headers: &str) -> Seen {
         let (host, length) = (&self.listen, form.len());
         self.ask(format!(
@@ -182,7 +184,7 @@ impl Scene {
         .await
     }
 
-    /// The page that an answer leads to.
+    /// Asserts that `response` is a redirect and follows it.
     pub(crate) async fn follow(&self, answer: &Seen) -> Seen {
         assert_eq!(answer.status, 303, "{}", answer.body);
         self.get(answer.header("location").expect("a way")).await

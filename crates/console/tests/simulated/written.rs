@@ -1,4 +1,4 @@
-//! What users wrote is text on every page.
+//! Tests that user-supplied data is escaped on every page.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use crate::scene::{EVIL, SECOND, Scene, TOPIC, run};
 
 const HERE: &str = "127.0.0.1:8082";
 
-/// Fails when a page runs what somebody wrote; gives whether it shows it.
+/// Asserts that the page does not contain the unescaped payload. Returns true if it contains the
+/// escaped payload.
 fn shows(page: &str) -> bool {
     assert!(!page.contains("<script>alert"), "{page}");
     assert!(!page.contains("\"'>"), "{page}");
@@ -28,7 +29,7 @@ impl MessageListener for Listener {
     }
 }
 
-/// A member of a group whose id somebody has chosen with care.
+/// Starts a consumer whose client ID contains the cross-site scripting payload.
 async fn evil_member(scene: &Scene) -> (Client, PushConsumer) {
     let config = ClientConfig {
         instance_name: EVIL.to_owned(),
@@ -46,7 +47,7 @@ async fn evil_member(scene: &Scene) -> (Client, PushConsumer) {
 }
 
 #[test]
-fn bodies_keys_tags_and_client_ids_are_text() {
+fn bodies_keys_tags_and_client_ids_are_escaped() {
     run(1, HERE, None, async |scene| {
         let message = Message::new(TOPIC, EVIL.to_owned())
             .with_keys(EVIL)
@@ -71,7 +72,7 @@ fn bodies_keys_tags_and_client_ids_are_text() {
 }
 
 #[test]
-fn what_an_address_says_is_text_also_where_it_is_refused() {
+fn query_parameters_are_escaped_on_pages_and_errors() {
     run(2, HERE, None, async |scene| {
         let evil = "%22%27%3E%3Cscript%3Ealert(1)%3C/script%3E";
         for (path, status) in [
