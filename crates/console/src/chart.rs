@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use text::grouped;
 
+use crate::format;
 use crate::history::Series;
-use crate::show;
 
 /// The chart width in SVG units. The browser scales the chart to the available width.
 const WIDTH: f64 = 640.0;
@@ -32,7 +32,7 @@ pub(crate) fn chart(title: &str, series: &[(&str, &Series)]) -> Markup {
                 @for (number, (name, series)) in series.iter().enumerate() {
                     " " span .legend {
                         span class=(format!("key line{number}")) aria-hidden="true" {} (name) " "
-                        b { (show::rate(series.back().and_then(|(_, value)| *value))) }
+                        b { (format::rate(series.back().and_then(|(_, value)| *value))) }
                     }
                 }
             }
@@ -50,8 +50,8 @@ pub(crate) fn chart(title: &str, series: &[(&str, &Series)]) -> Markup {
                             path class=(format!("line line{number}")) d=(path(series, x, y)) {}
                         }
                     }
-                    span .from { (show::clock(begin)) }
-                    span .to { (show::clock(end)) }
+                    span .from { (format::clock(begin)) }
+                    span .to { (format::clock(end)) }
                 }
             }
         }

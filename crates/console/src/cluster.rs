@@ -16,32 +16,32 @@ use runtime::sync::{Either, race};
 use runtime::{Clock, Runtime, Tasks};
 use tokio::sync::mpsc;
 
-use crate::live::{Live, Seen};
+use crate::cache::{Cache, Snapshot};
 
 /// The timeout for a single request.
-const ASKED_MAX: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for fetching a broker's topic list or group list in the background.
-const LIST_MAX: Duration = Duration::from_secs(15);
+const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time that a page waits for each broker when it queries all masters.
-const PAGE_MAX: Duration = Duration::from_millis(1_500);
+const PAGE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The broker ID of a master.
-const MASTER: i64 = 0;
+const MASTER_ID: i64 = 0;
 
 /// A client for one account, with the cluster metadata cached for that account.
 pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) clock: Clock,
     tasks: Tasks,
-    brokers: Arc<Live<Brokers>>,
-    topics: Arc<Live<Topics>>,
-    groups: Arc<Live<Groups>>,
+    brokers: Arc<Cache<Brokers>>,
+    topics: Arc<Cache<Topics>>,
+    groups: Arc<Cache<Groups>>,
 }
 
 /// All registered brokers, sorted by name and ID.
 #[derive(Clone, Default)]
 pub(crate) struct Brokers {
     /// The error that prevented a refresh. If set, the list may be stale.
-    pub(crate) trouble: Option<String>,
+    pub(crate) warning: Option<String>,
     pub(crate) list: Vec<Broker>,
 }
 
@@ -53,18 +53,18 @@ pub(crate) struct Broker {
     pub(crate) id: i64,
     pub(crate) address: String,
     /// The broker's runtime statistics by name, or the error that prevented fetching them.
-    pub(crate) figures: Result<BTreeMap<String, String>, String>,
+    pub(crate) stats: Result<BTreeMap<String, String>, String>,
     /// True if the broker's ACL rejected the request for its statistics.
     pub(crate) is_denied: bool,
     /// The replication status. `None` if the request failed or the broker is a RocketMQ broker,
     /// whose response has a different format.
-    pub(crate) copies: Option<ha::Status>,
+    pub(crate) replication: Option<ha::Status>,
 }
 
 /// All topics, sorted by name.
 #[derive(Default)]
 pub(crate) struct Topics {
-    pub(crate) troubles: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     pub(crate) list: Vec<Topic>,
     tables: BTreeMap<String, Arc<BTreeMap<String, TopicConfig>>>,
 }
@@ -72,37 +72,37 @@ pub(crate) struct Topics {
 /// A topic, merged across the brokers that host it.
 pub(crate) struct Topic {
     pub(crate) name: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: TopicKind,
     /// The topic's configuration on each broker, keyed by broker name.
-    pub(crate) at: BTreeMap<String, TopicConfig>,
+    pub(crate) configs: BTreeMap<String, TopicConfig>,
 }
 
 /// The category of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Users,
+pub(crate) enum TopicKind {
+    Normal,
     Retry,
-    DeadLetters,
+    DeadLetter,
     System,
 }
 
 /// All consumer groups, sorted by name.
 #[derive(Default)]
 pub(crate) struct Groups {
-    pub(crate) troubles: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     pub(crate) list: Vec<Group>,
-    parts: BTreeMap<String, Arc<Part>>,
+    parts: BTreeMap<String, Arc<BrokerGroups>>,
 }
 
 /// The result of refreshing a list from all masters. `parts` is keyed by broker name.
-struct Renewed<P> {
+struct Refreshed<P> {
     masters: Vec<Master>,
-    troubles: Vec<String>,
+    warnings: Vec<String>,
     parts: BTreeMap<String, Arc<P>>,
 }
 
 /// The consumer groups on one broker, and their lag by group and topic.
-struct Part {
+struct BrokerGroups {
     names: Vec<String>,
     lags: BTreeMap<(String, String), Lag>,
 }
@@ -125,43 +125,43 @@ impl Group {
 impl Brokers {
     /// Returns the brokers whose ID is that of a master.
     pub(crate) fn masters(&self) -> impl Iterator<Item = &Broker> {
-        self.list.iter().filter(|broker| broker.id == MASTER)
+        self.list.iter().filter(|broker| broker.id == MASTER_ID)
     }
 }
 
 impl Cluster {
     pub(crate) fn new(runtime: &Runtime, config: ClientConfig) -> Arc<Self> {
-        let config = ClientConfig { request_timeout: LIST_MAX, ..config };
+        let config = ClientConfig { request_timeout: LIST_TIMEOUT, ..config };
         Arc::new(Self {
             client: Client::start(runtime, config),
-            brokers: Live::new(&runtime.clock, &runtime.tasks),
-            topics: Live::new(&runtime.clock, &runtime.tasks),
-            groups: Live::new(&runtime.clock, &runtime.tasks),
+            brokers: Cache::new(&runtime.clock, &runtime.tasks),
+            topics: Cache::new(&runtime.clock, &runtime.tasks),
+            groups: Cache::new(&runtime.clock, &runtime.tasks),
             clock: runtime.clock.clone(),
             tasks: runtime.tasks.clone(),
         })
     }
 
     /// Marks the cached topics and groups as stale, so that the next page waits for fresh data.
-    pub(crate) fn outdate(&self) {
-        self.topics.outdate();
-        self.groups.outdate();
+    pub(crate) fn invalidate(&self) {
+        self.topics.invalidate();
+        self.groups.invalidate();
     }
 
     /// Returns all brokers. If no name server has responded yet, the list is empty and carries a
     /// warning.
     pub(crate) async fn brokers(self: &Arc<Self>) -> Arc<Brokers> {
         let cluster = self.clone();
-        let seen = self.brokers.get(|last| async move { cluster.ask_brokers(last).await });
-        value(seen.await, || Brokers { trouble: Some(silent()), list: Vec::new() })
+        let snapshot = self.brokers.get(|last| async move { cluster.fetch_brokers(last).await });
+        value(snapshot.await, || Brokers { warning: Some(timeout_message()), list: Vec::new() })
     }
 
-    async fn ask_brokers(self: Arc<Self>, last: Option<Arc<Brokers>>) -> Brokers {
-        let clusters = match self.ask(self.client.admin().clusters()).await {
+    async fn fetch_brokers(self: Arc<Self>, last: Option<Arc<Brokers>>) -> Brokers {
+        let clusters = match self.request(self.client.admin().clusters()).await {
             Ok(clusters) => clusters,
             Err(cause) => {
                 let list = last.map(|last| last.list.clone()).unwrap_or_default();
-                return Brokers { trouble: Some(no_namesrv(&cause)), list };
+                return Brokers { warning: Some(namesrv_warning(&cause)), list };
             }
         };
         let members = clusters.broker_addr_table.into_values().flat_map(|broker| {
@@ -171,197 +171,198 @@ impl Cluster {
                 name: name.clone(),
                 id,
                 address,
-                figures: Err(silent()),
+                stats: Err(timeout_message()),
                 is_denied: false,
-                copies: None,
+                replication: None,
             })
         });
         let members: Vec<Broker> = members.collect();
-        let asked = self.ask_all(members, ASKED_MAX, |client, broker| async move {
-            let figures = client.admin().figures_at(&broker.address).await;
-            let is_denied = figures.as_ref().is_err_and(is_denied);
-            let figures = figures.map_err(|error| words(&error));
-            let copies = match figures {
+        let request = self.query_all(members, REQUEST_TIMEOUT, |client, broker| async move {
+            let stats = client.admin().figures_at(&broker.address).await;
+            let is_denied = stats.as_ref().is_err_and(is_denied);
+            let stats = stats.map_err(|error| describe_error(&error));
+            let replication = match stats {
                 Ok(_) => client.copies(&broker.address).await.ok(),
                 Err(_) => None,
             };
-            let copies = copies.and_then(|body| ha::Status::read(&body).ok());
-            Ok(Broker { figures, is_denied, copies, ..broker })
+            let replication = replication.and_then(|body| ha::Status::read(&body).ok());
+            Ok(Broker { stats, is_denied, replication, ..broker })
         });
-        let list = asked.await.into_iter().map(|(broker, said)| match said {
+        let list = request.await.into_iter().map(|(broker, result)| match result {
             Ok(broker) => broker,
-            Err(cause) => Broker { figures: Err(cause), ..broker },
+            Err(cause) => Broker { stats: Err(cause), ..broker },
         });
         let mut list: Vec<Broker> = list.collect();
         list.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
-        Brokers { trouble: None, list }
+        Brokers { warning: None, list }
     }
 
     /// Returns all topics, from the cache if it is fresh.
     pub(crate) async fn topics(self: &Arc<Self>) -> Arc<Topics> {
         let cluster = self.clone();
-        let seen = self.topics.get(|last| async move { cluster.ask_topics(last).await });
-        value(seen.await, || Topics { troubles: vec![silent()], ..Topics::default() })
+        let snapshot = self.topics.get(|last| async move { cluster.fetch_topics(last).await });
+        value(snapshot.await, || Topics { warnings: vec![timeout_message()], ..Topics::default() })
     }
 
-    async fn ask_topics(self: Arc<Self>, last: Option<Arc<Topics>>) -> Topics {
+    async fn fetch_topics(self: Arc<Self>, last: Option<Arc<Topics>>) -> Topics {
         let last = last.unwrap_or_default();
-        let renewed = self.renew(&last.tables, |client, master| async move {
+        let refreshed = self.refresh_parts(&last.tables, |client, master| async move {
             client.admin().topics_at(&master.address).await
         });
-        let Renewed { masters, troubles, parts } = renewed.await;
-        topics(troubles, parts, &masters)
+        let Refreshed { masters, warnings, parts } = refreshed.await;
+        topics(warnings, parts, &masters)
     }
 
     /// Returns all consumer groups, from the cache if it is fresh.
     pub(crate) async fn groups(self: &Arc<Self>) -> Arc<Groups> {
         let cluster = self.clone();
-        let seen = self.groups.get(|last| async move { cluster.ask_groups(last).await });
-        value(seen.await, || Groups { troubles: vec![silent()], ..Groups::default() })
+        let snapshot = self.groups.get(|last| async move { cluster.fetch_groups(last).await });
+        value(snapshot.await, || Groups { warnings: vec![timeout_message()], ..Groups::default() })
     }
 
-    async fn ask_groups(self: Arc<Self>, last: Option<Arc<Groups>>) -> Groups {
+    async fn fetch_groups(self: Arc<Self>, last: Option<Arc<Groups>>) -> Groups {
         let last = last.unwrap_or_default();
-        let renewed = self.renew(&last.parts, |client, master| async move {
+        let refreshed = self.refresh_parts(&last.parts, |client, master| async move {
             let admin = client.admin();
             let names = admin.groups_at(&master.address).await?.into_keys().collect();
             let mut lags = BTreeMap::new();
             Lag::add_all(&mut lags, &admin.progress_at(&master.address).await?);
-            Ok(Part { names, lags })
+            Ok(BrokerGroups { names, lags })
         });
-        let Renewed { troubles, parts, .. } = renewed.await;
-        groups(troubles, parts)
+        let Refreshed { warnings, parts, .. } = refreshed.await;
+        groups(warnings, parts)
     }
 
     /// Fetches each master's part of a list. If a master fails to respond, keeps its part from
     /// `last` and adds a warning.
-    async fn renew<P, F>(
+    async fn refresh_parts<P, F>(
         self: &Arc<Self>,
         last: &BTreeMap<String, Arc<P>>,
-        ask: impl Fn(Client, Master) -> F,
-    ) -> Renewed<P>
+        query: impl Fn(Client, Master) -> F,
+    ) -> Refreshed<P>
     where
         P: Send + Sync + 'static,
         F: Future<Output = Result<P, ClientError>> + Send + 'static,
     {
         let brokers = self.brokers().await;
-        let mut renewed = Renewed {
+        let mut refreshed = Refreshed {
             masters: Vec::new(),
-            troubles: brokers.trouble.clone().into_iter().collect(),
+            warnings: brokers.warning.clone().into_iter().collect(),
             parts: BTreeMap::new(),
         };
-        if brokers.trouble.is_some() && brokers.list.is_empty() {
-            renewed.parts = last.clone();
-            return renewed;
+        if brokers.warning.is_some() && brokers.list.is_empty() {
+            refreshed.parts = last.clone();
+            return refreshed;
         }
-        for (master, said) in self.ask_masters(&brokers, LIST_MAX, ask).await {
+        for (master, result) in self.query_available_masters(&brokers, LIST_TIMEOUT, query).await {
             let known = last.get(&master.name).cloned();
-            let part = match said {
+            let part = match result {
                 Ok(part) => Some(Arc::new(part)),
                 Err(cause) => {
-                    renewed.troubles.push(old(&master.name, &cause, known.is_some()));
+                    refreshed.warnings.push(stale_warning(&master.name, &cause, known.is_some()));
                     known
                 }
             };
-            renewed.parts.extend(part.map(|part| (master.name.clone(), part)));
-            renewed.masters.push(master);
+            refreshed.parts.extend(part.map(|part| (master.name.clone(), part)));
+            refreshed.masters.push(master);
         }
-        renewed
+        refreshed
     }
 
     /// Queries all masters concurrently while a page is being rendered, and returns each master's
     /// result. A master that failed the last statistics request is reported as failed without being
     /// queried, unless that failure was an ACL rejection.
-    pub(crate) async fn everywhere<T, F>(
+    pub(crate) async fn query_masters<T, F>(
         self: &Arc<Self>,
-        ask: impl Fn(Client, Master) -> F,
+        query: impl Fn(Client, Master) -> F,
     ) -> Vec<(Master, Result<T, String>)>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, ClientError>> + Send + 'static,
     {
         let brokers = self.brokers().await;
-        self.ask_masters(&brokers, PAGE_MAX, ask).await
+        self.query_available_masters(&brokers, PAGE_TIMEOUT, query).await
     }
 
-    async fn ask_masters<T, F>(
+    async fn query_available_masters<T, F>(
         &self,
         brokers: &Brokers,
-        patience: Duration,
-        ask: impl Fn(Client, Master) -> F,
+        timeout: Duration,
+        query: impl Fn(Client, Master) -> F,
     ) -> Vec<(Master, Result<T, String>)>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, ClientError>> + Send + 'static,
     {
-        let (mut masters, mut away) = (Vec::new(), Vec::new());
+        let (mut masters, mut unavailable) = (Vec::new(), Vec::new());
         for broker in brokers.masters() {
             let master = Master {
                 cluster: broker.cluster.clone(),
                 name: broker.name.clone(),
                 address: broker.address.clone(),
             };
-            match &broker.figures {
-                Err(cause) if !broker.is_denied => away.push((master, Err(cause.clone()))),
+            match &broker.stats {
+                Err(cause) if !broker.is_denied => unavailable.push((master, Err(cause.clone()))),
                 _ => masters.push(master),
             }
         }
-        let mut said = self.ask_all(masters, patience, ask).await;
-        said.append(&mut away);
-        said
+        let mut result = self.query_all(masters, timeout, query).await;
+        result.append(&mut unavailable);
+        result
     }
 
     /// Runs one request per item concurrently and returns the results in item order. A request that
     /// does not complete within `timeout` yields a timeout error.
-    pub(crate) async fn ask_all<Q, T, F>(
+    pub(crate) async fn query_all<Q, T, F>(
         &self,
-        about: Vec<Q>,
-        patience: Duration,
-        ask: impl Fn(Client, Q) -> F,
+        items: Vec<Q>,
+        timeout: Duration,
+        query: impl Fn(Client, Q) -> F,
     ) -> Vec<(Q, Result<T, String>)>
     where
         Q: Clone,
         T: Send + 'static,
         F: Future<Output = Result<T, ClientError>> + Send + 'static,
     {
-        let (sender, mut answers) = mpsc::unbounded_channel();
-        for (number, one) in about.iter().enumerate() {
-            let (sender, asked) = (sender.clone(), ask(self.client.clone(), one.clone()));
+        let (sender, mut responses) = mpsc::unbounded_channel();
+        for (number, one) in items.iter().enumerate() {
+            let (sender, request) = (sender.clone(), query(self.client.clone(), one.clone()));
             self.tasks.detach("console.ask_one", async move {
                 // The receiver is gone if the caller has already timed out.
-                let _ = sender.send((number, asked.await.map_err(|error| words(&error))));
+                let _ =
+                    sender.send((number, request.await.map_err(|error| describe_error(&error))));
             });
         }
         drop(sender);
-        let mut said: Vec<(Q, Result<T, String>)> =
-            about.into_iter().map(|one| (one, Err(silent()))).collect();
-        let deadline = self.clock.monotonic() + patience;
+        let mut result: Vec<(Q, Result<T, String>)> =
+            items.into_iter().map(|one| (one, Err(timeout_message()))).collect();
+        let deadline = self.clock.monotonic() + timeout;
         loop {
-            match race(answers.recv(), self.clock.sleep_until(deadline)).await {
-                Either::Left(Some((number, answer))) => said[number].1 = answer,
-                Either::Left(None) | Either::Right(()) => return said,
+            match race(responses.recv(), self.clock.sleep_until(deadline)).await {
+                Either::Left(Some((number, response))) => result[number].1 = response,
+                Either::Left(None) | Either::Right(()) => return result,
             }
         }
     }
 
     /// Awaits a single request for up to `REQUEST_TIMEOUT`, and formats any error for display.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn request<T>(
         &self,
-        asked: impl Future<Output = Result<T, ClientError>>,
+        request: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<T, String> {
-        match self.clock.timeout(ASKED_MAX, asked).await {
-            Ok(answer) => answer.map_err(|error| words(&error)),
-            Err(_) => Err(silent()),
+        match self.clock.timeout(REQUEST_TIMEOUT, request).await {
+            Ok(response) => response.map_err(|error| describe_error(&error)),
+            Err(_) => Err(timeout_message()),
         }
     }
 }
 
-fn value<T>(seen: Option<Seen<T>>, otherwise: impl FnOnce() -> T) -> Arc<T> {
-    seen.map_or_else(|| Arc::new(otherwise()), |seen| seen.value)
+fn value<T>(snapshot: Option<Snapshot<T>>, otherwise: impl FnOnce() -> T) -> Arc<T> {
+    snapshot.map_or_else(|| Arc::new(otherwise()), |snapshot| snapshot.value)
 }
 
 fn topics(
-    troubles: Vec<String>,
+    warnings: Vec<String>,
     tables: BTreeMap<String, Arc<BTreeMap<String, TopicConfig>>>,
     masters: &[Master],
 ) -> Topics {
@@ -371,27 +372,27 @@ fn topics(
             all.entry(name).or_default().insert(broker.clone(), config.clone());
         }
     }
-    let list = all.into_iter().map(|(name, at)| {
+    let list = all.into_iter().map(|(name, configs)| {
         // Each broker has two system topics, named after the broker and after its cluster.
         let is_own = |master: &Master| master.name == name || master.cluster == name;
         let kind = match name {
-            _ if topic::is_retry(name) => Kind::Retry,
-            _ if topic::is_dead_letter(name) => Kind::DeadLetters,
+            _ if topic::is_retry(name) => TopicKind::Retry,
+            _ if topic::is_dead_letter(name) => TopicKind::DeadLetter,
             _ if topic::is_system(name)
                 || name.ends_with(topic::REPLY_SUFFIX)
                 || masters.iter().any(is_own) =>
             {
-                Kind::System
+                TopicKind::System
             }
-            _ => Kind::Users,
+            _ => TopicKind::Normal,
         };
-        Topic { name: name.to_owned(), kind, at }
+        Topic { name: name.to_owned(), kind, configs }
     });
     let list = list.collect();
-    Topics { troubles, list, tables }
+    Topics { warnings, list, tables }
 }
 
-fn groups(troubles: Vec<String>, parts: BTreeMap<String, Arc<Part>>) -> Groups {
+fn groups(warnings: Vec<String>, parts: BTreeMap<String, Arc<BrokerGroups>>) -> Groups {
     let mut all: BTreeMap<&str, BTreeMap<String, Lag>> = BTreeMap::new();
     for part in parts.values() {
         for name in &part.names {
@@ -409,19 +410,20 @@ fn groups(troubles: Vec<String>, parts: BTreeMap<String, Arc<Part>>) -> Groups {
         topics,
     };
     let list = all.into_iter().map(group).collect();
-    Groups { troubles, list, parts }
+    Groups { warnings, list, parts }
 }
 
-fn silent() -> String {
+fn timeout_message() -> String {
     "no answer in time".to_owned()
 }
 
-fn old(broker: &str, cause: &str, is_known: bool) -> String {
-    let then = if is_known { "; what it said before is shown" } else { "; what it has is unknown" };
-    format!("{broker}: {cause}{then}")
+fn stale_warning(broker: &str, cause: &str, is_known: bool) -> String {
+    let consequence =
+        if is_known { "; what it said before is shown" } else { "; what it has is unknown" };
+    format!("{broker}: {cause}{consequence}")
 }
 
-fn no_namesrv(cause: &str) -> String {
+fn namesrv_warning(cause: &str) -> String {
     format!("the name servers do not say which brokers there are: {cause}")
 }
 
@@ -436,7 +438,7 @@ fn is_denied(error: &ClientError) -> bool {
 }
 
 /// Formats a client error for display.
-pub(crate) fn words(error: &ClientError) -> String {
+pub(crate) fn describe_error(error: &ClientError) -> String {
     match error {
         ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. } => {
             "this broker cannot tell: only hotfire's can".to_owned()

@@ -2,7 +2,7 @@
 
 use text::Position;
 
-use crate::response::Trouble;
+use crate::response::PageError;
 
 /// Name-value pairs in the order in which they were sent.
 #[derive(Clone, Debug, Default)]
@@ -10,7 +10,7 @@ pub(crate) struct Fields(Vec<(String, String)>);
 
 impl Fields {
     /// Parses a URL-encoded query string or form body. Invalid UTF-8 is replaced with U+FFFD.
-    pub(crate) fn read(encoded: &[u8]) -> Self {
+    pub(crate) fn parse(encoded: &[u8]) -> Self {
         Self(form_urlencoded::parse(encoded).into_owned().collect())
     }
 
@@ -34,29 +34,28 @@ impl Fields {
     }
 
     /// Returns the value of a required field. `label` names the field in the error message.
-    pub(crate) fn need(&self, name: &str, what: &str) -> Result<&str, Trouble> {
+    pub(crate) fn required(&self, name: &str, label: &str) -> Result<&str, PageError> {
         self.get(name).ok_or_else(|| {
-            Trouble::request(format!("{what} is missing")).remedy("go back and fill it in")
+            PageError::bad_request(format!("{label} is missing")).hint("go back and fill it in")
         })
     }
 
     /// Parses the field as a position in a topic: a timestamp, `first` or `last`. Timestamps
     /// without a time zone are UTC, like all times in the console.
-    pub(crate) fn position(&self, name: &str, now_ms: u64) -> Result<Option<Position>, Trouble> {
+    pub(crate) fn position(&self, name: &str, now_ms: u64) -> Result<Option<Position>, PageError> {
         let Some(text) = self.get(name) else { return Ok(None) };
-        let wrong = |cause| Trouble::request(format!("{text:?} is no place in a topic: {cause}"));
-        Position::in_utc(text, now_ms).map(Some).map_err(wrong)
+        let invalid =
+            |cause| PageError::bad_request(format!("{text:?} is no place in a topic: {cause}"));
+        Position::in_utc(text, now_ms).map(Some).map_err(invalid)
     }
 
     /// Returns the zero-based page index. The `page` parameter itself is one-based.
-    pub(crate) fn page(&self) -> Result<usize, Trouble> {
+    pub(crate) fn page(&self) -> Result<usize, PageError> {
         let Some(text) = self.get("page") else { return Ok(0) };
         match text.parse::<usize>() {
             Ok(page @ 1..) => Ok(page - 1),
-            _ => {
-                Err(Trouble::request(format!("{text:?} is no page"))
-                    .remedy("give a number from 1 on"))
-            }
+            _ => Err(PageError::bad_request(format!("{text:?} is no page"))
+                .hint("give a number from 1 on")),
         }
     }
 }
@@ -79,13 +78,13 @@ mod tests {
         let (path, query) = link.split_once('?').expect("a query");
         assert_eq!(path, "/topic");
         assert!(query.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>\"'".contains(&byte)));
-        let fields = Fields::read(query.as_bytes());
+        let fields = Fields::parse(query.as_bytes());
         assert_eq!((fields.get("name"), fields.get("q")), (Some(name), None));
     }
 
     #[test]
     fn page_parameter_is_one_based() {
-        let page = |text: &str| Fields::read(text.as_bytes()).page().ok();
+        let page = |text: &str| Fields::parse(text.as_bytes()).page().ok();
         assert_eq!(["", "page=1", "page=3"].map(page), [Some(0), Some(0), Some(2)]);
         assert_eq!(["page=0", "page=-1", "page=x"].map(page), [None, None, None]);
     }

@@ -10,62 +10,64 @@ use std::net::{IpAddr, SocketAddr};
 use hyper::StatusCode;
 use hyper::header::{self, HeaderMap, HeaderName};
 
-use crate::response::Trouble;
+use crate::response::PageError;
 
 /// The header in which browsers report whether a request is same-origin or cross-site.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// The host names that the console accepts in the `Host` header.
-pub(crate) struct Names {
+pub(crate) struct AllowedHosts {
     /// The address on which the console listens.
     pub(crate) local: SocketAddr,
     /// The host names configured by the operator. IP addresses and `localhost` are always accepted.
-    pub(crate) given: Vec<String>,
+    pub(crate) configured: Vec<String>,
 }
 
-impl Names {
+impl AllowedHosts {
     /// Validates the `Host` header. Returns true if the request is local, which means that both the
     /// `Host` header and the listen address refer to the loopback interface.
-    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<bool, Trouble> {
+    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<bool, PageError> {
         let host = text(headers, &header::HOST).unwrap_or_default();
         let name = without_port(host);
         let address = name.parse::<IpAddr>().ok();
         let is_localhost = name == "localhost" || name.ends_with(".localhost");
-        let is_given = self.given.iter().any(|given| given.eq_ignore_ascii_case(name));
-        if address.is_none() && !is_localhost && !is_given {
-            let what = format!("this console does not go by the name {name:?}");
-            return Err(Trouble::new(StatusCode::MISDIRECTED_REQUEST, what).remedy(
+        let is_configured =
+            self.configured.iter().any(|configured| configured.eq_ignore_ascii_case(name));
+        if address.is_none() && !is_localhost && !is_configured {
+            let message = format!("this console does not go by the name {name:?}");
+            return Err(PageError::new(StatusCode::MISDIRECTED_REQUEST, message).hint(
                 "open it by its address, or start it with --host NAME if the name is its own",
             ));
         }
-        let is_here = is_localhost || address.is_some_and(|address| address.is_loopback());
-        Ok(is_here && self.local.ip().is_loopback())
+        let is_local = is_localhost || address.is_some_and(|address| address.is_loopback());
+        Ok(is_local && self.local.ip().is_loopback())
     }
 }
 
 /// Rejects a request if its `Origin` or `Sec-Fetch-Site` header shows that it came from another
 /// origin.
-pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Trouble> {
+pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
     let host = text(headers, &header::HOST).unwrap_or_default();
-    let is_ours = |origin: &str| {
+    let is_same_origin = |origin: &str| {
         let origin = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
         origin.is_some_and(|origin| origin.eq_ignore_ascii_case(host))
     };
-    let is_from_elsewhere = text(headers, &header::ORIGIN).is_some_and(|origin| !is_ours(origin))
+    let is_cross_origin = text(headers, &header::ORIGIN)
+        .is_some_and(|origin| !is_same_origin(origin))
         || text(headers, &FETCH_SITE).is_some_and(|site| !["same-origin", "none"].contains(&site));
-    if is_from_elsewhere {
-        return Err(Trouble::new(
+    if is_cross_origin {
+        return Err(PageError::new(
             StatusCode::FORBIDDEN,
             "another site sent this; nothing was done",
         )
-        .remedy("if you meant it, do it on the console's own page"));
+        .hint("if you meant it, do it on the console's own page"));
     }
     Ok(())
 }
 
 /// Compares two secrets in constant time, so that timing does not reveal the length of a matching
 /// prefix.
-pub(crate) fn is_same(one: &str, other: &str) -> bool {
+pub(crate) fn constant_time_eq(one: &str, other: &str) -> bool {
     let differing = one.bytes().zip(other.bytes()).fold(0, |all, (one, other)| all | (one ^ other));
     one.len() == other.len() && differing == 0
 }
@@ -93,12 +95,12 @@ mod tests {
 
     #[test]
     fn only_ip_addresses_and_allowed_hosts_are_accepted() {
-        let names = |local: &str| Names {
+        let hosts = |local: &str| AllowedHosts {
             local: local.parse().expect("an address"),
-            given: vec!["console.example".to_owned()],
+            configured: vec!["console.example".to_owned()],
         };
-        let check = |local, host| names(local).check(&headers(&[(header::HOST, host)])).ok();
-        for (host, here) in [
+        let check = |local, host| hosts(local).check(&headers(&[(header::HOST, host)])).ok();
+        for (host, is_local) in [
             ("127.0.0.1:8082", Some(true)),
             ("localhost:8082", Some(true)),
             ("[::1]:8082", Some(true)),
@@ -111,10 +113,10 @@ mod tests {
             ("127.0.0.1.evil.example", None),
             ("", None),
         ] {
-            assert_eq!(check("127.0.0.1:8082", host), here, "{host}");
+            assert_eq!(check("127.0.0.1:8082", host), is_local, "{host}");
         }
         assert_eq!(check("0.0.0.0:8082", "127.0.0.1:8082"), Some(false), "others reach it, too");
-        assert!(names("127.0.0.1:1").check(&HeaderMap::new()).is_err());
+        assert!(hosts("127.0.0.1:1").check(&HeaderMap::new()).is_err());
     }
 
     #[test]
@@ -132,7 +134,11 @@ mod tests {
 
     #[test]
     fn secret_comparison_requires_an_exact_match() {
-        assert!(is_same("abc", "abc") && is_same("", ""));
-        assert!(!is_same("abc", "abd") && !is_same("abc", "ab") && !is_same("", "a"));
+        assert!(constant_time_eq("abc", "abc") && constant_time_eq("", ""));
+        assert!(
+            !constant_time_eq("abc", "abd")
+                && !constant_time_eq("abc", "ab")
+                && !constant_time_eq("", "a")
+        );
     }
 }

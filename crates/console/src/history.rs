@@ -9,14 +9,14 @@ use std::time::Duration;
 use crate::cluster::{Brokers, Groups};
 
 /// The interval between throughput samples.
-pub(crate) const PAUSE: Duration = Duration::from_secs(10);
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The upper bound on the interval for sampling consumer lag, which is more expensive to fetch than
 /// throughput.
-pub(crate) const PAUSE_OF_GROUPS_MAX: Duration = Duration::from_secs(60);
+pub(crate) const LAG_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The interval for sampling consumer lag is this multiple of the time that the last fetch took.
-pub(crate) const PART_FOR_GROUPS: u32 = 100;
+pub(crate) const LAG_INTERVAL_FACTOR: u32 = 100;
 /// The retention period of samples, in ms.
-pub(crate) const KEPT_MS: u64 = 6 * 3_600_000;
+pub(crate) const RETENTION_MS: u64 = 6 * 3_600_000;
 /// The maximum number of groups with their own lag history. Groups with the highest lag are
 /// admitted first.
 const GROUPS_MAX: usize = 1_000;
@@ -26,37 +26,37 @@ pub(crate) type Series = VecDeque<(u64, Option<f64>)>;
 
 /// The recorded throughput and lag samples.
 #[derive(Default)]
-pub(crate) struct History(Mutex<Kept>);
+pub(crate) struct History(Mutex<Samples>);
 
 #[derive(Default)]
-struct Kept {
-    stored: Series,
-    given: Series,
-    behind: Series,
+struct Samples {
+    produced: Series,
+    consumed: Series,
+    total_lag: Series,
     groups: BTreeMap<String, Series>,
 }
 
 impl History {
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn samples(&self) -> MutexGuard<'_, Samples> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the current produce and consume rates, summed over all masters.
-    pub(crate) fn note_brokers(&self, now_ms: u64, brokers: &Brokers) {
+    pub(crate) fn record_throughput(&self, now_ms: u64, brokers: &Brokers) {
         // The total is unknown unless every master reported its rate.
         let sum = |name: &str| {
-            let known = brokers.trouble.is_none() && brokers.masters().next().is_some();
-            let rates = brokers.masters().map(|broker| rate(broker.figures.as_ref().ok()?, name));
+            let known = brokers.warning.is_none() && brokers.masters().next().is_some();
+            let rates = brokers.masters().map(|broker| rate(broker.stats.as_ref().ok()?, name));
             rates.sum::<Option<f64>>().filter(|_| known)
         };
-        let mut kept = self.kept();
-        push(&mut kept.stored, now_ms, sum("putTps"));
-        push(&mut kept.given, now_ms, sum("getTransferedTps"));
+        let mut samples = self.samples();
+        push(&mut samples.produced, now_ms, sum("putTps"));
+        push(&mut samples.consumed, now_ms, sum("getTransferedTps"));
     }
 
     /// Records the current total lag and the lag of each group. System groups are excluded.
-    pub(crate) fn note_groups(&self, now_ms: u64, groups: &Groups) {
-        let is_known = groups.troubles.is_empty();
+    pub(crate) fn record_lag(&self, now_ms: u64, groups: &Groups) {
+        let is_known = groups.warnings.is_empty();
         let mut lags: Vec<(i64, &str)> = groups
             .list
             .iter()
@@ -64,45 +64,45 @@ impl History {
             .filter_map(|group| Some((group.lag()?, group.name.as_str())))
             .collect();
         let all = lags.iter().map(|(lag, _)| *lag as f64).sum();
-        let mut kept = self.kept();
-        push(&mut kept.behind, now_ms, is_known.then_some(all));
+        let mut samples = self.samples();
+        push(&mut samples.total_lag, now_ms, is_known.then_some(all));
         lags.sort_unstable_by(|one, other| other.cmp(one));
         lags.truncate(GROUPS_MAX);
         for (lag, name) in lags {
-            let known = kept.groups.len() < GROUPS_MAX || kept.groups.contains_key(name);
+            let known = samples.groups.len() < GROUPS_MAX || samples.groups.contains_key(name);
             if known {
-                let series = kept.groups.entry(name.to_owned()).or_default();
+                let series = samples.groups.entry(name.to_owned()).or_default();
                 push(series, now_ms, is_known.then_some(lag as f64));
             }
         }
         // Drop groups that have no sample within the retention period, to free their slots.
-        let oldest = now_ms.saturating_sub(KEPT_MS);
-        kept.groups.retain(|_, series| series.back().is_some_and(|(at, _)| *at > oldest));
+        let oldest = now_ms.saturating_sub(RETENTION_MS);
+        samples.groups.retain(|_, series| series.back().is_some_and(|(at, _)| *at > oldest));
     }
 
     /// Returns the history of messages stored per second.
-    pub(crate) fn stored(&self) -> Series {
-        self.kept().stored.clone()
+    pub(crate) fn produced(&self) -> Series {
+        self.samples().produced.clone()
     }
 
     /// Returns the history of messages delivered to consumers per second.
-    pub(crate) fn given(&self) -> Series {
-        self.kept().given.clone()
+    pub(crate) fn consumed(&self) -> Series {
+        self.samples().consumed.clone()
     }
 
     /// Returns the history of the total lag of all consumer groups.
-    pub(crate) fn behind(&self) -> Series {
-        self.kept().behind.clone()
+    pub(crate) fn total_lag(&self) -> Series {
+        self.samples().total_lag.clone()
     }
 
     /// Returns the lag history of one consumer group.
-    pub(crate) fn behind_of(&self, group: &str) -> Series {
-        self.kept().groups.get(group).cloned().unwrap_or_default()
+    pub(crate) fn group_lag(&self, group: &str) -> Series {
+        self.samples().groups.get(group).cloned().unwrap_or_default()
     }
 }
 
 fn push(series: &mut Series, now_ms: u64, value: Option<f64>) {
-    let oldest = now_ms.saturating_sub(KEPT_MS);
+    let oldest = now_ms.saturating_sub(RETENTION_MS);
     // Also drop samples from the future, so that the series stays sorted if the clock moves
     // backward.
     series.retain(|(at, _)| (oldest..now_ms).contains(at));
@@ -110,8 +110,8 @@ fn push(series: &mut Series, now_ms: u64, value: Option<f64>) {
 }
 
 /// Parses a RocketMQ TPS statistic and returns its first value, the average over the last 10 s.
-pub(crate) fn rate(figures: &BTreeMap<String, String>, name: &str) -> Option<f64> {
-    figures.get(name)?.split(' ').next()?.parse().ok()
+pub(crate) fn rate(stats: &BTreeMap<String, String>, name: &str) -> Option<f64> {
+    stats.get(name)?.split(' ').next()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -119,16 +119,16 @@ mod tests {
     use super::*;
     use crate::cluster::Broker;
 
-    fn broker(name: &str, figures: Result<&str, &str>) -> Broker {
+    fn broker(name: &str, stats: Result<&str, &str>) -> Broker {
         let table = |rate: &str| BTreeMap::from([("putTps".to_owned(), rate.to_owned())]);
         Broker {
             cluster: "c".into(),
             name: name.into(),
             id: 0,
             address: "a:1".into(),
-            figures: figures.map(table).map_err(str::to_owned),
+            stats: stats.map(table).map_err(str::to_owned),
             is_denied: false,
-            copies: None,
+            replication: None,
         }
     }
 
@@ -136,22 +136,22 @@ mod tests {
     fn total_rate_is_unknown_if_any_broker_is_unknown() {
         let history = History::default();
         let mut list = vec![broker("a", Ok("5.5 1.0 1.0")), broker("b", Ok("2.0 "))];
-        history.note_brokers(1, &Brokers { trouble: None, list: list.clone() });
+        history.record_throughput(1, &Brokers { warning: None, list: list.clone() });
         list[1] = broker("b", Err("gone"));
-        history.note_brokers(2, &Brokers { trouble: None, list: list.clone() });
-        history.note_brokers(3, &Brokers::default());
-        assert_eq!(history.stored(), [(1, Some(7.5)), (2, None), (3, None)]);
-        assert_eq!(history.given(), [(1, None), (2, None), (3, None)]);
+        history.record_throughput(2, &Brokers { warning: None, list: list.clone() });
+        history.record_throughput(3, &Brokers::default());
+        assert_eq!(history.produced(), [(1, Some(7.5)), (2, None), (3, None)]);
+        assert_eq!(history.consumed(), [(1, None), (2, None), (3, None)]);
     }
 
     #[test]
     fn expired_samples_are_dropped() {
         let mut series = Series::new();
-        for at in [10, 20, KEPT_MS + 15, 12] {
+        for at in [10, 20, RETENTION_MS + 15, 12] {
             push(&mut series, at, Some(1.0));
             assert!(series.iter().is_sorted_by_key(|(at, _)| *at), "{series:?}");
         }
-        push(&mut series, KEPT_MS + 20, None);
-        assert_eq!(series, [(KEPT_MS + 20, None)]);
+        push(&mut series, RETENTION_MS + 20, None);
+        assert_eq!(series, [(RETENTION_MS + 20, None)]);
     }
 }

@@ -2,14 +2,14 @@
 
 use maud::{DOCTYPE, Markup, html};
 
+use crate::context::RequestContext;
 use crate::fields::link;
-use crate::response::{Page, Trouble};
-use crate::visit::Visit;
+use crate::response::{Page, PageError};
 
 /// The number of rows per page of a list.
 pub(crate) const ROWS_MAX: usize = 100;
 /// The navigation entries: path, label and keyboard shortcut (pressed after `g`).
-const PLACES: [(&str, &str, &str); 7] = [
+const NAVIGATION: [(&str, &str, &str); 7] = [
     ("/", "Overview", "o"),
     ("/topics", "Topics", "t"),
     ("/groups", "Groups", "g"),
@@ -20,8 +20,8 @@ const PLACES: [(&str, &str, &str); 7] = [
 ];
 
 /// Wraps a page's content in the header, navigation and footer.
-pub(crate) fn frame(visit: &Visit, page: &Page) -> Markup {
-    let note = visit.fields.get("note").and_then(|id| visit.notes.take(id));
+pub(crate) fn frame(context: &RequestContext, page: &Page) -> Markup {
+    let note = context.fields.get("note").and_then(|id| context.flash.take(id));
     document(
         &page.title,
         html! {
@@ -29,27 +29,27 @@ pub(crate) fn frame(visit: &Visit, page: &Page) -> Markup {
                 a .skip href="#main" { "To the content" }
                 a .home href="/" { "hotfire" }
                 nav aria-label="Pages" {
-                    @for (path, name, key) in PLACES {
-                        a href=(path) data-key=(key) aria-current=[is_here(&visit.path, path).then_some("page")] {
+                    @for (path, name, key) in NAVIGATION {
+                        a href=(path) data-key=(key) aria-current=[is_in_section(&context.path, path).then_some("page")] {
                             (name)
                         }
                     }
                 }
-                @if let Some(account) = &visit.account {
-                    (visit.form("/logout", html! { button .plain title=(account) { "Log out" } }))
+                @if let Some(account) = &context.account {
+                    (context.form("/logout", html! { button .plain title=(account) { "Log out" } }))
                 }
             }
-            main #main tabindex="-1" data-live[page.is_live] {
+            main #main tabindex="-1" data-live[page.auto_refresh] {
                 @if let Some(note) = note { p .note role="status" { (note) } }
                 h1 { (page.title) }
                 (page.body)
             }
             footer {
-                span { "Name servers: " (visit.namesrv) }
+                span { "Name servers: " (context.namesrv) }
                 span { "Times are UTC" }
-                @if let Some(reason) = visit.read_only { span { (reason) } }
+                @if let Some(reason) = context.read_only { span { (reason) } }
                 span { "Keys: " kbd { "/" } " search, " kbd { "g" } " and a letter: "
-                    @for (_, name, key) in PLACES { kbd { (key) } " " (name.to_lowercase()) " " }
+                    @for (_, name, key) in NAVIGATION { kbd { (key) } " " (name.to_lowercase()) " " }
                 }
             }
         },
@@ -68,12 +68,12 @@ pub(crate) fn bare(title: &str, body: Markup) -> Markup {
 }
 
 /// Renders an error page with the message and the suggested fix, if any.
-pub(crate) fn trouble(trouble: &Trouble) -> Markup {
+pub(crate) fn error_page(error: &PageError) -> Markup {
     bare(
         "That did not work",
         html! {
-            p .trouble { (trouble.what) }
-            @if let Some(remedy) = &trouble.remedy { p { "What to do: " (remedy) } }
+            p .trouble { (error.message) }
+            @if let Some(hint) = &error.hint { p { "What to do: " (hint) } }
             p { a href="/" { "To the overview" } }
         },
     )
@@ -99,22 +99,22 @@ fn document(title: &str, body: Markup) -> Markup {
 
 /// Returns true if the path `at` belongs to the navigation entry `section`. For example, `/topic`
 /// belongs to `/topics`.
-fn is_here(at: &str, place: &str) -> bool {
-    let singular = place.trim_end_matches('s');
-    at == place || (place != "/" && (at == singular || at.starts_with(&format!("{singular}/"))))
+fn is_in_section(at: &str, section: &str) -> bool {
+    let singular = section.trim_end_matches('s');
+    at == section || (section != "/" && (at == singular || at.starts_with(&format!("{singular}/"))))
 }
 
 /// Renders each warning as an alert.
-pub(crate) fn troubles<'a>(troubles: impl IntoIterator<Item = &'a String>) -> Markup {
-    html! { @for trouble in troubles { p .trouble role="alert" { (trouble) } } }
+pub(crate) fn warnings<'a>(warnings: impl IntoIterator<Item = &'a String>) -> Markup {
+    html! { @for warning in warnings { p .trouble role="alert" { (warning) } } }
 }
 
 /// Renders the search form of a list. `controls` contains additional form controls.
-pub(crate) fn search(path: &str, query: &str, what: &str, further: Markup) -> Markup {
+pub(crate) fn search(path: &str, query: &str, placeholder: &str, controls: Markup) -> Markup {
     html! {
         form .search action=(path) role="search" {
-            input type="search" name="q" value=(query) placeholder=(what) aria-label=(what);
-            (further)
+            input type="search" name="q" value=(query) placeholder=(placeholder) aria-label=(placeholder);
+            (controls)
             button { "Search" }
         }
     }
@@ -152,14 +152,14 @@ mod tests {
 
     #[test]
     fn exactly_one_navigation_entry_is_current() {
-        for (at, place) in [
+        for (at, section) in [
             ("/", "/"),
             ("/topic", "/topics"),
             ("/group/reset", "/groups"),
             ("/message", "/messages"),
         ] {
-            let here = PLACES.iter().filter(|(path, ..)| is_here(at, path));
-            assert_eq!(here.map(|(path, ..)| *path).collect::<Vec<_>>(), [place], "{at}");
+            let current = NAVIGATION.iter().filter(|(path, ..)| is_in_section(at, path));
+            assert_eq!(current.map(|(path, ..)| *path).collect::<Vec<_>>(), [section], "{at}");
         }
     }
 

@@ -10,8 +10,8 @@ use runtime::sync::{Stop, race};
 use runtime::{Runtime, Task};
 use web::Limits;
 
-use crate::guard::Names;
-use crate::site::Site;
+use crate::app::App;
+use crate::guard::AllowedHosts;
 
 /// The connection limits. Each browser opens up to six connections.
 const LIMITS: Limits =
@@ -35,7 +35,7 @@ pub struct ConsoleConfig {
 pub struct Console {
     address: SocketAddr,
     stop: Stop,
-    site: Arc<Site>,
+    app: Arc<App>,
     serving: Task,
 }
 
@@ -48,19 +48,20 @@ impl Console {
     pub async fn start(runtime: &Runtime, config: ConsoleConfig) -> io::Result<Self> {
         let listener = runtime.net.listen(&config.listen).await?;
         let address = listener.local_addr();
-        let names = Names { local: address, given: config.names };
-        let site = Arc::new(Site::new(runtime, names, config.client));
+        let hosts = AllowedHosts { local: address, configured: config.names };
+        let app = Arc::new(App::new(runtime, hosts, config.client));
         let stop = Stop::new();
-        let (watching, until) = (site.clone(), stop.clone());
+        let (sampler, until) = (app.clone(), stop.clone());
         runtime.tasks.detach("console.watch", async move {
-            race(until.stopped(), watching.watch()).await;
+            race(until.stopped(), sampler.sample()).await;
         });
-        let answering = site.clone();
-        let answer = move |request| answering.clone().answer(request);
+        let handler_app = app.clone();
+        let handler = move |request| handler_app.clone().handle(request);
         let (runtime_of, until) = (runtime.clone(), stop.clone());
-        let serving = web::serve(runtime_of, listener, "console.connection", LIMITS, until, answer);
+        let serving =
+            web::serve(runtime_of, listener, "console.connection", LIMITS, until, handler);
         let serving = runtime.tasks.spawn("console.serve", serving);
-        Ok(Self { address, stop, site, serving })
+        Ok(Self { address, stop, app, serving })
     }
 
     /// Returns the address on which the console listens.
@@ -72,6 +73,6 @@ impl Console {
     pub async fn shutdown(self) {
         self.stop.stop();
         self.serving.join().await;
-        self.site.shutdown().await;
+        self.app.shutdown().await;
     }
 }

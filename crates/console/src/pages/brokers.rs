@@ -3,12 +3,12 @@
 use maud::{Markup, html};
 
 use crate::cluster::{Broker, Brokers};
+use crate::context::RequestContext;
 use crate::fields::link;
+use crate::format::{self, NONE};
 use crate::history::rate;
-use crate::layout::troubles;
-use crate::response::{Page, Reply, Trouble};
-use crate::show::{self, NONE};
-use crate::visit::Visit;
+use crate::layout::warnings;
+use crate::response::{Page, PageError, Reply};
 
 /// Renders the broker list. Each master precedes its slaves.
 pub(super) fn table(brokers: &Brokers) -> Markup {
@@ -24,16 +24,16 @@ pub(super) fn table(brokers: &Brokers) -> Markup {
                         (broker.name) } " " span .quiet { (broker.cluster) } }
                     td { (role(broker)) }
                     td { code { (broker.address) } }
-                    @match &broker.figures {
-                        Ok(figures) => {
-                            td { (show::short(figures.get("brokerVersionDesc").map(String::as_str))) }
-                            td .number { (show::rate(rate(figures, "putTps"))) }
-                            td .number { (show::rate(rate(figures, "getTransferedTps"))) }
-                            td .number { (disk(figures.get("commitLogDiskRatio"))) }
+                    @match &broker.stats {
+                        Ok(stats) => {
+                            td { (format::short(stats.get("brokerVersionDesc").map(String::as_str))) }
+                            td .number { (format::rate(rate(stats, "putTps"))) }
+                            td .number { (format::rate(rate(stats, "getTransferedTps"))) }
+                            td .number { (disk(stats.get("commitLogDiskRatio"))) }
                         }
                         Err(_) => { td colspan="4" .bad { "does not answer" } }
                     }
-                    td .number { (behind(brokers, broker)) }
+                    td .number { (replication_lag(brokers, broker)) }
                 } } }
             } }
         }
@@ -41,10 +41,10 @@ pub(super) fn table(brokers: &Brokers) -> Markup {
 }
 
 fn role(broker: &Broker) -> &'static str {
-    match (&broker.copies, broker.id) {
-        (Some(copies), _) if copies.leads && !copies.members.is_empty() => "leader",
-        (Some(copies), _) if copies.leads => "master",
-        (Some(copies), _) if !copies.members.is_empty() => "member",
+    match (&broker.replication, broker.id) {
+        (Some(replication), _) if replication.leads && !replication.members.is_empty() => "leader",
+        (Some(replication), _) if replication.leads => "master",
+        (Some(replication), _) if !replication.members.is_empty() => "member",
         (None, 0) => "master",
         _ => "slave",
     }
@@ -56,47 +56,47 @@ fn disk(ratio: Option<&String>) -> String {
 }
 
 /// Formats a replica's lag in bytes, as reported by its master.
-fn behind(brokers: &Brokers, of: &Broker) -> String {
+fn replication_lag(brokers: &Brokers, of: &Broker) -> String {
     let masters = brokers.list.iter().filter(|broker| broker.name == of.name);
-    let mut replicas = masters.filter_map(|it| it.copies.as_ref()).flat_map(|it| &it.replicas);
+    let mut replicas = masters.filter_map(|it| it.replication.as_ref()).flat_map(|it| &it.replicas);
     match replicas.find(|replica| replica.address == of.address) {
         Some(replica) => format!("{} bytes", text::grouped(replica.behind_bytes)),
         None => NONE.to_owned(),
     }
 }
 
-pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
-    let name = visit.fields.need("name", "the broker's name")?;
-    let id = visit.fields.get("id").unwrap_or("0");
-    let brokers = visit.cluster.brokers().await;
+pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
+    let name = context.fields.required("name", "the broker's name")?;
+    let id = context.fields.get("id").unwrap_or("0");
+    let brokers = context.cluster.brokers().await;
     // Query only brokers that are registered with the name servers, never an address from the
     // request.
     let found = brokers.list.iter().find(|it| it.name == name && it.id.to_string() == id);
     let broker = found.ok_or_else(|| {
-        Trouble::missing(format!("no broker {name} with id {id} is registered"))
-            .remedy("the overview lists those that are")
+        PageError::not_found(format!("no broker {name} with id {id} is registered"))
+            .hint("the overview lists those that are")
     })?;
-    let (client, address) = (visit.cluster.client.clone(), broker.address.clone());
+    let (client, address) = (context.cluster.client.clone(), broker.address.clone());
     let settings =
-        visit.cluster.ask(async move { client.admin().settings_at(&address).await }).await;
+        context.cluster.request(async move { client.admin().settings_at(&address).await }).await;
     let body = html! {
         dl {
             dt { "Role" } dd { (role(broker)) ", id " (broker.id) ", cluster " (broker.cluster) }
             dt { "Address" } dd { code { (broker.address) } }
         }
-        @if let Some(copies) = &broker.copies {
+        @if let Some(replication) = &broker.replication {
             h2 { "Copies" }
             dl {
-                dt { "Log ends at" } dd { (text::grouped(copies.end)) ", epoch " (copies.epoch) }
-                @if let Some((master, is_connected)) = &copies.master {
+                dt { "Log ends at" } dd { (text::grouped(replication.end)) ", epoch " (replication.epoch) }
+                @if let Some((master, is_connected)) = &replication.master {
                     dt { "Follows" } dd { code { (master) } @if !is_connected { " (not connected)" } }
                 }
-                @if let Some(trouble) = &copies.trouble { dt { "Trouble" } dd .bad { (trouble) } }
+                @if let Some(error) = &replication.trouble { dt { "Trouble" } dd .bad { (error) } }
             }
-            @if !copies.replicas.is_empty() { div .scroll { table {
+            @if !replication.replicas.is_empty() { div .scroll { table {
                 thead { tr { th { "Copy" } th .number { "Lacks bytes" } th .number { "For ms" }
                     th .number { "Heard ms ago" } th { "Waited for" } } }
-                tbody { @for it in &copies.replicas { tr {
+                tbody { @for it in &replication.replicas { tr {
                     td { "id " (it.id) " " code { (it.address) } }
                     td .number { (text::grouped(it.behind_bytes)) }
                     td .number { (text::grouped(it.behind_ms)) }
@@ -106,14 +106,14 @@ pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
             } } }
         }
         h2 { "Figures" }
-        @match &broker.figures {
-            Ok(figures) => (pairs(figures)),
-            Err(cause) => (troubles([cause])),
+        @match &broker.stats {
+            Ok(stats) => (pairs(stats)),
+            Err(cause) => (warnings([cause])),
         }
         h2 { "Settings" }
         @match &settings {
             Ok(settings) => details { summary { (settings.len()) " settings" } (pairs(settings)) },
-            Err(cause) => (troubles([cause])),
+            Err(cause) => (warnings([cause])),
         }
     };
     Ok(Page::new(format!("Broker {name}"), body).into())

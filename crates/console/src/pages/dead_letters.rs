@@ -3,37 +3,37 @@
 use maud::{Markup, html};
 use message::topic;
 
-use crate::cluster::Kind;
+use crate::cluster::TopicKind;
+use crate::context::RequestContext;
 use crate::fields::link;
-use crate::layout::{on_page, pager, search, troubles};
-use crate::response::{Page, Reply, Trouble};
-use crate::show;
-use crate::visit::Visit;
+use crate::format;
+use crate::layout::{on_page, pager, search, warnings};
+use crate::response::{Page, PageError, Reply};
 
 /// The number of most recent dead letters that are listed and can be selected for resending.
 const SHOWN_MAX: u32 = 200;
 
-pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
-    match visit.fields.get("group") {
-        Some(group) => letters(visit, group).await,
-        None => groups(visit).await,
+pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
+    match context.fields.get("group") {
+        Some(group) => letters(context, group).await,
+        None => groups(context).await,
     }
 }
 
 /// Lists the consumer groups that have a dead-letter topic.
-async fn groups(visit: &Visit) -> Result<Reply, Trouble> {
-    let (query, page) = (visit.fields.get("q").unwrap_or_default(), visit.fields.page()?);
-    let topics = visit.cluster.topics().await;
-    let wanted = query.to_lowercase();
-    let dead = topics.list.iter().filter(|topic| topic.kind == Kind::DeadLetters);
+async fn groups(context: &RequestContext) -> Result<Reply, PageError> {
+    let (query, page) = (context.fields.get("q").unwrap_or_default(), context.fields.page()?);
+    let topics = context.cluster.topics().await;
+    let filter = query.to_lowercase();
+    let dead = topics.list.iter().filter(|topic| topic.kind == TopicKind::DeadLetter);
     let names = dead.filter_map(|topic| topic.name.strip_prefix(topic::DLQ_PREFIX));
-    let names: Vec<&str> = names.filter(|name| name.to_lowercase().contains(&wanted)).collect();
+    let names: Vec<&str> = names.filter(|name| name.to_lowercase().contains(&filter)).collect();
     let body = html! {
-        (troubles(&topics.troubles))
+        (warnings(&topics.warnings))
         p { "A message that a group fails on sixteen times (or as often as the group is set to) is kept here." }
         (search("/dead-letters", query, "Part of a group's name", html! {}))
         @if names.is_empty() {
-            p .quiet { @if topics.troubles.is_empty() { "No group has dead letters." } @else { "None is known." } }
+            p .quiet { @if topics.warnings.is_empty() { "No group has dead letters." } @else { "None is known." } }
         } @else {
             ul { @for name in on_page(&names, page) {
                 li { a href=(link("/dead-letters", &[("group", name)])) { (name) } }
@@ -44,25 +44,26 @@ async fn groups(visit: &Visit) -> Result<Reply, Trouble> {
     Ok(Page::new("Dead letters", body).into())
 }
 
-async fn letters(visit: &Visit, group: &str) -> Result<Reply, Trouble> {
-    let asked = visit.cluster.ask(visit.cluster.client.dead_letters(group, SHOWN_MAX)).await;
-    let letters = asked.map_err(|cause| unreadable(group, &cause))?;
-    let table = |can_choose: bool| -> Markup {
+async fn letters(context: &RequestContext, group: &str) -> Result<Reply, PageError> {
+    let request =
+        context.cluster.request(context.cluster.client.dead_letters(group, SHOWN_MAX)).await;
+    let letters = request.map_err(|cause| read_error(group, &cause))?;
+    let table = |is_selectable: bool| -> Markup {
         html! { div .scroll { table {
             thead { tr {
-                @if can_choose { th { input type="checkbox" data-all="id" aria-label="All"; } }
+                @if is_selectable { th { input type="checkbox" data-all="id" aria-label="All"; } }
                 th { "Stored" } th { "Topic" } th .number { "Failed" } th { "Keys" } th { "Body" }
             } }
             tbody { @for letter in letters.iter().rev() {
                 @let (stored, id) = (&letter.message, letter.message.offset_message_id());
                 tr {
-                    @if can_choose { td { input type="checkbox" name="id" value=(id) aria-label="Choose"; } }
+                    @if is_selectable { td { input type="checkbox" name="id" value=(id) aria-label="Choose"; } }
                     td { a href=(link("/message", &[("topic", &stored.message.topic), ("id", &id)])) {
-                        (show::time(stored.store_timestamp)) } }
+                        (format::time(stored.store_timestamp)) } }
                     td { (letter.origin().unwrap_or("unknown")) }
                     td .number { (stored.reconsume_times) }
-                    td { (show::short(stored.message.keys())) }
-                    td { (show::body_short(&stored.message.body)) }
+                    td { (format::short(stored.message.keys())) }
+                    td { (format::body_preview(&stored.message.body)) }
                 }
             } }
         } } }
@@ -71,9 +72,9 @@ async fn letters(visit: &Visit, group: &str) -> Result<Reply, Trouble> {
         p { a href=(link("/group", &[("name", group)])) { "The group" } " · "
             a href="/dead-letters" { "All groups with dead letters" } }
         @if letters.is_empty() { p .quiet { "It has no dead letters." } }
-        @else if visit.read_only.is_some() { (table(false)) (visit.form("", html! {})) }
+        @else if context.read_only.is_some() { (table(false)) (context.form("", html! {})) }
         @else {
-            (visit.form("/dead-letters/resend", html! {
+            (context.form("/dead-letters/resend", html! {
                 input type="hidden" name="group" value=(group);
                 (table(true))
                 button { "Send the chosen ones again" }
@@ -88,36 +89,39 @@ async fn letters(visit: &Visit, group: &str) -> Result<Reply, Trouble> {
     Ok(Page::new(format!("Dead letters of {group}"), body).into())
 }
 
-fn unreadable(group: &str, cause: &str) -> Trouble {
-    Trouble::cluster(format!("the dead letters of {group} cannot be read: {cause}"))
+fn read_error(group: &str, cause: &str) -> PageError {
+    PageError::bad_gateway(format!("the dead letters of {group} cannot be read: {cause}"))
 }
 
 /// Resends the selected dead letters to their original topics.
-pub(super) async fn resend(visit: &Visit) -> Result<Reply, Trouble> {
-    let group = visit.fields.need("group", "the group")?;
+pub(super) async fn resend(context: &RequestContext) -> Result<Reply, PageError> {
+    let group = context.fields.required("group", "the group")?;
     let back = link("/dead-letters", &[("group", group)]);
-    let ids: Vec<&str> = visit.fields.all("id").collect();
+    let ids: Vec<&str> = context.fields.all("id").collect();
     if ids.is_empty() {
-        return Err(Trouble::request("no dead letter is chosen").remedy("go back and tick some"));
+        return Err(
+            PageError::bad_request("no dead letter is chosen").hint("go back and tick some")
+        );
     }
-    let asked = visit.cluster.ask(visit.cluster.client.dead_letters(group, SHOWN_MAX)).await;
-    let mut letters = asked.map_err(|cause| unreadable(group, &cause))?;
+    let request =
+        context.cluster.request(context.cluster.client.dead_letters(group, SHOWN_MAX)).await;
+    let mut letters = request.map_err(|cause| read_error(group, &cause))?;
     letters.retain(|letter| ids.iter().any(|id| letter.is(id)));
     if letters.len() < ids.len() {
-        let what = "some of the chosen ones are no longer among the newest; nothing was sent";
-        return Err(Trouble::new(hyper::StatusCode::CONFLICT, what)
-            .remedy("open the list again and choose from it"));
+        let message = "some of the chosen ones are no longer among the newest; nothing was sent";
+        return Err(PageError::new(hyper::StatusCode::CONFLICT, message)
+            .hint("open the list again and choose from it"));
     }
-    let resent = visit.cluster.client.resend(&letters).await;
-    visit.cluster.outdate();
+    let resent = context.cluster.client.resend(&letters).await;
+    context.cluster.invalidate();
     if let Some((id, error)) = &resent.failed {
-        let what = format!("{id} was not sent again: {error}. {} before it were", resent.sent);
-        return Err(Trouble::cluster(what));
+        let message = format!("{id} was not sent again: {error}. {} before it were", resent.sent);
+        return Err(PageError::bad_gateway(message));
     }
-    let mut what = format!("Sent again: {}.", resent.sent);
+    let mut message = format!("Sent again: {}.", resent.sent);
     if !resent.without_origin.is_empty() {
         let ids = resent.without_origin.join(", ");
-        what += &format!(" Left out, as they do not say which topic they come from: {ids}.");
+        message += &format!(" Left out, as they do not say which topic they come from: {ids}.");
     }
-    Ok(visit.done(what, back))
+    Ok(context.confirm(message, back))
 }

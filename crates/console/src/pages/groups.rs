@@ -9,22 +9,22 @@ use protocol::body::{Connection, ConsumerConnection, OffsetWrapper, Subscription
 
 use crate::chart::chart;
 use crate::cluster::Group;
+use crate::context::RequestContext;
 use crate::fields::link;
-use crate::layout::{on_page, pager, search, troubles};
-use crate::response::{Page, Reply, Trouble};
-use crate::show;
-use crate::visit::Visit;
+use crate::format;
+use crate::layout::{on_page, pager, search, warnings};
+use crate::response::{Page, PageError, Reply};
 
 /// The maximum number of topics named per group in a list.
 const TOPICS_SHOWN: usize = 3;
 
 /// Renders links to the topics that a group consumes, excluding retry topics.
-pub(super) fn topics_of(group: &Group) -> Markup {
+pub(super) fn topic_links(group: &Group) -> Markup {
     let mut topics = group.topics.keys().filter(|name| !topic::is_retry(name));
     let shown: Vec<&String> = topics.by_ref().take(TOPICS_SHOWN).collect();
     let more = topics.count();
     html! {
-        @if shown.is_empty() { (show::NONE) }
+        @if shown.is_empty() { (format::NONE) }
         @for (number, name) in shown.into_iter().enumerate() {
             @if number > 0 { ", " }
             a href=(link("/topic", &[("name", name)])) { (name) }
@@ -33,27 +33,27 @@ pub(super) fn topics_of(group: &Group) -> Markup {
     }
 }
 
-pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
-    let (query, page) = (visit.fields.get("q").unwrap_or_default(), visit.fields.page()?);
-    let is_all = visit.fields.get("all").is_some();
-    let groups = visit.cluster.groups().await;
-    let wanted = query.to_lowercase();
-    let fits = |group: &&Group| {
-        (is_all || !group.is_system) && group.name.to_lowercase().contains(&wanted)
+pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
+    let (query, page) = (context.fields.get("q").unwrap_or_default(), context.fields.page()?);
+    let is_all = context.fields.get("all").is_some();
+    let groups = context.cluster.groups().await;
+    let filter = query.to_lowercase();
+    let is_match = |group: &&Group| {
+        (is_all || !group.is_system) && group.name.to_lowercase().contains(&filter)
     };
-    let mut found: Vec<&Group> = groups.list.iter().filter(fits).collect();
+    let mut found: Vec<&Group> = groups.list.iter().filter(is_match).collect();
     found.sort_by_key(|group| std::cmp::Reverse(group.lag()));
     let all = html! { label .inline { input type="checkbox" name="all" value="1" checked[is_all]; " tools', too" } };
     let body = html! {
-        (troubles(&groups.troubles))
+        (warnings(&groups.warnings))
         (search("/groups", query, "Part of a name", all))
-        p .quiet { (show::things(found.len() as u64, "group")) ", those furthest behind first" }
+        p .quiet { (format::quantity(found.len() as u64, "group")) ", those furthest behind first" }
         @if !found.is_empty() { div .scroll { table {
             thead { tr { th { "Group" } th .number { "Behind" } th { "Topics" } } }
             tbody { @for group in on_page(&found, page) { tr {
                 td { a href=(link("/group", &[("name", &group.name)])) { (group.name) } }
-                td .number { (show::count_or_none(group.lag())) }
-                td { (topics_of(group)) }
+                td .number { (format::count_or_none(group.lag())) }
+                td { (topic_links(group)) }
             } } }
         } } }
         (pager("/groups", &[("q", query), ("all", if is_all { "1" } else { "" })], page, found.len()))
@@ -62,29 +62,29 @@ pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
 }
 
 /// A queue and the group's offsets in it.
-type Place<'a> = (&'a MessageQueue, &'a OffsetWrapper);
+type QueueProgress<'a> = (&'a MessageQueue, &'a OffsetWrapper);
 
 /// The offsets, consumers and subscriptions of one group, merged across all masters.
 #[derive(Default)]
-struct Found {
+struct GroupDetails {
     queues: BTreeMap<MessageQueue, OffsetWrapper>,
-    members: BTreeMap<String, Connection>,
+    consumers: BTreeMap<String, Connection>,
     /// The group's subscriptions, keyed by topic.
-    wanted: BTreeMap<String, SubscriptionData>,
-    troubles: Vec<String>,
+    subscriptions: BTreeMap<String, SubscriptionData>,
+    warnings: Vec<String>,
 }
 
-impl Found {
-    fn add(&mut self, members: ConsumerConnection) {
-        self.wanted.extend(members.subscription_table);
+impl GroupDetails {
+    fn add(&mut self, consumers: ConsumerConnection) {
+        self.subscriptions.extend(consumers.subscription_table);
         // A consumer connects to every broker, so deduplicate by client ID.
-        let members = members.connection_set.into_iter();
-        self.members.extend(members.map(|member| (member.client_id.clone(), member)));
+        let consumers = consumers.connection_set.into_iter();
+        self.consumers.extend(consumers.map(|consumer| (consumer.client_id.clone(), consumer)));
     }
 }
 
-async fn ask(visit: &Visit, name: &str) -> Found {
-    let asked = visit.cluster.everywhere(|client, master| {
+async fn fetch_details(context: &RequestContext, name: &str) -> GroupDetails {
+    let request = context.cluster.query_masters(|client, master| {
         let name = name.to_owned();
         async move {
             let admin = client.admin();
@@ -92,52 +92,52 @@ async fn ask(visit: &Visit, name: &str) -> Found {
             Ok((progress, admin.members_at(&master.address, &name).await?))
         }
     });
-    let mut found = Found::default();
-    for (master, said) in asked.await {
-        match said {
-            Ok((progress, members)) => {
+    let mut found = GroupDetails::default();
+    for (master, result) in request.await {
+        match result {
+            Ok((progress, consumers)) => {
                 found.queues.extend(progress.offset_table);
-                members.into_iter().for_each(|members| found.add(members));
+                consumers.into_iter().for_each(|consumers| found.add(consumers));
             }
             Err(cause) => {
-                found.troubles.push(format!("{}: {cause}; its part is missing below", master.name));
+                found.warnings.push(format!("{}: {cause}; its part is missing below", master.name));
             }
         }
     }
     found
 }
 
-pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
-    let name = visit.fields.need("name", "the group")?;
-    let found = ask(visit, name).await;
-    let groups = visit.cluster.groups().await;
+pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
+    let name = context.fields.required("name", "the group")?;
+    let found = fetch_details(context, name).await;
+    let groups = context.cluster.groups().await;
     let is_known = groups.list.iter().any(|group| group.name == name);
-    let is_complete = found.troubles.is_empty() && groups.troubles.is_empty();
-    if !is_known && found.queues.is_empty() && found.members.is_empty() && is_complete {
-        return Err(Trouble::missing(format!("there is no group {name}"))
-            .remedy("the list of groups has a search; a group is made by its first consumer"));
+    let is_complete = found.warnings.is_empty() && groups.warnings.is_empty();
+    if !is_known && found.queues.is_empty() && found.consumers.is_empty() && is_complete {
+        return Err(PageError::not_found(format!("there is no group {name}"))
+            .hint("the list of groups has a search; a group is made by its first consumer"));
     }
-    let mut topics: BTreeMap<&str, (Lag, Vec<Place<'_>>)> = BTreeMap::new();
+    let mut topics: BTreeMap<&str, (Lag, Vec<QueueProgress<'_>>)> = BTreeMap::new();
     for (queue, at) in &found.queues {
         let (lag, queues) = topics.entry(&queue.topic).or_default();
         lag.add(at);
         queues.push((queue, at));
     }
     let dead = topic::dead_letter(name);
-    let has_dead = visit.cluster.topics().await.list.iter().any(|topic| topic.name == dead);
+    let has_dead = context.cluster.topics().await.list.iter().any(|topic| topic.name == dead);
     let body = html! {
-        (troubles(&found.troubles))
+        (warnings(&found.warnings))
         @if has_dead {
             p { a href=(link("/dead-letters", &[("group", name)])) { "Its dead letters" } }
         }
-        (chart("Messages behind", &[(name, &visit.history.behind_of(name))]))
+        (chart("Messages behind", &[(name, &context.history.group_lag(name))]))
         h2 { "Topics" }
         @if topics.is_empty() { p .quiet { "It has consumed nothing." } }
         @for (topic, (lag, queues)) in &topics {
             details open[topics.len() <= 2 && queues.len() <= 16] {
                 summary {
-                    strong { (topic) } " behind by " (show::count(lag.messages))
-                    ", consumed to " (show::wire_time(lag.consumed_to_ms))
+                    strong { (topic) } " behind by " (format::count(lag.messages))
+                    ", consumed to " (format::wire_time(lag.consumed_to_ms))
                 }
                 p { a href=(link("/topic", &[("name", topic)])) { "The topic" } " · "
                     a href=(link("/group/reset", &[("group", name), ("topic", topic)])) {
@@ -147,33 +147,33 @@ pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
                         th .number { "End" } th { "Consumed to" } } }
                     tbody { @for (queue, at) in queues { tr {
                         td { (queue.broker_name) ":" (queue.queue_id) }
-                        td .number { (show::count((at.broker_offset - at.consumer_offset).max(0))) }
-                        td .number { (show::count(at.consumer_offset)) }
-                        td .number { (show::count(at.broker_offset)) }
-                        td { (show::wire_time(at.last_timestamp)) }
+                        td .number { (format::count((at.broker_offset - at.consumer_offset).max(0))) }
+                        td .number { (format::count(at.consumer_offset)) }
+                        td .number { (format::count(at.broker_offset)) }
+                        td { (format::wire_time(at.last_timestamp)) }
                     } } }
                 } }
             }
         }
         h2 { "Members" }
-        (members(&found, is_complete))
+        (consumers(&found, is_complete))
     };
     Ok(Page::new(format!("Group {name}"), body).into())
 }
 
-fn members(found: &Found, is_complete: bool) -> Markup {
+fn consumers(found: &GroupDetails, is_complete: bool) -> Markup {
     html! {
-        @if found.members.is_empty() {
+        @if found.consumers.is_empty() {
             p .quiet { @if is_complete { "Nobody is connected." } @else { "None is known." } }
         } @else {
             div .scroll { table {
                 thead { tr { th { "Client" } th { "Address" } th { "Language" } } }
-                tbody { @for member in found.members.values() { tr {
-                    td { (member.client_id) } td { code { (member.client_addr) } } td { (member.language) }
+                tbody { @for consumer in found.consumers.values() { tr {
+                    td { (consumer.client_id) } td { code { (consumer.client_addr) } } td { (consumer.language) }
                 } } }
             } }
             h3 { "What they want" }
-            ul { @for (topic, wanted) in &found.wanted { li { (topic) ": " code { (wanted.sub_string) } } } }
+            ul { @for (topic, subscription) in &found.subscriptions { li { (topic) ": " code { (subscription.sub_string) } } } }
         }
     }
 }

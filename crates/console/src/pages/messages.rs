@@ -8,42 +8,42 @@ use message::{MessageExt, MessageQueue, QueueOffset, topic};
 use protocol::body::TopicOffset;
 use text::Position;
 
-use super::fate;
+use super::consumption;
+use crate::context::RequestContext;
 use crate::fields::link;
-use crate::layout::troubles;
-use crate::response::{Page, Reply, Trouble};
-use crate::show;
-use crate::visit::Visit;
+use crate::format;
+use crate::layout::warnings;
+use crate::response::{Page, PageError, Reply};
 
 /// The consumer group that the console uses to read messages. It never commits offsets.
 const GROUP: &str = "hotfire-console";
 /// The maximum number of messages in a search result.
 const SHOWN_MAX: usize = 64;
 /// The maximum number of messages pulled from each queue.
-const PULLED: u32 = 32;
+const PULL_BATCH_SIZE: u32 = 32;
 /// The maximum number of queues read per search. The most recently written queues are preferred.
 const QUEUES_MAX: usize = 32;
 /// The timeout for pulling from all queues.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const PULL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The messages found, with warnings if the result may be incomplete.
 #[derive(Default)]
-struct Found {
+struct SearchResult {
     messages: Vec<MessageExt>,
-    troubles: Vec<String>,
+    warnings: Vec<String>,
 }
 
-pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
-    let (topic, key) = (visit.fields.get("topic"), visit.fields.get("key"));
-    let from = visit.fields.get("from");
-    if let (Some(topic), Some(id)) = (topic, visit.fields.get("id")) {
-        return Ok(Reply::Go(link("/message", &[("topic", topic), ("id", id)])));
+pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
+    let (topic, key) = (context.fields.get("topic"), context.fields.get("key"));
+    let from = context.fields.get("from");
+    if let (Some(topic), Some(id)) = (topic, context.fields.get("id")) {
+        return Ok(Reply::Redirect(link("/message", &[("topic", topic), ("id", id)])));
     }
-    let at = visit.fields.position("from", visit.cluster.clock.now_ms())?;
+    let at = context.fields.position("from", context.cluster.clock.now_ms())?;
     let found = match (topic, key) {
         (None, _) => None,
-        (Some(topic), Some(key)) => Some(by_key(visit, topic, key, at).await?),
-        (Some(topic), None) => Some(by_time(visit, topic, at).await?),
+        (Some(topic), Some(key)) => Some(by_key(context, topic, key, at).await?),
+        (Some(topic), None) => Some(by_time(context, topic, at).await?),
     };
     let body = html! {
         form .stack action="/messages" role="search" {
@@ -57,7 +57,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
             button { "Look" }
         }
         @if let Some(found) = &found {
-            (troubles(&found.troubles))
+            (warnings(&found.warnings))
             p .quiet { @match (key, at) {
                 (Some(_), _) => "Messages with this key, the newest first",
                 (None, None | Some(Position::Last)) => "The newest messages",
@@ -76,12 +76,12 @@ fn table(messages: &[MessageExt]) -> Markup {
                 thead { tr { th { "Stored" } th { "Queue" } th .number { "Offset" } th { "Tag" } th { "Keys" }
                     th { "Body" } } }
                 tbody { @for it in messages { tr {
-                    td { a href=(one(it)) { (show::time(it.store_timestamp)) } }
+                    td { a href=(message_url(it)) { (format::time(it.store_timestamp)) } }
                     td { (it.queue_id) }
                     td .number { (text::grouped(it.queue_offset.0)) }
-                    td { (show::short(it.message.tags())) }
-                    td { (show::short(it.message.keys())) }
-                    td { (show::body_short(&it.message.body)) }
+                    td { (format::short(it.message.tags())) }
+                    td { (format::short(it.message.keys())) }
+                    td { (format::body_preview(&it.message.body)) }
                 } } }
             } }
         }
@@ -89,21 +89,21 @@ fn table(messages: &[MessageExt]) -> Markup {
 }
 
 /// Returns the URL of a message's detail page.
-fn one(it: &MessageExt) -> String {
+fn message_url(it: &MessageExt) -> String {
     link("/message", &[("topic", &it.message.topic), ("id", &it.message_id())])
 }
 
 /// Returns a key that sorts messages by store time, then by queue offset.
-fn age(message: &MessageExt) -> (u64, u64) {
+fn sort_key(message: &MessageExt) -> (u64, u64) {
     (message.store_timestamp, message.queue_offset.0)
 }
 
 async fn by_key(
-    visit: &Visit,
+    context: &RequestContext,
     topic: &str,
     key: &str,
     at: Option<Position>,
-) -> Result<Found, Trouble> {
+) -> Result<SearchResult, PageError> {
     let begin_ms = match at {
         Some(Position::Time(ms)) => ms,
         _ => 0,
@@ -116,77 +116,85 @@ async fn by_key(
         begin_ms,
         end_ms: i64::MAX.unsigned_abs(),
     };
-    let route = visit.cluster.ask(visit.cluster.client.route_to_read(topic)).await;
-    let route = route.map_err(|cause| no_messages(topic, &cause))?;
-    let asked = visit.cluster.everywhere(|client, master| {
-        let (query, has_it) = (query.clone(), route.master(&master.name).is_some());
+    let route = context.cluster.request(context.cluster.client.route_to_read(topic)).await;
+    let route = route.map_err(|cause| read_error(topic, &cause))?;
+    let request = context.cluster.query_masters(|client, master| {
+        let (query, has_topic) = (query.clone(), route.master(&master.name).is_some());
         async move {
-            match has_it {
+            match has_topic {
                 true => Ok(client.query_message_at(&master.name, &query).await?.messages),
                 false => Ok(Vec::new()),
             }
         }
     });
-    let (mut messages, mut troubles) = (Vec::new(), Vec::new());
-    for (master, said) in asked.await {
-        match said {
+    let (mut messages, mut warnings) = (Vec::new(), Vec::new());
+    for (master, result) in request.await {
+        match result {
             Ok(found) => messages.extend(found),
             Err(cause) => {
-                troubles.push(format!("{}: {cause}; what it has is unknown", master.name))
+                warnings.push(format!("{}: {cause}; what it has is unknown", master.name))
             }
         }
     }
-    messages.sort_by_key(|message: &MessageExt| std::cmp::Reverse(age(message)));
+    messages.sort_by_key(|message: &MessageExt| std::cmp::Reverse(sort_key(message)));
     messages.truncate(SHOWN_MAX);
-    Ok(Found { messages, troubles })
+    Ok(SearchResult { messages, warnings })
 }
 
-fn no_messages(topic: &str, cause: &str) -> Trouble {
-    Trouble::cluster(format!("the messages of {topic} cannot be read: {cause}"))
-        .remedy("check the topic's name; the list of topics has a search")
+fn read_error(topic: &str, cause: &str) -> PageError {
+    PageError::bad_gateway(format!("the messages of {topic} cannot be read: {cause}"))
+        .hint("check the topic's name; the list of topics has a search")
 }
 
 /// Finds the first messages at or after the position `at`. Finds the latest messages if `at` is
 /// absent or `last`.
-async fn by_time(visit: &Visit, topic: &str, at: Option<Position>) -> Result<Found, Trouble> {
+async fn by_time(
+    context: &RequestContext,
+    topic: &str,
+    at: Option<Position>,
+) -> Result<SearchResult, PageError> {
     let name = topic.to_owned();
-    let asked = visit.cluster.everywhere(|client, master| {
+    let request = context.cluster.query_masters(|client, master| {
         let name = name.clone();
         async move { client.admin().topic_stats_at(&master.address, &name).await }
     });
-    let (mut found, mut queues) = (Found::default(), Vec::new());
-    for (master, said) in asked.await {
-        match said {
+    let (mut found, mut queues) = (SearchResult::default(), Vec::new());
+    for (master, result) in request.await {
+        match result {
             Ok(stats) => queues.extend(stats.offset_table),
-            Err(cause) => found.troubles.push(format!("{}: {cause}", master.name)),
+            Err(cause) => found.warnings.push(format!("{}: {cause}", master.name)),
         }
     }
     if queues.is_empty() {
-        let cause = found.troubles.first().map_or("no broker has this topic", String::as_str);
-        return Err(no_messages(topic, cause));
+        let cause = found.warnings.first().map_or("no broker has this topic", String::as_str);
+        return Err(read_error(topic, cause));
     }
-    queues.retain(|(_, ends)| ends.max_offset > ends.min_offset);
-    queues.sort_by_key(|(_, ends)| std::cmp::Reverse(ends.last_update_timestamp));
+    queues.retain(|(_, offsets)| offsets.max_offset > offsets.min_offset);
+    queues.sort_by_key(|(_, offsets)| std::cmp::Reverse(offsets.last_update_timestamp));
     if queues.len() > QUEUES_MAX {
-        let what =
+        let warning =
             format!("of {} queues, the {QUEUES_MAX} that were written last are read", queues.len());
-        found.troubles.push(what);
+        found.warnings.push(warning);
         queues.truncate(QUEUES_MAX);
     }
-    let read = visit.cluster.ask_all(queues, PATIENCE, move |client, (queue, ends)| async move {
-        let consumer = PullConsumer::new(&client, GROUP)?;
-        pull(&consumer, &queue, &ends, at).await
-    });
-    for ((queue, _), said) in read.await {
-        match said {
+    let read = context.cluster.query_all(
+        queues,
+        PULL_TIMEOUT,
+        move |client, (queue, offsets)| async move {
+            let consumer = PullConsumer::new(&client, GROUP)?;
+            pull(&consumer, &queue, &offsets, at).await
+        },
+    );
+    for ((queue, _), result) in read.await {
+        match result {
             Ok(messages) => found.messages.extend(messages),
             Err(cause) => {
-                let place = format!("{}:{}", queue.broker_name, queue.queue_id);
-                found.troubles.push(format!("{place}: {cause}"));
+                let queue = format!("{}:{}", queue.broker_name, queue.queue_id);
+                found.warnings.push(format!("{queue}: {cause}"));
             }
         }
     }
-    found.messages.sort_by_key(age);
+    found.messages.sort_by_key(sort_key);
     if matches!(at, None | Some(Position::Last)) {
         found.messages.reverse();
     }
@@ -197,18 +205,19 @@ async fn by_time(visit: &Visit, topic: &str, at: Option<Position>) -> Result<Fou
 async fn pull(
     consumer: &PullConsumer,
     queue: &MessageQueue,
-    ends: &TopicOffset,
+    offsets: &TopicOffset,
     at: Option<Position>,
 ) -> Result<Vec<MessageExt>, ClientError> {
     let offset = |offset: i64| QueueOffset(u64::try_from(offset).unwrap_or(0));
     let from = match at {
-        Some(Position::First) => offset(ends.min_offset),
+        Some(Position::First) => offset(offsets.min_offset),
         Some(Position::Time(ms)) => consumer.search_offset(queue, ms).await?,
         None | Some(Position::Last) => {
-            offset(ends.min_offset.max(ends.max_offset - i64::from(PULLED)))
+            offset(offsets.min_offset.max(offsets.max_offset - i64::from(PULL_BATCH_SIZE)))
         }
     };
-    let mut messages = consumer.pull(queue, from, PULLED, &PullOptions::default()).await?.messages;
+    let mut messages =
+        consumer.pull(queue, from, PULL_BATCH_SIZE, &PullOptions::default()).await?.messages;
     if let Some(Position::Time(ms)) = at {
         // If the timestamp is later than the newest message, the offset search still returns that
         // message.
@@ -217,38 +226,38 @@ async fn pull(
     Ok(messages)
 }
 
-pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
-    let topic = visit.fields.need("topic", "the topic")?;
-    let id = visit.fields.need("id", "the message's id")?;
-    let found = visit.cluster.ask(visit.cluster.client.view_message(topic, id)).await;
-    let found = found.map_err(|cause| no_messages(topic, &cause))?;
+pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
+    let topic = context.fields.required("topic", "the topic")?;
+    let id = context.fields.required("id", "the message's id")?;
+    let found = context.cluster.request(context.cluster.client.view_message(topic, id)).await;
+    let found = found.map_err(|cause| read_error(topic, &cause))?;
     let stored = found.ok_or_else(|| {
-        Trouble::missing(format!("{topic} has no message {id}")).remedy(
+        PageError::not_found(format!("{topic} has no message {id}")).hint(
             "check the id and the topic. A delayed message or one of a transaction is there only when its \
              time or its decision has come; deleted messages cannot be found",
         )
     })?;
     let message = &stored.message;
-    let is_users = !topic::is_retry(topic) && !topic::is_dead_letter(topic);
+    let is_original = !topic::is_retry(topic) && !topic::is_dead_letter(topic);
     let body = html! {
         dl {
             dt { "Topic" } dd { a href=(link("/topic", &[("name", topic)])) { (topic) } }
             dt { "Place" } dd { "queue " (stored.queue_id) ", offset " (text::grouped(stored.queue_offset.0))
                 ", at " code { (stored.store_host) } }
-            dt { "Stored" } dd { (show::time(stored.store_timestamp)) }
-            dt { "Sent" } dd { (show::time(stored.born_timestamp)) " by " code { (stored.born_host) } }
-            dt { "Tag" } dd { (show::short(message.tags())) }
-            dt { "Keys" } dd { (message.keys().unwrap_or(show::NONE)) }
+            dt { "Stored" } dd { (format::time(stored.store_timestamp)) }
+            dt { "Sent" } dd { (format::time(stored.born_timestamp)) " by " code { (stored.born_host) } }
+            dt { "Tag" } dd { (format::short(message.tags())) }
+            dt { "Keys" } dd { (message.keys().unwrap_or(format::NONE)) }
             dt { "Id" } dd { code { (stored.message_id()) } }
             dt { "Id of its place" } dd { code { (stored.offset_message_id()) } }
             @if stored.reconsume_times > 0 { dt { "Failed" } dd { (stored.reconsume_times) " times" } }
         }
-        @if is_users {
+        @if is_original {
             h2 { "What became of it" }
-            (fate::show(visit, &stored).await)
+            (consumption::show(context, &stored).await)
         }
         h2 { "Body" }
-        (show::body(&message.body))
+        (format::body(&message.body))
         h2 { "Properties" }
         div .scroll { table .pairs { tbody {
             @for (name, value) in message.properties.iter() { tr { th { (name) } td { (value) } } }

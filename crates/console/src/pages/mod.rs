@@ -1,9 +1,9 @@
 //! Routing to the page and form handlers.
 
 mod brokers;
+mod consumption;
 mod dead_letters;
 mod delayed;
-mod fate;
 mod groups;
 mod messages;
 mod overview;
@@ -14,11 +14,11 @@ mod transactions;
 
 use hyper::StatusCode;
 
-use crate::response::{Reply, Trouble};
-use crate::visit::Visit;
+use crate::context::RequestContext;
+use crate::response::{PageError, Reply};
 
 /// The paths that accept GET.
-const SHOWN: [&str; 12] = [
+const GET_PATHS: [&str; 12] = [
     "/",
     "/broker",
     "/topics",
@@ -33,7 +33,7 @@ const SHOWN: [&str; 12] = [
     "/transactions",
 ];
 /// The paths that accept POST.
-const DONE: [&str; 5] = [
+const POST_PATHS: [&str; 5] = [
     "/topic/send",
     "/group/reset",
     "/dead-letters/resend",
@@ -42,33 +42,33 @@ const DONE: [&str; 5] = [
 ];
 
 /// Dispatches a request that has passed the access checks to its handler.
-pub(crate) async fn reply(visit: &Visit, is_post: bool) -> Result<Reply, Trouble> {
-    match (is_post, visit.path.as_str()) {
-        (false, "/") => overview::show(visit).await,
-        (false, "/broker") => brokers::show(visit).await,
-        (false, "/topics") => topics::list(visit).await,
-        (false, "/topic") => topics::show(visit).await,
-        (true, "/topic/send") => send::send(visit).await,
-        (false, "/groups") => groups::list(visit).await,
-        (false, "/group") => groups::show(visit).await,
-        (false, "/group/reset") => reset::preview(visit).await,
-        (true, "/group/reset") => reset::reset(visit).await,
-        (false, "/messages") => messages::list(visit).await,
-        (false, "/message") => messages::show(visit).await,
-        (false, "/dead-letters") => dead_letters::show(visit).await,
-        (true, "/dead-letters/resend") => dead_letters::resend(visit).await,
-        (false, "/delayed") => delayed::list(visit).await,
-        (true, "/delayed/cancel") => delayed::cancel(visit).await,
-        (false, "/transactions") => transactions::list(visit).await,
-        (true, "/transactions/decide") => transactions::decide(visit).await,
-        (_, path) if SHOWN.contains(&path) || DONE.contains(&path) => {
-            let what = if is_post {
+pub(crate) async fn reply(context: &RequestContext, is_post: bool) -> Result<Reply, PageError> {
+    match (is_post, context.path.as_str()) {
+        (false, "/") => overview::show(context).await,
+        (false, "/broker") => brokers::show(context).await,
+        (false, "/topics") => topics::list(context).await,
+        (false, "/topic") => topics::show(context).await,
+        (true, "/topic/send") => send::send(context).await,
+        (false, "/groups") => groups::list(context).await,
+        (false, "/group") => groups::show(context).await,
+        (false, "/group/reset") => reset::preview(context).await,
+        (true, "/group/reset") => reset::reset(context).await,
+        (false, "/messages") => messages::list(context).await,
+        (false, "/message") => messages::show(context).await,
+        (false, "/dead-letters") => dead_letters::show(context).await,
+        (true, "/dead-letters/resend") => dead_letters::resend(context).await,
+        (false, "/delayed") => delayed::list(context).await,
+        (true, "/delayed/cancel") => delayed::cancel(context).await,
+        (false, "/transactions") => transactions::list(context).await,
+        (true, "/transactions/decide") => transactions::decide(context).await,
+        (_, path) if GET_PATHS.contains(&path) || POST_PATHS.contains(&path) => {
+            let message = if is_post {
                 "this page only shows something"
             } else {
                 "this is no page, but what a form does"
             };
-            Err(Trouble::new(StatusCode::METHOD_NOT_ALLOWED, what))
+            Err(PageError::new(StatusCode::METHOD_NOT_ALLOWED, message))
         }
-        (_, path) => Err(Trouble::missing(format!("there is no page {path}"))),
+        (_, path) => Err(PageError::not_found(format!("there is no page {path}"))),
     }
 }

@@ -6,84 +6,86 @@ use maud::{Markup, html};
 use super::brokers;
 use crate::chart::chart;
 use crate::cluster::{Brokers, Group, Groups};
+use crate::context::RequestContext;
 use crate::fields::link;
-use crate::layout::troubles;
-use crate::response::{Page, Reply, Trouble};
-use crate::show;
-use crate::visit::Visit;
+use crate::format;
+use crate::layout::warnings;
+use crate::response::{Page, PageError, Reply};
 
 /// The maximum number of consumer groups on the overview page.
 const GROUPS_SHOWN: usize = 8;
 
-pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
-    let (brokers, groups) = tokio::join!(visit.cluster.brokers(), visit.cluster.groups());
-    let (stored, given) = (visit.history.stored(), visit.history.given());
+pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
+    let (brokers, groups) = tokio::join!(context.cluster.brokers(), context.cluster.groups());
+    let (produced, consumed) = (context.history.produced(), context.history.consumed());
     let body = html! {
-        (concerns(&brokers, &groups))
+        (alerts(&brokers, &groups))
         div .charts {
-            (chart("Messages a second", &[("stored", &stored), ("consumed", &given)]))
-            (chart("Messages that groups have not consumed", &[("all groups", &visit.history.behind())]))
+            (chart("Messages a second", &[("stored", &produced), ("consumed", &consumed)]))
+            (chart("Messages that groups have not consumed", &[("all groups", &context.history.total_lag())]))
         }
         h2 { "Brokers" }
         (brokers::table(&brokers))
         h2 { "Groups furthest behind" }
-        (behind(&groups))
+        (lagging_groups(&groups))
     };
-    Ok(Page::new("Overview", body).live().into())
+    Ok(Page::new("Overview", body).with_auto_refresh().into())
 }
 
 /// Renders alerts for the problems that need an operator's attention.
-fn concerns(brokers: &Brokers, groups: &Groups) -> Markup {
-    let mut found: Vec<String> = brokers.trouble.clone().into_iter().collect();
-    if brokers.trouble.is_none() && brokers.list.is_empty() {
+fn alerts(brokers: &Brokers, groups: &Groups) -> Markup {
+    let mut found: Vec<String> = brokers.warning.clone().into_iter().collect();
+    if brokers.warning.is_none() && brokers.list.is_empty() {
         found.push("no broker is registered; start one: hotfire broker".to_owned());
     }
     for broker in &brokers.list {
         let name = format!("{} ({})", broker.name, broker.address);
-        let figures = match &broker.figures {
-            Ok(figures) => figures,
+        let stats = match &broker.stats {
+            Ok(stats) => stats,
             Err(cause) => {
                 found.push(format!("{name}: {cause}"));
                 continue;
             }
         };
-        let says = |figure: &str| figures.get(figure).filter(|text| !text.is_empty());
-        if let Some(cause) = says("storePoisoned") {
+        let stat = |name: &str| stats.get(name).filter(|text| !text.is_empty());
+        if let Some(cause) = stat("storePoisoned") {
             found.push(format!("{name} takes no messages any more: {cause}"));
         }
-        if let Some(cause) = says("diskFull") {
+        if let Some(cause) = stat("diskFull") {
             found.push(format!("{name} refuses messages, its disk is full: {cause}"));
         }
-        if let Some(count) = says("delayedSetAside").filter(|count| *count != "0") {
+        if let Some(count) = stat("delayedSetAside").filter(|count| *count != "0") {
             found.push(format!("{name} could not deliver {count} delayed messages; see its log"));
         }
-        if let Some(cause) = broker.copies.as_ref().and_then(|copies| copies.trouble.as_ref()) {
+        if let Some(cause) =
+            broker.replication.as_ref().and_then(|replication| replication.trouble.as_ref())
+        {
             found.push(format!("{name} does not follow its master: {cause}"));
         }
     }
-    let is_new = |trouble: &&String| !found.iter().any(|known| known.contains(trouble.as_str()));
-    let further: Vec<String> = groups.troubles.iter().filter(is_new).cloned().collect();
-    html! { (troubles(found.iter().chain(&further))) }
+    let is_new = |warning: &&String| !found.iter().any(|known| known.contains(warning.as_str()));
+    let additional: Vec<String> = groups.warnings.iter().filter(is_new).cloned().collect();
+    html! { (warnings(found.iter().chain(&additional))) }
 }
 
-fn behind(groups: &Groups) -> Markup {
-    let mut behind: Vec<(i64, &Group)> = groups
+fn lagging_groups(groups: &Groups) -> Markup {
+    let mut lagging: Vec<(i64, &Group)> = groups
         .list
         .iter()
         .filter(|group| !group.is_system)
         .filter_map(|group| Some((group.lag().filter(|lag| *lag > 0)?, group)))
         .collect();
-    behind.sort_by(|(one, _), (other, _)| other.cmp(one));
+    lagging.sort_by(|(one, _), (other, _)| other.cmp(one));
     html! {
-        @if behind.is_empty() {
-            p .quiet { @if groups.troubles.is_empty() { "No group is behind." } @else { "Unknown." } }
+        @if lagging.is_empty() {
+            p .quiet { @if groups.warnings.is_empty() { "No group is behind." } @else { "Unknown." } }
         } @else {
             div .scroll { table {
                 thead { tr { th { "Group" } th .number { "Behind" } th { "Topics" } } }
-                tbody { @for (lag, group) in behind.iter().take(GROUPS_SHOWN) { tr {
+                tbody { @for (lag, group) in lagging.iter().take(GROUPS_SHOWN) { tr {
                     td { a href=(link("/group", &[("name", &group.name)])) { (group.name) } }
-                    td .number { (show::count(*lag)) }
-                    td { (super::groups::topics_of(group)) }
+                    td .number { (format::count(*lag)) }
+                    td { (super::groups::topic_links(group)) }
                 } } }
             } }
             p { a href="/groups" { "All groups" } }

@@ -8,59 +8,60 @@ use message::{MessageQueue, permission};
 use protocol::body::{TopicConfig, TopicOffset};
 
 use super::send;
-use crate::cluster::{Kind, Topic};
+use crate::cluster::{Topic, TopicKind};
+use crate::context::RequestContext;
 use crate::fields::link;
-use crate::layout::{on_page, pager, search, troubles};
-use crate::response::{Page, Reply, Trouble};
-use crate::show;
-use crate::visit::Visit;
+use crate::format;
+use crate::layout::{on_page, pager, search, warnings};
+use crate::response::{Page, PageError, Reply};
 
 /// The filters of the topic list: value of the `kind` parameter, topic category and label.
-const KINDS: [(&str, Kind, &str); 4] = [
-    ("", Kind::Users, "Users' topics"),
-    ("retry", Kind::Retry, "Retries of groups"),
-    ("dead", Kind::DeadLetters, "Dead letters of groups"),
-    ("system", Kind::System, "The brokers' own"),
+const KINDS: [(&str, TopicKind, &str); 4] = [
+    ("", TopicKind::Normal, "Users' topics"),
+    ("retry", TopicKind::Retry, "Retries of groups"),
+    ("dead", TopicKind::DeadLetter, "Dead letters of groups"),
+    ("system", TopicKind::System, "The brokers' own"),
 ];
 
-pub(super) async fn list(visit: &Visit) -> Result<Reply, Trouble> {
-    let (query, page) = (visit.fields.get("q").unwrap_or_default(), visit.fields.page()?);
-    let chosen = visit.fields.get("kind").unwrap_or_default();
-    let Some((_, kind, _)) = KINDS.iter().find(|(name, ..)| *name == chosen) else {
-        return Err(Trouble::request(format!("{chosen:?} is no kind of topics")));
+pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
+    let (query, page) = (context.fields.get("q").unwrap_or_default(), context.fields.page()?);
+    let selection = context.fields.get("kind").unwrap_or_default();
+    let Some((_, kind, _)) = KINDS.iter().find(|(name, ..)| *name == selection) else {
+        return Err(PageError::bad_request(format!("{selection:?} is no kind of topics")));
     };
-    let topics = visit.cluster.topics().await;
-    let wanted = query.to_lowercase();
-    let fits = |topic: &&Topic| topic.kind == *kind && topic.name.to_lowercase().contains(&wanted);
-    let found: Vec<&Topic> = topics.list.iter().filter(fits).collect();
+    let topics = context.cluster.topics().await;
+    let filter = query.to_lowercase();
+    let is_match =
+        |topic: &&Topic| topic.kind == *kind && topic.name.to_lowercase().contains(&filter);
+    let found: Vec<&Topic> = topics.list.iter().filter(is_match).collect();
     let kinds = html! {
         select name="kind" aria-label="Kind" {
-            @for (name, _, what) in KINDS { option value=(name) selected[name == chosen] { (what) } }
+            @for (name, _, label) in KINDS { option value=(name) selected[name == selection] { (label) } }
         }
     };
     let body = html! {
-        (troubles(&topics.troubles))
+        (warnings(&topics.warnings))
         (search("/topics", query, "Part of a name", kinds))
-        p .quiet { (show::things(found.len() as u64, "topic")) }
+        p .quiet { (format::quantity(found.len() as u64, "topic")) }
         @if !found.is_empty() { div .scroll { table {
             thead { tr { th { "Topic" } th { "Queues" } th { "Clients may" } th { "Brokers" } } }
             tbody { @for topic in on_page(&found, page) { tr {
                 td { a href=(link("/topic", &[("name", &topic.name)])) { (topic.name) } }
-                td { (each(topic, queues)) }
-                td { (each(topic, |config| allowed(config.perm).to_owned())) }
-                td { (topic.at.keys().cloned().collect::<Vec<_>>().join(", ")) }
+                td { (per_broker(topic, queues)) }
+                td { (per_broker(topic, |config| permission_label(config.perm).to_owned())) }
+                td { (topic.configs.keys().cloned().collect::<Vec<_>>().join(", ")) }
             } } }
         } } }
-        (pager("/topics", &[("q", query), ("kind", chosen)], page, found.len()))
+        (pager("/topics", &[("q", query), ("kind", selection)], page, found.len()))
     };
     Ok(Page::new("Topics", body).into())
 }
 
 /// Formats one setting of a topic for each broker. Consecutive equal values are shown once.
-fn each(topic: &Topic, what: impl Fn(&TopicConfig) -> String) -> String {
-    let mut said: Vec<String> = topic.at.values().map(what).collect();
-    said.dedup();
-    said.join(", ")
+fn per_broker(topic: &Topic, setting: impl Fn(&TopicConfig) -> String) -> String {
+    let mut result: Vec<String> = topic.configs.values().map(setting).collect();
+    result.dedup();
+    result.join(", ")
 }
 
 fn queues(config: &TopicConfig) -> String {
@@ -70,7 +71,7 @@ fn queues(config: &TopicConfig) -> String {
     }
 }
 
-fn allowed(perm: u32) -> &'static str {
+fn permission_label(perm: u32) -> &'static str {
     match (permission::is_readable(perm), permission::is_writable(perm)) {
         (true, true) => "read, write",
         (true, false) => "read",
@@ -79,20 +80,20 @@ fn allowed(perm: u32) -> &'static str {
     }
 }
 
-pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
-    let name = visit.fields.need("name", "the topic")?.to_owned();
-    let mut topics = visit.cluster.topics().await;
+pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
+    let name = context.fields.required("name", "the topic")?.to_owned();
+    let mut topics = context.cluster.topics().await;
     if topics.list.iter().all(|topic| topic.name != name) {
         // The topic may have been created after the list was cached.
-        visit.cluster.outdate();
-        topics = visit.cluster.topics().await;
+        context.cluster.invalidate();
+        topics = context.cluster.topics().await;
     }
     let known = topics.list.iter().find(|topic| topic.name == name);
-    if known.is_none() && topics.troubles.is_empty() {
-        return Err(Trouble::missing(format!("there is no topic {name}"))
-            .remedy("the list of topics has a search; a topic is made with its first message"));
+    if known.is_none() && topics.warnings.is_empty() {
+        return Err(PageError::not_found(format!("there is no topic {name}"))
+            .hint("the list of topics has a search; a topic is made with its first message"));
     }
-    let asked = visit.cluster.everywhere(|client, master| {
+    let request = context.cluster.query_masters(|client, master| {
         let name = name.clone();
         async move {
             let admin = client.admin();
@@ -100,38 +101,39 @@ pub(super) async fn show(visit: &Visit) -> Result<Reply, Trouble> {
             Ok((stats, admin.groups_of_at(&master.address, &name).await?))
         }
     });
-    let (mut unknown, mut queues) = (topics.troubles.clone(), BTreeMap::new());
+    let (mut errors, mut queues) = (topics.warnings.clone(), BTreeMap::new());
     let mut consumers = BTreeMap::new();
-    for (master, said) in asked.await {
-        match said {
+    for (master, result) in request.await {
+        match result {
             Ok((stats, groups)) => {
                 queues.extend(stats.offset_table);
                 consumers.extend(groups.into_iter().map(|group| (group, None)));
             }
             Err(cause) => {
-                unknown.push(format!("{}: {cause}; its queues are missing below", master.name))
+                errors.push(format!("{}: {cause}; its queues are missing below", master.name))
             }
         }
     }
-    let groups = visit.cluster.groups().await;
+    let groups = context.cluster.groups().await;
     for group in &groups.list {
         let lag = group.topics.get(&name);
         consumers.extend(lag.map(|lag| (group.name.clone(), Some(*lag))));
     }
-    let is_open = known.is_some_and(|topic| {
-        topic.kind == Kind::Users && topic.at.values().any(|it| permission::is_writable(it.perm))
+    let can_send = known.is_some_and(|topic| {
+        topic.kind == TopicKind::Normal
+            && topic.configs.values().any(|it| permission::is_writable(it.perm))
     });
     let body = html! {
-        (troubles(&unknown))
+        (warnings(&errors))
         p { a href=(link("/messages", &[("topic", &name)])) { "Its messages" } }
         h2 { "Queues" }
         (table(&queues))
         h2 { "Consumed by" }
-        (troubles(&groups.troubles))
-        (consumed(&consumers, &name))
-        @if is_open {
+        (warnings(&groups.warnings))
+        (consumer_groups(&consumers, &name))
+        @if can_send {
             h2 { "Send a test message" }
-            (send::form(visit, &name))
+            (send::form(context, &name))
         }
     };
     Ok(Page::new(format!("Topic {name}"), body).into())
@@ -141,16 +143,16 @@ fn table(queues: &BTreeMap<MessageQueue, TopicOffset>) -> Markup {
     let all: i64 = queues.values().map(|at| at.max_offset - at.min_offset).sum();
     html! {
         @if queues.is_empty() { p .quiet { "No queue is known." } } @else {
-            p { "Stored: " (show::things(all.unsigned_abs(), "message")) "." }
+            p { "Stored: " (format::quantity(all.unsigned_abs(), "message")) "." }
             div .scroll { table {
                 thead { tr { th { "Broker:queue" } th .number { "Messages" } th .number { "First" }
                     th .number { "End" } th { "Last stored" } } }
                 tbody { @for (queue, at) in queues { tr {
                     td { (queue.broker_name) ":" (queue.queue_id) }
-                    td .number { (show::count(at.max_offset - at.min_offset)) }
-                    td .number { (show::count(at.min_offset)) }
-                    td .number { (show::count(at.max_offset)) }
-                    td { (show::wire_time(at.last_update_timestamp)) }
+                    td .number { (format::count(at.max_offset - at.min_offset)) }
+                    td .number { (format::count(at.min_offset)) }
+                    td .number { (format::count(at.max_offset)) }
+                    td { (format::wire_time(at.last_update_timestamp)) }
                 } } }
             } }
         }
@@ -158,15 +160,15 @@ fn table(queues: &BTreeMap<MessageQueue, TopicOffset>) -> Markup {
 }
 
 /// Renders the consumer groups of a topic, with each group's lag if it is known.
-fn consumed(found: &BTreeMap<String, Option<Lag>>, topic: &str) -> Markup {
+fn consumer_groups(found: &BTreeMap<String, Option<Lag>>, topic: &str) -> Markup {
     html! {
         @if found.is_empty() { p .quiet { "No group has consumed it." } } @else {
             div .scroll { table {
                 thead { tr { th { "Group" } th .number { "Behind" } th { "Consumed to" } th {} } }
                 tbody { @for (group, lag) in found { tr {
                     td { a href=(link("/group", &[("name", group)])) { (group) } }
-                    td .number { (show::count_or_none(lag.map(|lag| lag.messages))) }
-                    td { (show::wire_time(lag.map_or(0, |lag| lag.consumed_to_ms))) }
+                    td .number { (format::count_or_none(lag.map(|lag| lag.messages))) }
+                    td { (format::wire_time(lag.map_or(0, |lag| lag.consumed_to_ms))) }
                     td { a href=(link("/group/reset", &[("group", group), ("topic", topic)])) { "Move" } }
                 } } }
             } }

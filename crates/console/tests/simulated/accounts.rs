@@ -1,6 +1,6 @@
 //! Tests of login and authorization when the brokers have ACL enabled.
 
-use crate::scene::{Scene, TOPIC, run};
+use crate::fixture::{Fixture, TOPIC, run};
 
 const ACCOUNTS: &str = "accounts:
 - {accessKey: the-shop, secretKey: 12345678, topicPerms: [TopicTest=PUB|SUB]}
@@ -8,67 +8,67 @@ const ACCOUNTS: &str = "accounts:
 ";
 
 /// Logs in and returns the `Cookie` header, or the HTTP status if the login fails.
-async fn log_in(scene: &Scene, account: &str, secret: &str) -> Result<String, u16> {
+async fn log_in(fixture: &Fixture, account: &str, secret: &str) -> Result<String, u16> {
     let form = format!("account={account}&secret={secret}&then=/topics");
-    let answer = scene.post("/login", "/login", &form).await;
-    if answer.status != 303 {
-        return Err(answer.status);
+    let response = fixture.post("/login", "/login", &form).await;
+    if response.status != 303 {
+        return Err(response.status);
     }
-    assert_eq!(answer.header("location"), Some("/topics"));
-    let cookie = answer.header("set-cookie").expect("a cookie");
+    assert_eq!(response.header("location"), Some("/topics"));
+    let cookie = response.header("set-cookie").expect("a cookie");
     assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
     Ok(format!("Cookie: {}\r\n", cookie.split(';').next().expect("a pair")))
 }
 
 #[test]
 fn login_is_required_and_account_permissions_apply() {
-    run(40, "console:8082", Some(ACCOUNTS), async |scene| {
-        let address = scene.runtime.net.resolve("console:8082").await.expect("an address")[0];
-        let scene = scene.listening_at(&address.to_string());
+    run(40, "console:8082", Some(ACCOUNTS), async |fixture| {
+        let address = fixture.runtime.net.resolve("console:8082").await.expect("an address")[0];
+        let fixture = fixture.listening_at(&address.to_string());
         for path in ["/", "/topics?q=a", "/broker?name=broker-a"] {
-            let refused = scene.get(path).await;
+            let refused = fixture.get(path).await;
             assert_eq!(refused.status, 303, "{path}");
             assert!(refused.header("location").expect("a way").starts_with("/login?then=%2F"));
         }
-        assert_eq!(log_in(&scene, "the-root", "12345678").await, Err(403), "a wrong secret");
-        assert_eq!(log_in(&scene, "nobody-1", "12345678").await, Err(403));
-        assert_eq!(log_in(&scene, "the-root", "").await, Err(400));
+        assert_eq!(log_in(&fixture, "the-root", "12345678").await, Err(403), "a wrong secret");
+        assert_eq!(log_in(&fixture, "nobody-1", "12345678").await, Err(403));
+        assert_eq!(log_in(&fixture, "the-root", "").await, Err(400));
         let forged = "Cookie: hotfire-console-8082=0000\r\n";
-        assert_eq!(scene.get_with("/", forged).await.status, 303);
+        assert_eq!(fixture.get_with("/", forged).await.status, 303);
 
-        let root = log_in(&scene, "the-root", "87654321").await.expect("he is known");
+        let root = log_in(&fixture, "the-root", "87654321").await.expect("he is known");
         let form = format!("topic={TOPIC}&body=hello");
         // A logged-in user can make changes even though the console is not on a loopback address.
-        let sent = scene.post_with("/topics", "/topic/send", &form, &root).await;
+        let sent = fixture.post_with("/topics", "/topic/send", &form, &root).await;
         assert_eq!(sent.status, 303, "{}", sent.body);
-        let shown = scene.get_with(&format!("/topic?name={TOPIC}"), &root).await;
+        let shown = fixture.get_with(&format!("/topic?name={TOPIC}"), &root).await;
         assert!(shown.body.contains("Stored: 1 message."), "{}", shown.body);
 
-        let shop = log_in(&scene, "the-shop", "12345678").await.expect("he is known");
-        let token = scene.get_with("/", &root).await.field("token").expect("a form").to_owned();
+        let shop = log_in(&fixture, "the-shop", "12345678").await.expect("he is known");
+        let token = fixture.get_with("/", &root).await.field("token").expect("a form").to_owned();
         let stolen = format!("token={token}&{form}");
         assert_eq!(
-            scene.submit("/topic/send", &stolen, &shop).await.status,
+            fixture.submit("/topic/send", &stolen, &shop).await.status,
             403,
             "another's token"
         );
         let other = "topic=Secrets&body=hello";
-        let refused = scene.post_with("/", "/topic/send", other, &shop).await;
+        let refused = fixture.post_with("/", "/topic/send", other, &shop).await;
         assert_eq!(refused.status, 502);
         assert!(refused.body.contains("[ACL]"), "{}", refused.body);
 
-        assert_eq!(scene.post_with("/", "/logout", "", &root).await.status, 303);
-        assert_eq!(scene.get_with("/", &root).await.status, 303, "he has left");
+        assert_eq!(fixture.post_with("/", "/logout", "", &root).await.status, 303);
+        assert_eq!(fixture.get_with("/", &root).await.status, 303, "he has left");
     });
 }
 
 #[test]
 fn login_redirects_only_within_the_console() {
-    run(41, "127.0.0.1:8082", Some(ACCOUNTS), async |scene| {
+    run(41, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
         for then in ["//evil.example", "/%5Cevil.example", "http://evil.example", "evil", ""] {
             let form = format!("account=the-root&secret=87654321&then={then}");
-            let answer = scene.post("/login", "/login", &form).await;
-            assert_eq!((answer.status, answer.header("location")), (303, Some("/")), "{then}");
+            let response = fixture.post("/login", "/login", &form).await;
+            assert_eq!((response.status, response.header("location")), (303, Some("/")), "{then}");
         }
     });
 }

@@ -1,21 +1,21 @@
 //! Tests that cross-site, invalid and unauthorized requests are rejected.
 
-use crate::scene::{Scene, TOPIC, run};
+use crate::fixture::{Fixture, TOPIC, run};
 
-const HERE: &str = "127.0.0.1:8082";
+const LOOPBACK: &str = "127.0.0.1:8082";
 const FORM: &str = "topic=TopicTest&body=hello";
 
-async fn stored(scene: &Scene) -> usize {
-    let page = scene.get(&format!("/messages?topic={TOPIC}")).await;
+async fn stored(fixture: &Fixture) -> usize {
+    let page = fixture.get(&format!("/messages?topic={TOPIC}")).await;
     page.body.matches("/message?topic").count()
 }
 
 #[test]
 fn cross_site_posts_are_rejected() {
-    run(10, HERE, None, async |scene| {
-        scene.send(message::Message::new(TOPIC, "first")).await;
+    run(10, LOOPBACK, None, async |fixture| {
+        fixture.send(message::Message::new(TOPIC, "first")).await;
         let page = format!("/topic?name={TOPIC}");
-        let token = scene.get(&page).await.field("token").expect("a form").to_owned();
+        let token = fixture.get(&page).await.field("token").expect("a form").to_owned();
         let with_token = format!("token={token}&{FORM}");
         for (form, headers) in [
             (FORM, ""),
@@ -26,23 +26,23 @@ fn cross_site_posts_are_rejected() {
             (&with_token, "Origin: http://127.0.0.1:8083\r\n"),
             (&with_token, "Sec-Fetch-Site: cross-site\r\n"),
         ] {
-            let refused = scene.submit("/topic/send", form, headers).await;
+            let refused = fixture.submit("/topic/send", form, headers).await;
             assert_eq!(refused.status, 403, "{form} {headers} {}", refused.body);
             assert!(refused.body.contains("nothing was done"), "{}", refused.body);
         }
-        assert_eq!(stored(&scene).await, 1);
+        assert_eq!(stored(&fixture).await, 1);
         let own = "Origin: http://127.0.0.1:8082\r\nSec-Fetch-Site: same-origin\r\n";
-        assert_eq!(scene.submit("/topic/send", &with_token, own).await.status, 303);
-        assert_eq!(stored(&scene).await, 2);
+        assert_eq!(fixture.submit("/topic/send", &with_token, own).await.status, 303);
+        assert_eq!(stored(&fixture).await, 2);
     });
 }
 
 #[test]
 fn unknown_host_names_are_rejected() {
-    run(11, HERE, None, async |scene| {
+    run(11, LOOPBACK, None, async |fixture| {
         for host in ["evil.example", "evil.example:8082", "127.0.0.1.evil.example"] {
             let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-            let refused = scene.ask(request).await;
+            let refused = fixture.request(request).await;
             assert_eq!(refused.status, 421, "{host}");
             assert!(!refused.body.contains("broker-a") && refused.body.contains("--host"));
         }
@@ -51,8 +51,8 @@ fn unknown_host_names_are_rejected() {
 
 #[test]
 fn invalid_requests_are_rejected_with_a_reason() {
-    run(12, HERE, None, async |scene| {
-        for (path, status, says) in [
+    run(12, LOOPBACK, None, async |fixture| {
+        for (path, status, expected) in [
             ("/nowhere", 404, "there is no page /nowhere"),
             ("/topic", 400, "the topic is missing"),
             ("/topic?name=nobodys", 404, "there is no topic nobodys"),
@@ -63,40 +63,40 @@ fn invalid_requests_are_rejected_with_a_reason() {
             ("/group/reset?group=g&topic=t&to=yesterday", 400, "expected first, last"),
             ("/topic/send", 405, "what a form does"),
         ] {
-            let refused = scene.get(path).await;
+            let refused = fixture.get(path).await;
             assert_eq!(refused.status, status, "{path}: {}", refused.body);
-            assert!(refused.body.contains(says), "{path}: {}", refused.body);
+            assert!(refused.body.contains(expected), "{path}: {}", refused.body);
         }
         let page = format!("/topics?page={}", u64::MAX);
-        assert_eq!(scene.get(&page).await.status, 200, "a page beyond the end is empty");
-        assert_eq!(scene.post("/topics", "/topics", "").await.status, 403, "no page, no token");
+        assert_eq!(fixture.get(&page).await.status, 200, "a page beyond the end is empty");
+        assert_eq!(fixture.post("/topics", "/topics", "").await.status, 403, "no page, no token");
         let request = "DELETE / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-        assert_eq!(scene.ask(request.to_owned()).await.status, 405);
+        assert_eq!(fixture.request(request.to_owned()).await.status, 405);
         let long = format!("topic=t&body={}", "x".repeat(9 << 20));
-        assert_eq!(scene.submit("/topic/send", &long, "").await.status, 413);
+        assert_eq!(fixture.submit("/topic/send", &long, "").await.status, 413);
     });
 }
 
 #[test]
 fn remote_access_without_acl_is_read_only() {
-    run(13, "console:8082", None, async |scene| {
-        scene.send(message::Message::new(TOPIC, "first")).await;
-        let address = scene.runtime.net.resolve("console:8082").await.expect("an address")[0];
+    run(13, "console:8082", None, async |fixture| {
+        fixture.send(message::Message::new(TOPIC, "first")).await;
+        let address = fixture.runtime.net.resolve("console:8082").await.expect("an address")[0];
         let headers = "";
         let get = format!(
             "GET /topic?name={TOPIC} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
         );
-        let page = scene.ask(get).await;
+        let page = fixture.request(get).await;
         assert_eq!(page.status, 200, "{}", page.body);
         assert!(page.body.contains("Read-only") && page.field("token").is_none(), "{}", page.body);
         // The login page also contains the CSRF token, so the token alone must not grant write
         // access.
         let get = format!("GET /login HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        let token = scene.ask(get).await.field("token").expect("a form").to_owned();
+        let token = fixture.request(get).await.field("token").expect("a form").to_owned();
         let form = format!("token={token}&{FORM}");
         let length = form.len();
-        let refused = scene
-            .ask(format!(
+        let refused = fixture
+            .request(format!(
                 "POST /topic/send HTTP/1.1\r\nHost: {address}\r\n{headers}Content-Length: {length}\r\n\
                  Connection: close\r\n\r\n{form}"
             ))

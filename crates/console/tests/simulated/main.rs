@@ -2,8 +2,8 @@
 //! the simulator.
 
 mod accounts;
-mod away;
-mod doing;
+mod escaping;
+mod fixture;
+mod forms;
 mod guards;
-mod scene;
-mod written;
+mod outage;

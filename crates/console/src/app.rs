@@ -12,56 +12,57 @@ use hyper::{Method, Request, StatusCode};
 use maud::html;
 use runtime::{Clock, Runtime};
 
-use crate::account::{Session, Sessions, secret};
 use crate::cluster::{Brokers, Cluster};
+use crate::context::{FlashMessages, RequestContext};
 use crate::fields::{Fields, link};
-use crate::guard::{Names, check_origin, is_same};
-use crate::history::{History, PART_FOR_GROUPS, PAUSE, PAUSE_OF_GROUPS_MAX};
+use crate::guard::{AllowedHosts, check_origin, constant_time_eq};
+use crate::history::{History, LAG_INTERVAL_FACTOR, LAG_INTERVAL_MAX, SAMPLE_INTERVAL};
 use crate::layout;
 use crate::pages;
-use crate::response::{Answer, Reply, Trouble, file, go, html};
-use crate::visit::{Notes, Visit};
+use crate::response::{HttpResponse, PageError, Reply, file, html, redirect};
+use crate::session::{Session, Sessions, random_secret};
 
 /// The maximum size of a form body, in bytes.
 const FORM_LEN_MAX: usize = 8 << 20;
 /// The maximum number of bytes drained from an oversized form body.
-const READ_LEN_MAX: usize = 64 << 20;
+const DRAIN_LEN_MAX: usize = 64 << 20;
 /// The notice for anonymous users who are limited to read-only access.
-const FROM_ELSEWHERE: &str = "Read-only: without accounts (aclEnable), changes are made only at the \
+const READ_ONLY_NOTICE: &str = "Read-only: without accounts (aclEnable), changes are made only at the \
                               console's own machine.";
 
 /// The state shared by all requests.
-pub(crate) struct Site {
-    names: Names,
+pub(crate) struct App {
+    hosts: AllowedHosts,
     /// The cluster, accessed without credentials.
-    stranger: Arc<Cluster>,
+    anonymous: Arc<Cluster>,
     /// The cluster, accessed with the credentials from the console's configuration. It is used only
     /// for the charts.
-    own: Option<Arc<Cluster>>,
+    configured: Option<Arc<Cluster>>,
     sessions: Sessions,
     /// True if the brokers required authentication when they last responded.
-    wants_accounts: AtomicBool,
+    requires_login: AtomicBool,
     /// The CSRF token for users who are not logged in.
     token: String,
-    notes: Arc<Notes>,
+    flash: Arc<FlashMessages>,
     history: Arc<History>,
     namesrv: String,
     clock: Clock,
 }
 
-impl Site {
-    pub(crate) fn new(runtime: &Runtime, names: Names, config: ClientConfig) -> Self {
+impl App {
+    pub(crate) fn new(runtime: &Runtime, hosts: AllowedHosts, config: ClientConfig) -> Self {
         let rng = runtime.rng.stream("console");
-        let strange = ClientConfig { credentials: None, ..config.clone() };
-        let own = config.credentials.is_some().then(|| Cluster::new(runtime, config.clone()));
+        let anonymous_config = ClientConfig { credentials: None, ..config.clone() };
+        let configured =
+            config.credentials.is_some().then(|| Cluster::new(runtime, config.clone()));
         Self {
-            names,
-            stranger: Cluster::new(runtime, strange.clone()),
-            wants_accounts: AtomicBool::new(own.is_some()),
-            own,
-            sessions: Sessions::new(runtime, strange),
-            token: secret(&rng),
-            notes: Arc::new(Notes::new(rng)),
+            hosts,
+            anonymous: Cluster::new(runtime, anonymous_config.clone()),
+            requires_login: AtomicBool::new(configured.is_some()),
+            configured,
+            sessions: Sessions::new(runtime, anonymous_config),
+            token: random_secret(&rng),
+            flash: Arc::new(FlashMessages::new(rng)),
             history: Arc::default(),
             namesrv: config.namesrv.join(";"),
             clock: runtime.clock.clone(),
@@ -71,83 +72,83 @@ impl Site {
     /// Shuts down all clients, including those of the login sessions.
     pub(crate) async fn shutdown(&self) {
         self.sessions.shutdown().await;
-        for cluster in [&self.stranger].into_iter().chain(&self.own) {
+        for cluster in [&self.anonymous].into_iter().chain(&self.configured) {
             cluster.client.shutdown().await;
         }
     }
 
     /// Samples throughput and consumer lag for the charts until the future is dropped.
-    pub(crate) async fn watch(&self) {
+    pub(crate) async fn sample(&self) {
         let mut groups_at = self.clock.monotonic();
         loop {
-            let wants = self.wants_accounts().await;
-            let cluster = match (&self.own, wants) {
-                (Some(own), _) => own.clone(),
-                (None, false) => self.stranger.clone(),
+            let requires_login = self.requires_login().await;
+            let cluster = match (&self.configured, requires_login) {
+                (Some(configured), _) => configured.clone(),
+                (None, false) => self.anonymous.clone(),
                 (None, true) => {
                     let newest = self.sessions.newest();
-                    newest.map_or_else(|| self.stranger.clone(), |session| session.cluster)
+                    newest.map_or_else(|| self.anonymous.clone(), |session| session.cluster)
                 }
             };
             let brokers = cluster.brokers().await;
-            self.history.note_brokers(self.clock.now_ms(), &brokers);
+            self.history.record_throughput(self.clock.now_ms(), &brokers);
             let begin = self.clock.monotonic();
             if begin >= groups_at {
                 let groups = cluster.groups().await;
-                self.history.note_groups(self.clock.now_ms(), &groups);
+                self.history.record_lag(self.clock.now_ms(), &groups);
                 // Warm the topic cache, so that the first page after an idle period loads quickly.
                 cluster.topics().await;
                 let took = self.clock.monotonic().since(begin);
-                groups_at = begin + (took * PART_FOR_GROUPS).min(PAUSE_OF_GROUPS_MAX);
+                groups_at = begin + (took * LAG_INTERVAL_FACTOR).min(LAG_INTERVAL_MAX);
             }
-            self.clock.sleep(PAUSE).await;
+            self.clock.sleep(SAMPLE_INTERVAL).await;
         }
     }
 
     /// Returns true if the brokers require authentication. Returns the last known value if no
     /// broker responds.
-    async fn wants_accounts(&self) -> bool {
-        let brokers: Arc<Brokers> = self.stranger.brokers().await;
+    async fn requires_login(&self) -> bool {
+        let brokers: Arc<Brokers> = self.anonymous.brokers().await;
         if brokers.list.iter().any(|broker| broker.is_denied) {
-            self.wants_accounts.store(true, Ordering::Relaxed);
-        } else if brokers.list.iter().any(|broker| broker.figures.is_ok()) {
-            self.wants_accounts.store(false, Ordering::Relaxed);
+            self.requires_login.store(true, Ordering::Relaxed);
+        } else if brokers.list.iter().any(|broker| broker.stats.is_ok()) {
+            self.requires_login.store(false, Ordering::Relaxed);
         }
-        self.wants_accounts.load(Ordering::Relaxed)
+        self.requires_login.load(Ordering::Relaxed)
     }
 
     /// Returns the name of the session cookie. It includes the port so that two consoles on one
     /// host do not share a cookie.
-    fn cookie(&self) -> String {
-        format!("hotfire-console-{}", self.names.local.port())
+    fn cookie_name(&self) -> String {
+        format!("hotfire-console-{}", self.hosts.local.port())
     }
 
     /// Returns the value of the request's session cookie.
-    fn key<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
-        let name = self.cookie();
+    fn session_key<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+        let name = self.cookie_name();
         let cookies = headers.get_all(header::COOKIE).into_iter().filter_map(|it| it.to_str().ok());
         let mut pairs = cookies.flat_map(|all| all.split(';')).filter_map(|it| it.split_once('='));
         pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
     }
 
     /// Handles one HTTP request, rendering any failure as an error page.
-    pub(crate) async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Answer {
+    pub(crate) async fn handle(self: Arc<Self>, request: Request<Incoming>) -> HttpResponse {
         match self.reply(request).await {
-            Ok(answer) => answer,
-            Err(trouble) => html(trouble.status, layout::trouble(&trouble)),
+            Ok(response) => response,
+            Err(error) => html(error.status, layout::error_page(&error)),
         }
     }
 
-    async fn reply(&self, request: Request<Incoming>) -> Result<Answer, Trouble> {
+    async fn reply(&self, request: Request<Incoming>) -> Result<HttpResponse, PageError> {
         let (head, body) = request.into_parts();
-        let is_here = self.names.check(&head.headers)?;
+        let is_local = self.hosts.check(&head.headers)?;
         let path = head.uri.path().to_owned();
         let is_post = match head.method {
             Method::GET | Method::HEAD => false,
             Method::POST => true,
             _ => {
-                let what = format!("{} is nothing that this console does", head.method);
-                return Err(Trouble::new(StatusCode::METHOD_NOT_ALLOWED, what));
+                let message = format!("{} is nothing that this console does", head.method);
+                return Err(PageError::new(StatusCode::METHOD_NOT_ALLOWED, message));
             }
         };
         match path.as_str() {
@@ -157,64 +158,64 @@ impl Site {
             }
             _ => {}
         }
-        let key = self.key(&head.headers);
+        let key = self.session_key(&head.headers);
         let session = key.and_then(|key| self.sessions.get(key));
         let token = session.as_ref().map_or(&self.token, |session| &session.token);
         let fields = if is_post {
             check_origin(&head.headers)?;
             let fields = form(body).await?;
-            if !is_same(fields.verbatim("token"), token) {
-                return Err(Trouble::new(
+            if !constant_time_eq(fields.verbatim("token"), token) {
+                return Err(PageError::new(
                     StatusCode::FORBIDDEN,
                     "this form is not of this console, or older than its last start; nothing was done",
                 )
-                .remedy("open the page again and send it from there"));
+                .hint("open the page again and send it from there"));
             }
             fields
         } else {
-            Fields::read(head.uri.query().unwrap_or_default().as_bytes())
+            Fields::parse(head.uri.query().unwrap_or_default().as_bytes())
         };
         match (is_post, path.as_str()) {
             (true, "/login") => return self.login(&fields).await,
-            (false, "/login") if session.is_some() => return Ok(go("/")),
+            (false, "/login") if session.is_some() => return Ok(redirect("/")),
             (false, "/login") => return Ok(html(StatusCode::OK, self.login_page(&fields))),
             (true, "/logout") => {
-                key.into_iter().for_each(|key| self.sessions.end(key));
-                return Ok(go("/"));
+                key.into_iter().for_each(|key| self.sessions.log_out(key));
+                return Ok(redirect("/"));
             }
             _ => {}
         }
-        if session.is_none() && self.wants_accounts().await {
+        if session.is_none() && self.requires_login().await {
             let then = head.uri.path_and_query().map_or("/", |then| then.as_str());
-            return Ok(go(&link("/login", &[("then", if is_post { "/" } else { then })])));
+            return Ok(redirect(&link("/login", &[("then", if is_post { "/" } else { then })])));
         }
-        let read_only = (session.is_none() && !is_here).then_some(FROM_ELSEWHERE);
+        let read_only = (session.is_none() && !is_local).then_some(READ_ONLY_NOTICE);
         if let Some(reason) = read_only.filter(|_| is_post) {
-            return Err(Trouble::new(StatusCode::FORBIDDEN, reason)
-                .remedy("switch accounts on and log in, or use the console at its own machine"));
+            return Err(PageError::new(StatusCode::FORBIDDEN, reason)
+                .hint("switch accounts on and log in, or use the console at its own machine"));
         }
-        let visit = self.visit(path, fields, session, read_only);
-        match pages::reply(&visit, is_post).await? {
-            Reply::Page(page) => Ok(html(StatusCode::OK, layout::frame(&visit, &page))),
-            Reply::Go(to) => Ok(go(&to)),
+        let context = self.context(path, fields, session, read_only);
+        match pages::reply(&context, is_post).await? {
+            Reply::Page(page) => Ok(html(StatusCode::OK, layout::frame(&context, &page))),
+            Reply::Redirect(to) => Ok(redirect(&to)),
         }
     }
 
-    fn visit(
+    fn context(
         &self,
         path: String,
         fields: Fields,
         session: Option<Session>,
         read_only: Option<&'static str>,
-    ) -> Visit {
+    ) -> RequestContext {
         let (cluster, token, account) = match session {
             Some(session) => (session.cluster, session.token, Some(session.account)),
-            None => (self.stranger.clone(), self.token.clone(), None),
+            None => (self.anonymous.clone(), self.token.clone(), None),
         };
-        Visit {
+        RequestContext {
             cluster,
             history: self.history.clone(),
-            notes: self.notes.clone(),
+            flash: self.flash.clone(),
             path,
             fields,
             token,
@@ -244,48 +245,48 @@ impl Site {
         )
     }
 
-    async fn login(&self, fields: &Fields) -> Result<Answer, Trouble> {
+    async fn login(&self, fields: &Fields) -> Result<HttpResponse, PageError> {
         let credentials = Credentials {
-            access_key: fields.need("account", "the account")?.to_owned(),
-            secret_key: fields.need("secret", "the secret")?.to_owned(),
+            access_key: fields.required("account", "the account")?.to_owned(),
+            secret_key: fields.required("secret", "the secret")?.to_owned(),
         };
-        if !self.wants_accounts().await {
-            return Ok(go("/"));
+        if !self.requires_login().await {
+            return Ok(redirect("/"));
         }
-        let key = self.sessions.begin(credentials, &self.stranger).await?;
+        let key = self.sessions.log_in(credentials, &self.anonymous).await?;
         // Redirect only within the console: `//host` refers to another site, and browsers treat `\`
         // as `/`.
         let then = fields.verbatim("then");
-        let is_ours = then.starts_with('/') && !then[1..].starts_with(['/', '\\']);
-        let mut answer = go(if is_ours { then } else { "/" });
-        let cookie = format!("{}={key}; Path=/; HttpOnly; SameSite=Strict", self.cookie());
+        let is_local_path = then.starts_with('/') && !then[1..].starts_with(['/', '\\']);
+        let mut response = redirect(if is_local_path { then } else { "/" });
+        let cookie = format!("{}={key}; Path=/; HttpOnly; SameSite=Strict", self.cookie_name());
         if let Ok(cookie) = HeaderValue::from_str(&cookie) {
-            answer.headers_mut().insert(header::SET_COOKIE, cookie);
+            response.headers_mut().insert(header::SET_COOKIE, cookie);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
 /// Reads and parses a form body. An oversized body is drained, up to `DRAIN_LEN_MAX`, so that the
 /// client receives an error response instead of a connection reset.
-async fn form(mut body: Incoming) -> Result<Fields, Trouble> {
+async fn form(mut body: Incoming) -> Result<Fields, PageError> {
     let (mut form, mut sent) = (Vec::new(), 0);
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| {
-            Trouble::request("the form did not arrive whole").remedy("send it again")
+            PageError::bad_request("the form did not arrive whole").hint("send it again")
         })?;
         let Ok(data) = frame.into_data() else { continue };
         sent += data.len();
         if sent <= FORM_LEN_MAX {
             form.extend_from_slice(&data);
-        } else if sent > READ_LEN_MAX {
+        } else if sent > DRAIN_LEN_MAX {
             break;
         }
     }
     if sent > FORM_LEN_MAX {
-        let what = format!("the form is longer than {FORM_LEN_MAX} bytes");
-        return Err(Trouble::new(StatusCode::PAYLOAD_TOO_LARGE, what)
-            .remedy("send large messages with `hotfire produce`"));
+        let message = format!("the form is longer than {FORM_LEN_MAX} bytes");
+        return Err(PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+            .hint("send large messages with `hotfire produce`"));
     }
-    Ok(Fields::read(&form))
+    Ok(Fields::parse(&form))
 }

@@ -12,15 +12,15 @@ use crate::history::History;
 use crate::response::Reply;
 
 /// The maximum number of flash messages waiting to be displayed.
-const NOTES_MAX: usize = 100;
+const FLASH_MESSAGES_MAX: usize = 100;
 
 /// The parameters, user and permissions of a request that has passed the access checks.
-pub(crate) struct Visit {
+pub(crate) struct RequestContext {
     /// The cluster, accessed with the user's credentials, or anonymously if the user is not logged
     /// in.
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) history: Arc<History>,
-    pub(crate) notes: Arc<Notes>,
+    pub(crate) flash: Arc<FlashMessages>,
     /// The request path.
     pub(crate) path: String,
     pub(crate) fields: Fields,
@@ -34,7 +34,7 @@ pub(crate) struct Visit {
     pub(crate) namesrv: String,
 }
 
-impl Visit {
+impl RequestContext {
     /// Renders a POST form with the CSRF token. Renders the read-only notice instead if the user
     /// cannot make changes.
     pub(crate) fn form(&self, action: &str, inside: Markup) -> Markup {
@@ -50,38 +50,38 @@ impl Visit {
     }
 
     /// Redirects to `then` and displays `message` there as a confirmation.
-    pub(crate) fn done(&self, what: impl Into<String>, then: String) -> Reply {
+    pub(crate) fn confirm(&self, message: impl Into<String>, then: String) -> Reply {
         let mark = if then.contains('?') { '&' } else { '?' };
-        Reply::Go(format!("{then}{mark}note={}", self.notes.leave(what.into())))
+        Reply::Redirect(format!("{then}{mark}note={}", self.flash.push(message.into())))
     }
 }
 
 /// Confirmation messages that are displayed once, on the page after a redirect. The URL carries
 /// only a random ID, so that a crafted link cannot inject its own text.
-pub(crate) struct Notes {
+pub(crate) struct FlashMessages {
     rng: Rng,
-    waiting: Mutex<VecDeque<(String, String)>>,
+    pending: Mutex<VecDeque<(String, String)>>,
 }
 
-impl Notes {
+impl FlashMessages {
     pub(crate) fn new(rng: Rng) -> Self {
-        Self { rng, waiting: Mutex::default() }
+        Self { rng, pending: Mutex::default() }
     }
 
-    fn leave(&self, text: String) -> String {
+    fn push(&self, text: String) -> String {
         let id = format!("{:016x}", self.rng.next_u64());
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.push_back((id.clone(), text));
-        if waiting.len() > NOTES_MAX {
-            waiting.pop_front();
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.push_back((id.clone(), text));
+        if pending.len() > FLASH_MESSAGES_MAX {
+            pending.pop_front();
         }
         id
     }
 
     /// Removes and returns the message with this ID.
     pub(crate) fn take(&self, id: &str) -> Option<String> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        let at = waiting.iter().position(|(waits, _)| waits == id)?;
-        waiting.remove(at).map(|(_, text)| text)
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = pending.iter().position(|(key, _)| key == id)?;
+        pending.remove(at).map(|(_, text)| text)
     }
 }

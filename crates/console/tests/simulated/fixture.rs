@@ -15,16 +15,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const TOPIC: &str = "TopicTest";
 /// A cross-site scripting payload.
-pub(crate) const EVIL: &str = "\"'><script>alert(1)</script>&amp;";
+pub(crate) const XSS_PAYLOAD: &str = "\"'><script>alert(1)</script>&amp;";
 /// The path of the broker's ACL file.
 pub(crate) const ACL_FILE: &str = "accounts.yml";
 
 /// The simulated nodes and the client that a test uses.
-pub(crate) struct Scene {
+pub(crate) struct Fixture {
     pub(crate) control: Control,
     pub(crate) broker: Node,
     /// The node that runs the console and the HTTP client.
-    pub(crate) here: Node,
+    pub(crate) console_node: Node,
     pub(crate) runtime: Runtime,
     pub(crate) client: Client,
     listen: String,
@@ -32,13 +32,13 @@ pub(crate) struct Scene {
 
 /// A parsed HTTP response.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
 }
 
-impl Seen {
+impl Response {
     /// Returns the value of the first header with this name.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let pairs = self.head.lines().filter_map(|line| line.split_once(": "));
@@ -58,16 +58,16 @@ pub(crate) fn run<F: Future<Output = ()>>(
     seed: u64,
     listen: &str,
     accounts: Option<&str>,
-    scenario: impl FnOnce(Scene) -> F,
+    scenario: impl FnOnce(Fixture) -> F,
 ) {
     let world = World::new(seed);
     let (namesrv, broker) = (world.node("namesrv"), world.node("broker"));
-    let here = world.node("console");
+    let console_node = world.node("console");
     let control = world.control();
     if let Some(accounts) = accounts {
         control.lay_file(&broker, ACL_FILE, accounts.as_bytes()).expect("a path below the root");
     }
-    let runtime = control.runtime(&here);
+    let runtime = control.runtime(&console_node);
     world.block_on(async {
         let (at, clocks) = (control.runtime(&namesrv), control.runtime(&broker));
         let started = control.on(&namesrv, async move {
@@ -97,19 +97,19 @@ pub(crate) fn run<F: Future<Output = ()>>(
         let config =
             ConsoleConfig { listen: listen.to_owned(), names: Vec::new(), client: namesrv.clone() };
         let at = runtime.clone();
-        let started = control.on(&here, async move {
+        let started = control.on(&console_node, async move {
             let client = Client::start(&at, namesrv);
             (client, Console::start(&at, config).await)
         });
         let (client, console) = started.await.expect("the node lives");
         let console = console.expect("the console starts");
         let listen = listen.to_owned();
-        scenario(Scene { control, broker, here, runtime, client, listen }).await;
+        scenario(Fixture { control, broker, console_node, runtime, client, listen }).await;
         drop(console);
     });
 }
 
-impl Scene {
+impl Fixture {
     /// Changes the address that the HTTP client connects to and sends in the `Host` header.
     pub(crate) fn listening_at(self, listen: &str) -> Self {
         Self { listen: listen.to_owned(), ..self }
@@ -118,7 +118,7 @@ impl Scene {
     /// Sends a message to the broker with a producer.
     pub(crate) async fn send(&self, message: Message) -> SendResult {
         let client = self.client.clone();
-        let sent = self.control.on(&self.here, async move {
+        let sent = self.control.on(&self.console_node, async move {
             let producer = Producer::start(&client, "PG", ProducerConfig::default())?;
             producer.send(message).await
         });
@@ -126,38 +126,38 @@ impl Scene {
     }
 
     /// Sends a raw HTTP request and parses the response.
-    pub(crate) async fn ask(&self, request: String) -> Seen {
+    pub(crate) async fn request(&self, request: String) -> Response {
         let (net, listen) = (self.runtime.net.clone(), self.listen.clone());
-        let answer = self.control.on(&self.here, async move {
+        let response = self.control.on(&self.console_node, async move {
             let mut stream = net.connect(&listen, SECOND).await.expect("it listens");
             stream.write_all(request.as_bytes()).await.expect("it reads");
-            let mut answer = Vec::new();
+            let mut response = Vec::new();
             // The connection may be reset if the console rejects the request before reading all of
             // it.
-            let _ = stream.read_to_end(&mut answer).await;
-            String::from_utf8(answer).expect("text")
+            let _ = stream.read_to_end(&mut response).await;
+            String::from_utf8(response).expect("text")
         });
-        let answer = answer.await.expect("the node lives");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+        let response = response.await.expect("the node lives");
+        let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        Seen { status: status.expect("a status"), head: head.to_owned(), body: body.to_owned() }
+        Response { status: status.expect("a status"), head: head.to_owned(), body: body.to_owned() }
     }
 
     /// Sends a GET request.
-    pub(crate) async fn get(&self, path: &str) -> Seen {
+    pub(crate) async fn get(&self, path: &str) -> Response {
         self.get_with(path, "").await
     }
 
     /// Sends a GET request with additional headers, each terminated by `\r\n`.
-    pub(crate) async fn get_with(&self, path: &str, headers: &str) -> Seen {
+    pub(crate) async fn get_with(&self, path: &str, headers: &str) -> Response {
         let host = &self.listen;
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n{headers}Connection: close\r\n\r\n");
-        self.ask(request).await
+        self.request(request).await
     }
 
     /// Posts a form to `path` with the CSRF token taken from `page`.
-    pub(crate) async fn post(&self, page: &str, path: &str, form: &str) -> Seen {
+    pub(crate) async fn post(&self, page: &str, path: &str, form: &str) -> Response {
         self.post_with(page, path, form, "").await
     }
 
@@ -168,16 +168,16 @@ impl Scene {
         path: &str,
         form: &str,
         headers: &str,
-    ) -> Seen {
+    ) -> Response {
         let page = self.get_with(page, headers).await;
         let form = format!("token={}&{form}", page.field("token").unwrap_or("none"));
         self.submit(path, &form, headers).await
     }
 
     /// Posts a form without adding a CSRF token.
-    pub(crate) async fn submit(&self, path: &str, form: &str, headers: &str) -> Seen {
+    pub(crate) async fn submit(&self, path: &str, form: &str, headers: &str) -> Response {
         let (host, length) = (&self.listen, form.len());
-        self.ask(format!(
+        self.request(format!(
             "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n{headers}Connection: \
              close\r\n\r\n{form}"
         ))
@@ -185,8 +185,8 @@ impl Scene {
     }
 
     /// Asserts that `response` is a redirect and follows it.
-    pub(crate) async fn follow(&self, answer: &Seen) -> Seen {
-        assert_eq!(answer.status, 303, "{}", answer.body);
-        self.get(answer.header("location").expect("a way")).await
+    pub(crate) async fn follow(&self, response: &Response) -> Response {
+        assert_eq!(response.status, 303, "{}", response.body);
+        self.get(response.header("location").expect("a way")).await
     }
 }

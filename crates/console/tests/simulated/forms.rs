@@ -6,43 +6,43 @@ use protocol::header::{ConsumerSendMsgBackRequestHeader, UpdateConsumerOffsetReq
 use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{ClientConfig, Handles};
 
-use crate::scene::{SECOND, Scene, TOPIC, run};
+use crate::fixture::{Fixture, SECOND, TOPIC, run};
 
-const HERE: &str = "127.0.0.1:8082";
+const LOOPBACK: &str = "127.0.0.1:8082";
 
 /// Sends a consumer request directly to the broker and asserts that it succeeds.
-async fn ask(scene: &Scene, code: RequestCode, header: &impl CommandHeader) {
+async fn request_broker(fixture: &Fixture, code: RequestCode, header: &impl CommandHeader) {
     let client =
-        remoting::Client::new(Handles::from(&scene.runtime), None, ClientConfig::default());
+        remoting::Client::new(Handles::from(&fixture.runtime), None, ClientConfig::default());
     let request = RemotingCommand::request(code, header);
-    let asked = scene
-        .control
-        .on(&scene.here, async move { client.request("broker:10911", request, 10 * SECOND).await });
-    let answer = asked.await.expect("the node lives").expect("the broker answers");
-    assert_eq!(answer.response_code(), ResponseCode::SUCCESS, "{:?}", answer.remark);
+    let asked = fixture.control.on(&fixture.console_node, async move {
+        client.request("broker:10911", request, 10 * SECOND).await
+    });
+    let response = asked.await.expect("the node lives").expect("the broker answers");
+    assert_eq!(response.response_code(), ResponseCode::SUCCESS, "{:?}", response.remark);
 }
 
 #[test]
 fn test_message_is_sent_and_shown_with_its_consumption_status() {
-    run(20, HERE, None, async |scene| {
-        scene.send(Message::new(TOPIC, "first")).await;
+    run(20, LOOPBACK, None, async |fixture| {
+        fixture.send(Message::new(TOPIC, "first")).await;
         let page = format!("/topic?name={TOPIC}");
         let form = format!("topic={TOPIC}&body=good%0D%0Aday&keys=k1+k2&tag=T");
-        let sent = scene.post(&page, "/topic/send", &form).await;
-        let shown = scene.follow(&sent).await;
+        let sent = fixture.post(&page, "/topic/send", &form).await;
+        let shown = fixture.follow(&sent).await;
         assert!(shown.body.contains("Sent: it is message"), "{}", shown.body);
         assert!(shown.body.contains("good\nday") && shown.body.contains("k1 k2"), "{}", shown.body);
         assert!(shown.body.contains("No group has consumed its topic"), "{}", shown.body);
-        scene.control.sleep(SECOND).await;
-        let found = scene.get(&format!("/messages?topic={TOPIC}&key=k2")).await;
+        fixture.control.sleep(SECOND).await;
+        let found = fixture.get(&format!("/messages?topic={TOPIC}&key=k2")).await;
         assert_eq!(found.body.matches("/message?topic").count(), 1, "{}", found.body);
     });
 }
 
 #[test]
 fn offset_reset_matches_its_preview() {
-    run(21, HERE, None, async |scene| {
-        let sent = scene.send(Message::new(TOPIC, "first")).await;
+    run(21, LOOPBACK, None, async |fixture| {
+        let sent = fixture.send(Message::new(TOPIC, "first")).await;
         let header = UpdateConsumerOffsetRequestHeader {
             consumer_group: "CG".into(),
             topic: TOPIC.into(),
@@ -50,32 +50,32 @@ fn offset_reset_matches_its_preview() {
             commit_offset: 1,
             ..UpdateConsumerOffsetRequestHeader::default()
         };
-        ask(&scene, RequestCode::UPDATE_CONSUMER_OFFSET, &header).await;
-        scene.control.sleep(5 * SECOND).await;
+        request_broker(&fixture, RequestCode::UPDATE_CONSUMER_OFFSET, &header).await;
+        fixture.control.sleep(5 * SECOND).await;
         let message = format!("/message?topic={TOPIC}&id={}", sent.message_id);
-        let shown = scene.get(&message).await;
+        let shown = fixture.get(&message).await;
         assert!(shown.body.contains("consumed, or skipped by a reset"), "{}", shown.body);
         let preview = format!("/group/reset?group=CG&topic={TOPIC}&to=first");
-        let shown = scene.get(&preview).await;
+        let shown = fixture.get(&preview).await;
         assert!(shown.body.contains("consumes 1 again"), "{}", shown.body);
-        let shown = scene.get(&message).await;
+        let shown = fixture.get(&message).await;
         assert!(shown.body.contains("consumed, or"), "a preview moves nothing: {}", shown.body);
         let form = format!("group=CG&topic={TOPIC}&to=first");
-        let moved = scene.post(&preview, "/group/reset", &form).await;
-        let shown = scene.follow(&moved).await;
+        let moved = fixture.post(&preview, "/group/reset", &form).await;
+        let shown = fixture.follow(&moved).await;
         assert!(shown.body.contains("Moved."), "{}", shown.body);
-        let shown = scene.get(&message).await;
+        let shown = fixture.get(&message).await;
         assert!(shown.body.contains("not consumed yet: it is next"), "{}", shown.body);
     });
 }
 
 #[test]
 fn selected_dead_letters_are_resent() {
-    run(22, HERE, None, async |scene| {
-        scene.send(Message::new(TOPIC, "doomed").with_keys("k")).await;
+    run(22, LOOPBACK, None, async |fixture| {
+        fixture.send(Message::new(TOPIC, "doomed").with_keys("k")).await;
         // Pull the message to learn its CommitLog offset, which the send-back request needs.
-        let client = scene.client.clone();
-        let read = scene.control.on(&scene.here, async move {
+        let client = fixture.client.clone();
+        let read = fixture.control.on(&fixture.console_node, async move {
             let consumer = hotfire_client::PullConsumer::new(&client, "CG").expect("a name");
             let mut found = Vec::new();
             for queue in consumer.queues(TOPIC).await.expect("a route") {
@@ -87,51 +87,52 @@ fn selected_dead_letters_are_resent() {
             }
             found
         });
-        let doomed = read.await.expect("the node lives").remove(0);
+        let poison = read.await.expect("the node lives").remove(0);
         let header = ConsumerSendMsgBackRequestHeader {
-            offset: doomed.physical_offset.0 as i64,
+            offset: poison.physical_offset.0 as i64,
             group: "CG".into(),
             delay_level: -1,
             ..ConsumerSendMsgBackRequestHeader::default()
         };
-        ask(&scene, RequestCode::CONSUMER_SEND_MSG_BACK, &header).await;
-        scene.control.sleep(5 * SECOND).await;
-        let groups = scene.get("/dead-letters").await;
+        request_broker(&fixture, RequestCode::CONSUMER_SEND_MSG_BACK, &header).await;
+        fixture.control.sleep(5 * SECOND).await;
+        let groups = fixture.get("/dead-letters").await;
         assert!(groups.body.contains("/dead-letters?group=CG"), "{}", groups.body);
-        let letters = scene.get("/dead-letters?group=CG").await;
+        let letters = fixture.get("/dead-letters?group=CG").await;
         let id = letters.field("id").expect("a letter to choose").to_owned();
         let page = "/dead-letters?group=CG";
-        let none = scene.post(page, "/dead-letters/resend", "group=CG").await;
+        let none = fixture.post(page, "/dead-letters/resend", "group=CG").await;
         assert_eq!(none.status, 400, "{}", none.body);
         let gone = format!("group=CG&id={id}&id=another");
-        assert_eq!(scene.post(page, "/dead-letters/resend", &gone).await.status, 409);
-        let sent = scene.post(page, "/dead-letters/resend", &format!("group=CG&id={id}")).await;
-        let shown = scene.follow(&sent).await;
+        assert_eq!(fixture.post(page, "/dead-letters/resend", &gone).await.status, 409);
+        let sent = fixture.post(page, "/dead-letters/resend", &format!("group=CG&id={id}")).await;
+        let shown = fixture.follow(&sent).await;
         assert!(shown.body.contains("Sent again: 1."), "{}", shown.body);
-        let found = scene.get(&format!("/messages?topic={TOPIC}")).await;
+        let found = fixture.get(&format!("/messages?topic={TOPIC}")).await;
         assert_eq!(found.body.matches("doomed").count(), 2, "{}", found.body);
     });
 }
 
 #[test]
 fn a_delayed_message_is_cancelled() {
-    run(23, HERE, None, async |scene| {
-        scene.send(Message::new(TOPIC, "later").with_delay_level(18)).await;
-        scene.control.sleep(SECOND).await;
-        let page = scene.get("/delayed").await;
+    run(23, LOOPBACK, None, async |fixture| {
+        fixture.send(Message::new(TOPIC, "later").with_delay_level(18)).await;
+        fixture.control.sleep(SECOND).await;
+        let page = fixture.get("/delayed").await;
         let handle = page.field("handle").expect("a message that waits").to_owned();
         let mut encoded = String::new();
         for byte in handle.bytes() {
             encoded.push_str(&format!("%{byte:02X}"));
         }
-        let done = scene.post("/delayed", "/delayed/cancel", &format!("handle={encoded}")).await;
-        let shown = scene.follow(&done).await;
+        let done = fixture.post("/delayed", "/delayed/cancel", &format!("handle={encoded}")).await;
+        let shown = fixture.follow(&done).await;
         assert!(
             shown.body.contains("Cancelled") && shown.field("handle").is_none(),
             "{}",
             shown.body
         );
-        let again = scene.post("/topic?name=TopicTest", "/delayed/cancel", "handle=nonsense").await;
+        let again =
+            fixture.post("/topic?name=TopicTest", "/delayed/cancel", "handle=nonsense").await;
         assert_eq!(again.status, 502, "{}", again.body);
     });
 }

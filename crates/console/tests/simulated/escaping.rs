@@ -9,13 +9,13 @@ use hotfire_client::{
 use message::Message;
 use runtime::Boxed;
 
-use crate::scene::{EVIL, SECOND, Scene, TOPIC, run};
+use crate::fixture::{Fixture, SECOND, TOPIC, XSS_PAYLOAD, run};
 
-const HERE: &str = "127.0.0.1:8082";
+const LOOPBACK: &str = "127.0.0.1:8082";
 
 /// Asserts that the page does not contain the unescaped payload. Returns true if it contains the
 /// escaped payload.
-fn shows(page: &str) -> bool {
+fn contains_escaped_payload(page: &str) -> bool {
     assert!(!page.contains("<script>alert"), "{page}");
     assert!(!page.contains("\"'>"), "{page}");
     page.contains("&lt;script&gt;alert(1)&lt;/script&gt;")
@@ -30,17 +30,17 @@ impl MessageListener for Listener {
 }
 
 /// Starts a consumer whose client ID contains the cross-site scripting payload.
-async fn evil_member(scene: &Scene) -> (Client, PushConsumer) {
+async fn start_xss_consumer(fixture: &Fixture) -> (Client, PushConsumer) {
     let config = ClientConfig {
-        instance_name: EVIL.to_owned(),
+        instance_name: XSS_PAYLOAD.to_owned(),
         ..ClientConfig::new(vec!["namesrv:9876".to_owned()])
     };
-    let runtime = scene.runtime.clone();
-    let started = scene.control.on(&scene.here, async move {
+    let runtime = fixture.runtime.clone();
+    let started = fixture.control.on(&fixture.console_node, async move {
         let client = Client::start(&runtime, config);
         let config = PushConfig { from: ConsumeFrom::First, ..PushConfig::new("CG") };
-        let wanted = vec![Subscription::new(TOPIC, "*")];
-        let consumer = PushConsumer::start(&client, config, wanted, Arc::new(Listener));
+        let subscriptions = vec![Subscription::new(TOPIC, "*")];
+        let consumer = PushConsumer::start(&client, config, subscriptions, Arc::new(Listener));
         (client, consumer.expect("the consumer starts"))
     });
     started.await.expect("the node lives")
@@ -48,14 +48,14 @@ async fn evil_member(scene: &Scene) -> (Client, PushConsumer) {
 
 #[test]
 fn bodies_keys_tags_and_client_ids_are_escaped() {
-    run(1, HERE, None, async |scene| {
-        let message = Message::new(TOPIC, EVIL.to_owned())
-            .with_keys(EVIL)
-            .with_tags(EVIL)
-            .with_property(EVIL, EVIL);
-        let sent = scene.send(message).await;
-        let _member = evil_member(&scene).await;
-        scene.control.sleep(15 * SECOND).await;
+    run(1, LOOPBACK, None, async |fixture| {
+        let message = Message::new(TOPIC, XSS_PAYLOAD.to_owned())
+            .with_keys(XSS_PAYLOAD)
+            .with_tags(XSS_PAYLOAD)
+            .with_property(XSS_PAYLOAD, XSS_PAYLOAD);
+        let sent = fixture.send(message).await;
+        let _consumer = start_xss_consumer(&fixture).await;
+        fixture.control.sleep(15 * SECOND).await;
         for path in [
             format!("/messages?topic={TOPIC}"),
             format!(
@@ -64,16 +64,16 @@ fn bodies_keys_tags_and_client_ids_are_escaped() {
             format!("/message?topic={TOPIC}&id={}", sent.message_id),
             "/group?name=CG".to_owned(),
         ] {
-            let page = scene.get(&path).await;
+            let page = fixture.get(&path).await;
             assert_eq!(page.status, 200, "{path}: {}", page.body);
-            assert!(shows(&page.body), "{path} does not show it: {}", page.body);
+            assert!(contains_escaped_payload(&page.body), "{path} does not show it: {}", page.body);
         }
     });
 }
 
 #[test]
 fn query_parameters_are_escaped_on_pages_and_errors() {
-    run(2, HERE, None, async |scene| {
+    run(2, LOOPBACK, None, async |fixture| {
         let evil = "%22%27%3E%3Cscript%3Ealert(1)%3C/script%3E";
         for (path, status) in [
             (format!("/topics?q={evil}"), 200),
@@ -92,9 +92,9 @@ fn query_parameters_are_escaped_on_pages_and_errors() {
             (format!("/transactions?q={evil}"), 200),
             (format!("/broker?name={evil}"), 404),
         ] {
-            let page = scene.get(&path).await;
+            let page = fixture.get(&path).await;
             assert_eq!(page.status, status, "{path}: {}", page.body);
-            assert!(shows(&page.body), "{path}: {}", page.body);
+            assert!(contains_escaped_payload(&page.body), "{path}: {}", page.body);
             let policy = page.header("content-security-policy").expect("a policy");
             assert!(
                 policy.contains("default-src 'none'") && !policy.contains("unsafe"),

@@ -9,14 +9,14 @@ use hotfire_client::{ClientConfig, Credentials};
 use runtime::{Monotonic, Rng, Runtime};
 
 use crate::cluster::Cluster;
-use crate::response::Trouble;
+use crate::response::PageError;
 
 /// The lifetime of a session, measured from login.
-const LASTS: Duration = Duration::from_secs(12 * 3_600);
+const SESSION_TTL: Duration = Duration::from_secs(12 * 3_600);
 /// The maximum number of sessions. At the limit, a new login evicts the oldest session.
 const SESSIONS_MAX: usize = 64;
 /// The delay before a failed login is reported, which slows down brute-force attacks.
-const WRONG_PAUSE: Duration = Duration::from_secs(1);
+const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent login attempts.
 const ATTEMPTS_MAX: usize = 4;
 
@@ -41,7 +41,7 @@ pub(crate) struct Sessions {
 }
 
 /// Generates a random 192-bit secret, encoded as hex.
-pub(crate) fn secret(rng: &Rng) -> String {
+pub(crate) fn random_secret(rng: &Rng) -> String {
     let mut bytes = [0; 24];
     rng.fill(&mut bytes);
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -65,7 +65,7 @@ impl Sessions {
     /// Returns the session with this cookie value, unless it has expired.
     pub(crate) fn get(&self, secret: &str) -> Option<Session> {
         let now = self.runtime.clock.monotonic();
-        self.all().get(secret).filter(|session| now.since(session.since) < LASTS).cloned()
+        self.all().get(secret).filter(|session| now.since(session.since) < SESSION_TTL).cloned()
     }
 
     /// Returns the session of the user who logged in most recently.
@@ -78,63 +78,67 @@ impl Sessions {
     /// `anonymous` accesses the cluster without credentials. The login succeeds only if a broker
     /// accepts the credentials and also rejects anonymous requests, because a broker that serves
     /// anonymous requests has not verified the credentials.
-    pub(crate) async fn begin(
+    pub(crate) async fn log_in(
         &self,
         credentials: Credentials,
-        stranger: &Arc<Cluster>,
-    ) -> Result<String, Trouble> {
-        let Ok(_place) = self.attempts.try_acquire() else {
-            return Err(Trouble::new(
+        anonymous: &Arc<Cluster>,
+    ) -> Result<String, PageError> {
+        let Ok(_permit) = self.attempts.try_acquire() else {
+            return Err(PageError::new(
                 hyper::StatusCode::TOO_MANY_REQUESTS,
                 "too many are logging in at this moment",
             )
-            .remedy("try again in a second"));
+            .hint("try again in a second"));
         };
         let account = credentials.access_key.clone();
         let config = ClientConfig { credentials: Some(credentials), ..self.config.clone() };
         let cluster = Cluster::new(&self.runtime, config);
-        let (known, strange) = (cluster.brokers().await, stranger.brokers().await);
-        let checks = |address: &str| {
-            strange.list.iter().any(|broker| broker.address == address && broker.is_denied)
+        let (authenticated, unauthenticated) = (cluster.brokers().await, anonymous.brokers().await);
+        let enforces_acl = |address: &str| {
+            unauthenticated.list.iter().any(|broker| broker.address == address && broker.is_denied)
         };
-        let is_known =
-            known.list.iter().any(|broker| broker.figures.is_ok() && checks(&broker.address));
-        if !is_known {
+        let is_verified = authenticated
+            .list
+            .iter()
+            .any(|broker| broker.stats.is_ok() && enforces_acl(&broker.address));
+        if !is_verified {
             cluster.client.shutdown().await;
-            if !known.list.iter().any(|broker| broker.is_denied) {
-                return Err(Trouble::cluster("no broker answers that could check the account")
-                    .remedy("look whether the brokers run, then try again"));
+            if !authenticated.list.iter().any(|broker| broker.is_denied) {
+                return Err(PageError::bad_gateway(
+                    "no broker answers that could check the account",
+                )
+                .hint("look whether the brokers run, then try again"));
             }
-            self.runtime.clock.sleep(WRONG_PAUSE).await;
-            return Err(Trouble::new(
+            self.runtime.clock.sleep(FAILED_LOGIN_DELAY).await;
+            return Err(PageError::new(
                 hyper::StatusCode::FORBIDDEN,
                 "the brokers know no such account, or its secret is another one",
             )
-            .remedy("accessKey and secretKey stand in the brokers' plain_acl.yml"));
+            .hint("accessKey and secretKey stand in the brokers' plain_acl.yml"));
         }
-        let (key, since) = (secret(&self.rng), self.runtime.clock.monotonic());
-        let session = Session { account, cluster, token: secret(&self.rng), since };
-        self.make_room();
+        let (key, since) = (random_secret(&self.rng), self.runtime.clock.monotonic());
+        let session = Session { account, cluster, token: random_secret(&self.rng), since };
+        self.evict_sessions();
         self.all().insert(key.clone(), session);
         Ok(key)
     }
 
     /// Removes a session and shuts down its client.
-    pub(crate) fn end(&self, secret: &str) {
+    pub(crate) fn log_out(&self, secret: &str) {
         let ended = self.all().remove(secret);
         if let Some(session) = ended {
-            self.forget(session);
+            self.shut_down_client(session);
         }
     }
 
-    fn make_room(&self) {
+    fn evict_sessions(&self) {
         let now = self.runtime.clock.monotonic();
         let mut ended = Vec::new();
         {
             let mut all = self.all();
-            let over = |session: &Session| now.since(session.since) >= LASTS;
+            let is_expired = |session: &Session| now.since(session.since) >= SESSION_TTL;
             let keys: Vec<String> =
-                all.iter().filter(|(_, it)| over(it)).map(|(key, _)| key.clone()).collect();
+                all.iter().filter(|(_, it)| is_expired(it)).map(|(key, _)| key.clone()).collect();
             ended.extend(keys.iter().filter_map(|key| all.remove(key)));
             while all.len() >= SESSIONS_MAX {
                 let oldest = all.iter().min_by_key(|(_, session)| session.since);
@@ -142,12 +146,12 @@ impl Sessions {
                 ended.extend(all.remove(&key));
             }
         }
-        ended.into_iter().for_each(|session| self.forget(session));
+        ended.into_iter().for_each(|session| self.shut_down_client(session));
     }
 
-    fn forget(&self, session: Session) {
-        let ending = async move { session.cluster.client.shutdown().await };
-        self.runtime.tasks.detach("console.logout", ending);
+    fn shut_down_client(&self, session: Session) {
+        let shutdown = async move { session.cluster.client.shutdown().await };
+        self.runtime.tasks.detach("console.logout", shutdown);
     }
 
     /// Removes all sessions and shuts down their clients.

@@ -27,8 +27,8 @@ pub(crate) fn count_or_none(number: Option<i64>) -> String {
 }
 
 /// Formats a number followed by a noun, which is pluralized unless the number is 1.
-pub(crate) fn things(number: u64, thing: &str) -> String {
-    format!("{} {thing}{}", grouped(number), if number == 1 { "" } else { "s" })
+pub(crate) fn quantity(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
 /// Formats a rate per second, with one decimal place for fractional rates below 10.
@@ -66,7 +66,7 @@ pub(crate) fn short(text: Option<&str>) -> String {
 }
 
 /// Formats the beginning of a message body for a table cell.
-pub(crate) fn body_short(body: &[u8]) -> String {
+pub(crate) fn body_preview(body: &[u8]) -> String {
     preview(body, SHOWN_MAX)
 }
 
