@@ -27,8 +27,8 @@ const FORM_LEN_MAX: usize = 8 << 20;
 /// The maximum number of bytes drained from an oversized form body.
 const DRAIN_LEN_MAX: usize = 64 << 20;
 /// The notice for anonymous users who are limited to read-only access.
-const READ_ONLY_NOTICE: &str = "Read-only: without accounts (aclEnable), changes are made only at the \
-                              console's own machine.";
+const READ_ONLY_NOTICE: &str = "Read-only: without ACL (aclEnable), changes can be made only on \
+                                localhost, through a console that listens on a loopback address.";
 
 /// The state shared by all requests.
 pub(crate) struct App {
@@ -147,7 +147,7 @@ impl App {
             Method::GET | Method::HEAD => false,
             Method::POST => true,
             _ => {
-                let message = format!("{} is nothing that this console does", head.method);
+                let message = format!("HTTP method {} is not supported", head.method);
                 return Err(PageError::new(StatusCode::METHOD_NOT_ALLOWED, message));
             }
         };
@@ -167,9 +167,9 @@ impl App {
             if !constant_time_eq(fields.verbatim("token"), token) {
                 return Err(PageError::new(
                     StatusCode::FORBIDDEN,
-                    "this form is not of this console, or older than its last start; nothing was done",
+                    "the form's CSRF token is invalid or has expired; no changes were made",
                 )
-                .hint("open the page again and send it from there"));
+                .hint("reload the page and submit the form again"));
             }
             fields
         } else {
@@ -192,7 +192,7 @@ impl App {
         let read_only = (session.is_none() && !is_local).then_some(READ_ONLY_NOTICE);
         if let Some(reason) = read_only.filter(|_| is_post) {
             return Err(PageError::new(StatusCode::FORBIDDEN, reason)
-                .hint("switch accounts on and log in, or use the console at its own machine"));
+                .hint("enable ACL on the brokers and log in, or use a console on localhost"));
         }
         let context = self.context(path, fields, session, read_only);
         match pages::reply(&context, is_post).await? {
@@ -229,26 +229,27 @@ impl App {
         layout::bare(
             "Log in",
             html! {
-                p { "The brokers ask who you are. Use an account of their " code { "plain_acl.yml" }
-                    ": you see and do here what it may." }
+                p { "The brokers require authentication. Log in with an account from their "
+                    code { "plain_acl.yml" }
+                    ". The account's permissions determine what you can view and change." }
                 form .stack method="post" action="/login" {
                     input type="hidden" name="token" value=(self.token);
                     input type="hidden" name="then" value=(fields.verbatim("then"));
-                    label { "Account (accessKey)" input name="account" required autofocus autocomplete="username"; }
-                    label { "Secret (secretKey)"
+                    label { "Access key" input name="account" required autofocus autocomplete="username"; }
+                    label { "Secret key"
                         input type="password" name="secret" required autocomplete="current-password"; }
                     button { "Log in" }
                 }
-                p .quiet { "Over http:// others on the way can read the secret. From another machine, come through \
-                        an SSH tunnel or a proxy with TLS." }
+                p .quiet { "Plain HTTP sends the secret key unencrypted. For remote access, use an SSH \
+                    tunnel or a TLS proxy." }
             },
         )
     }
 
     async fn login(&self, fields: &Fields) -> Result<HttpResponse, PageError> {
         let credentials = Credentials {
-            access_key: fields.required("account", "the account")?.to_owned(),
-            secret_key: fields.required("secret", "the secret")?.to_owned(),
+            access_key: fields.required("account", "access key")?.to_owned(),
+            secret_key: fields.required("secret", "secret key")?.to_owned(),
         };
         if !self.requires_login().await {
             return Ok(redirect("/"));
@@ -273,7 +274,7 @@ async fn form(mut body: Incoming) -> Result<Fields, PageError> {
     let (mut form, mut sent) = (Vec::new(), 0);
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| {
-            PageError::bad_request("the form did not arrive whole").hint("send it again")
+            PageError::bad_request("failed to read the form data").hint("submit the form again")
         })?;
         let Ok(data) = frame.into_data() else { continue };
         sent += data.len();
@@ -284,7 +285,7 @@ async fn form(mut body: Incoming) -> Result<Fields, PageError> {
         }
     }
     if sent > FORM_LEN_MAX {
-        let message = format!("the form is longer than {FORM_LEN_MAX} bytes");
+        let message = format!("the form exceeds the limit of {FORM_LEN_MAX} bytes");
         return Err(PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
             .hint("send large messages with `hotfire produce`"));
     }

@@ -37,7 +37,7 @@ pub(crate) fn chart(title: &str, series: &[(&str, &Series)]) -> Markup {
                 }
             }
             @if values().next().is_none() {
-                p .quiet { "Nothing is known yet; the first values come within a minute." }
+                p .quiet { "No data yet. The first samples appear within a minute." }
             } @else {
                 div .plot {
                     span .top { (grouped(top as u64)) }

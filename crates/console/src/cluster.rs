@@ -414,17 +414,16 @@ fn groups(warnings: Vec<String>, parts: BTreeMap<String, Arc<BrokerGroups>>) -> 
 }
 
 fn timeout_message() -> String {
-    "no answer in time".to_owned()
+    "request timed out".to_owned()
 }
 
 fn stale_warning(broker: &str, cause: &str, is_known: bool) -> String {
-    let consequence =
-        if is_known { "; what it said before is shown" } else { "; what it has is unknown" };
+    let consequence = if is_known { "; showing cached data" } else { "; its data is unavailable" };
     format!("{broker}: {cause}{consequence}")
 }
 
 fn namesrv_warning(cause: &str) -> String {
-    format!("the name servers do not say which brokers there are: {cause}")
+    format!("failed to fetch the broker list from the name servers: {cause}")
 }
 
 /// Returns true if the broker rejected the request because authentication or authorization failed.
@@ -441,7 +440,7 @@ fn is_denied(error: &ClientError) -> bool {
 pub(crate) fn describe_error(error: &ClientError) -> String {
     match error {
         ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. } => {
-            "this broker cannot tell: only hotfire's can".to_owned()
+            "request not supported; this feature requires a hotfire broker".to_owned()
         }
         error => error.to_string(),
     }

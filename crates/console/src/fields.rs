@@ -36,7 +36,7 @@ impl Fields {
     /// Returns the value of a required field. `label` names the field in the error message.
     pub(crate) fn required(&self, name: &str, label: &str) -> Result<&str, PageError> {
         self.get(name).ok_or_else(|| {
-            PageError::bad_request(format!("{label} is missing")).hint("go back and fill it in")
+            PageError::bad_request(format!("{label} is required")).hint("go back and enter a value")
         })
     }
 
@@ -45,7 +45,7 @@ impl Fields {
     pub(crate) fn position(&self, name: &str, now_ms: u64) -> Result<Option<Position>, PageError> {
         let Some(text) = self.get(name) else { return Ok(None) };
         let invalid =
-            |cause| PageError::bad_request(format!("{text:?} is no place in a topic: {cause}"));
+            |cause| PageError::bad_request(format!("invalid time or position {text:?}: {cause}"));
         Position::in_utc(text, now_ms).map(Some).map_err(invalid)
     }
 
@@ -54,8 +54,8 @@ impl Fields {
         let Some(text) = self.get("page") else { return Ok(0) };
         match text.parse::<usize>() {
             Ok(page @ 1..) => Ok(page - 1),
-            _ => Err(PageError::bad_request(format!("{text:?} is no page"))
-                .hint("give a number from 1 on")),
+            _ => Err(PageError::bad_request(format!("invalid page number {text:?}"))
+                .hint("use a page number of 1 or higher")),
         }
     }
 }
@@ -75,7 +75,7 @@ mod tests {
     fn link_parameters_round_trip() {
         let name = "a&b=<c> %é+/..";
         let link = link("/topic", &[("name", name), ("q", "")]);
-        let (path, query) = link.split_once('?').expect("a query");
+        let (path, query) = link.split_once('?').expect("the link has a query string");
         assert_eq!(path, "/topic");
         assert!(query.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>\"'".contains(&byte)));
         let fields = Fields::parse(query.as_bytes());

@@ -87,7 +87,8 @@ pub(crate) fn body(body: &[u8]) -> Markup {
         @else if let Some(text) = text.filter(is_text) { pre .body { (text) } }
         @else { pre .body { (hex(shown)) } }
         @if shown.len() < body.len() {
-            p .quiet { "The first " (grouped(shown.len() as u64)) " of " (grouped(body.len() as u64)) " bytes." }
+            p .quiet { "Showing the first " (grouped(shown.len() as u64))
+                " of " (grouped(body.len() as u64)) " bytes." }
         }
     }
 }

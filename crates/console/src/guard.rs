@@ -34,9 +34,9 @@ impl AllowedHosts {
         let is_configured =
             self.configured.iter().any(|configured| configured.eq_ignore_ascii_case(name));
         if address.is_none() && !is_localhost && !is_configured {
-            let message = format!("this console does not go by the name {name:?}");
+            let message = format!("host name {name:?} is not allowed");
             return Err(PageError::new(StatusCode::MISDIRECTED_REQUEST, message).hint(
-                "open it by its address, or start it with --host NAME if the name is its own",
+                "open the console by its IP address, or start it with --host NAME to allow this name",
             ));
         }
         let is_local = is_localhost || address.is_some_and(|address| address.is_loopback());
@@ -58,9 +58,9 @@ pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
     if is_cross_origin {
         return Err(PageError::new(
             StatusCode::FORBIDDEN,
-            "another site sent this; nothing was done",
+            "cross-site request rejected; no changes were made",
         )
-        .hint("if you meant it, do it on the console's own page"));
+        .hint("submit the form from a page of this console"));
     }
     Ok(())
 }
@@ -90,13 +90,16 @@ mod tests {
     use super::*;
 
     fn headers(pairs: &[(HeaderName, &'static str)]) -> HeaderMap {
-        pairs.iter().map(|(name, value)| (name.clone(), value.parse().expect("a value"))).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| (name.clone(), value.parse().expect("a valid header value")))
+            .collect()
     }
 
     #[test]
     fn only_ip_addresses_and_allowed_hosts_are_accepted() {
         let hosts = |local: &str| AllowedHosts {
-            local: local.parse().expect("an address"),
+            local: local.parse().expect("a valid address"),
             configured: vec!["console.example".to_owned()],
         };
         let check = |local, host| hosts(local).check(&headers(&[(header::HOST, host)])).ok();
@@ -115,7 +118,7 @@ mod tests {
         ] {
             assert_eq!(check("127.0.0.1:8082", host), is_local, "{host}");
         }
-        assert_eq!(check("0.0.0.0:8082", "127.0.0.1:8082"), Some(false), "others reach it, too");
+        assert_eq!(check("0.0.0.0:8082", "127.0.0.1:8082"), Some(false), "not a loopback listener");
         assert!(hosts("127.0.0.1:1").check(&HeaderMap::new()).is_err());
     }
 

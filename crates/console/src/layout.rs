@@ -12,10 +12,10 @@ pub(crate) const ROWS_MAX: usize = 100;
 const NAVIGATION: [(&str, &str, &str); 7] = [
     ("/", "Overview", "o"),
     ("/topics", "Topics", "t"),
-    ("/groups", "Groups", "g"),
+    ("/groups", "Consumer groups", "g"),
     ("/messages", "Messages", "m"),
     ("/dead-letters", "Dead letters", "d"),
-    ("/delayed", "Delayed", "w"),
+    ("/delayed", "Delayed messages", "w"),
     ("/transactions", "Transactions", "x"),
 ];
 
@@ -26,11 +26,12 @@ pub(crate) fn frame(context: &RequestContext, page: &Page) -> Markup {
         &page.title,
         html! {
             header {
-                a .skip href="#main" { "To the content" }
+                a .skip href="#main" { "Skip to content" }
                 a .home href="/" { "hotfire" }
-                nav aria-label="Pages" {
+                nav aria-label="Main navigation" {
                     @for (path, name, key) in NAVIGATION {
-                        a href=(path) data-key=(key) aria-current=[is_in_section(&context.path, path).then_some("page")] {
+                        a href=(path) data-key=(key)
+                            aria-current=[is_in_section(&context.path, path).then_some("page")] {
                             (name)
                         }
                     }
@@ -46,9 +47,9 @@ pub(crate) fn frame(context: &RequestContext, page: &Page) -> Markup {
             }
             footer {
                 span { "Name servers: " (context.namesrv) }
-                span { "Times are UTC" }
+                span { "All times are UTC" }
                 @if let Some(reason) = context.read_only { span { (reason) } }
-                span { "Keys: " kbd { "/" } " search, " kbd { "g" } " and a letter: "
+                span { "Shortcuts: " kbd { "/" } " search, " kbd { "g" } " then: "
                     @for (_, name, key) in NAVIGATION { kbd { (key) } " " (name.to_lowercase()) " " }
                 }
             }
@@ -70,11 +71,11 @@ pub(crate) fn bare(title: &str, body: Markup) -> Markup {
 /// Renders an error page with the message and the suggested fix, if any.
 pub(crate) fn error_page(error: &PageError) -> Markup {
     bare(
-        "That did not work",
+        "Request failed",
         html! {
             p .trouble { (error.message) }
-            @if let Some(hint) = &error.hint { p { "What to do: " (hint) } }
-            p { a href="/" { "To the overview" } }
+            @if let Some(hint) = &error.hint { p { "Suggestion: " (hint) } }
+            p { a href="/" { "Back to overview" } }
         },
     )
 }
@@ -137,10 +138,10 @@ pub(crate) fn pager(path: &str, fields: &[(&str, &str)], page: usize, total: usi
     };
     html! {
         @if total > ROWS_MAX {
-            nav .pager aria-label="Pages of the list" {
-                @if page > 0 { a rel="prev" href=(to(page - 1)) { "← Before" } }
+            nav .pager aria-label="Pagination" {
+                @if page > 0 { a rel="prev" href=(to(page - 1)) { "← Previous" } }
                 span { "Page " (page + 1) " of " (last + 1) }
-                @if page < last { a rel="next" href=(to(page + 1)) { "After →" } }
+                @if page < last { a rel="next" href=(to(page + 1)) { "Next →" } }
             }
         }
     }

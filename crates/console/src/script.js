@@ -47,7 +47,7 @@ setInterval(async () => {
     if (!main.querySelector('.stale')) {
       const note = document.createElement('p');
       note.className = 'trouble stale';
-      note.textContent = 'The console does not answer; what is shown is getting old.';
+      note.textContent = 'The console is not responding. The data on this page may be out of date.';
       main.prepend(note);
     }
   }

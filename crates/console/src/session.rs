@@ -86,7 +86,7 @@ impl Sessions {
         let Ok(_permit) = self.attempts.try_acquire() else {
             return Err(PageError::new(
                 hyper::StatusCode::TOO_MANY_REQUESTS,
-                "too many are logging in at this moment",
+                "too many concurrent login attempts",
             )
             .hint("try again in a second"));
         };
@@ -105,16 +105,16 @@ impl Sessions {
             cluster.client.shutdown().await;
             if !authenticated.list.iter().any(|broker| broker.is_denied) {
                 return Err(PageError::bad_gateway(
-                    "no broker answers that could check the account",
+                    "failed to verify the credentials: no broker responded",
                 )
-                .hint("look whether the brokers run, then try again"));
+                .hint("check that the brokers are running, then try again"));
             }
             self.runtime.clock.sleep(FAILED_LOGIN_DELAY).await;
             return Err(PageError::new(
                 hyper::StatusCode::FORBIDDEN,
-                "the brokers know no such account, or its secret is another one",
+                "invalid access key or secret key",
             )
-            .hint("accessKey and secretKey stand in the brokers' plain_acl.yml"));
+            .hint("use an accessKey and secretKey from the brokers' plain_acl.yml"));
         }
         let (key, since) = (random_secret(&self.rng), self.runtime.clock.monotonic());
         let session = Session { account, cluster, token: random_secret(&self.rng), since };

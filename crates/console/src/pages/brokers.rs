@@ -13,11 +13,11 @@ use crate::response::{Page, PageError, Reply};
 /// Renders the broker list. Each master precedes its slaves.
 pub(super) fn table(brokers: &Brokers) -> Markup {
     html! {
-        @if brokers.list.is_empty() { p .quiet { "No broker is known." } } @else {
+        @if brokers.list.is_empty() { p .quiet { "No brokers found." } } @else {
             div .scroll { table {
                 thead { tr {
-                    th { "Broker" } th { "Role" } th { "Address" } th { "Version" } th .number { "In/s" }
-                    th .number { "Out/s" } th .number { "Disk" } th .number { "Behind" }
+                    th { "Broker" } th { "Role" } th { "Address" } th { "Version" } th .number { "Produce TPS" }
+                    th .number { "Consume TPS" } th .number { "Disk usage" } th .number { "Replica lag" }
                 } }
                 tbody { @for broker in &brokers.list { tr {
                     td { a href=(link("/broker", &[("name", &broker.name), ("id", &broker.id.to_string())])) {
@@ -31,7 +31,7 @@ pub(super) fn table(brokers: &Brokers) -> Markup {
                             td .number { (format::rate(rate(stats, "getTransferedTps"))) }
                             td .number { (disk(stats.get("commitLogDiskRatio"))) }
                         }
-                        Err(_) => { td colspan="4" .bad { "does not answer" } }
+                        Err(_) => { td colspan="4" .bad { "unavailable" } }
                     }
                     td .number { (replication_lag(brokers, broker)) }
                 } } }
@@ -44,7 +44,7 @@ fn role(broker: &Broker) -> &'static str {
     match (&broker.replication, broker.id) {
         (Some(replication), _) if replication.leads && !replication.members.is_empty() => "leader",
         (Some(replication), _) if replication.leads => "master",
-        (Some(replication), _) if !replication.members.is_empty() => "member",
+        (Some(replication), _) if !replication.members.is_empty() => "follower",
         (None, 0) => "master",
         _ => "slave",
     }
@@ -66,38 +66,38 @@ fn replication_lag(brokers: &Brokers, of: &Broker) -> String {
 }
 
 pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
-    let name = context.fields.required("name", "the broker's name")?;
+    let name = context.fields.required("name", "broker name")?;
     let id = context.fields.get("id").unwrap_or("0");
     let brokers = context.cluster.brokers().await;
     // Query only brokers that are registered with the name servers, never an address from the
     // request.
     let found = brokers.list.iter().find(|it| it.name == name && it.id.to_string() == id);
     let broker = found.ok_or_else(|| {
-        PageError::not_found(format!("no broker {name} with id {id} is registered"))
-            .hint("the overview lists those that are")
+        PageError::not_found(format!("broker {name} with ID {id} is not registered"))
+            .hint("see the overview for the registered brokers")
     })?;
     let (client, address) = (context.cluster.client.clone(), broker.address.clone());
     let settings =
         context.cluster.request(async move { client.admin().settings_at(&address).await }).await;
     let body = html! {
         dl {
-            dt { "Role" } dd { (role(broker)) ", id " (broker.id) ", cluster " (broker.cluster) }
+            dt { "Role" } dd { (role(broker)) ", broker ID " (broker.id) ", cluster " (broker.cluster) }
             dt { "Address" } dd { code { (broker.address) } }
         }
         @if let Some(replication) = &broker.replication {
-            h2 { "Copies" }
+            h2 { "Replication" }
             dl {
-                dt { "Log ends at" } dd { (text::grouped(replication.end)) ", epoch " (replication.epoch) }
+                dt { "Log end offset" } dd { (text::grouped(replication.end)) ", epoch " (replication.epoch) }
                 @if let Some((master, is_connected)) = &replication.master {
-                    dt { "Follows" } dd { code { (master) } @if !is_connected { " (not connected)" } }
+                    dt { "Replicating from" } dd { code { (master) } @if !is_connected { " (not connected)" } }
                 }
-                @if let Some(error) = &replication.trouble { dt { "Trouble" } dd .bad { (error) } }
+                @if let Some(error) = &replication.trouble { dt { "Error" } dd .bad { (error) } }
             }
             @if !replication.replicas.is_empty() { div .scroll { table {
-                thead { tr { th { "Copy" } th .number { "Lacks bytes" } th .number { "For ms" }
-                    th .number { "Heard ms ago" } th { "Waited for" } } }
+                thead { tr { th { "Replica" } th .number { "Lag (bytes)" } th .number { "Lag (ms)" }
+                    th .number { "Last seen (ms ago)" } th { "In sync" } } }
                 tbody { @for it in &replication.replicas { tr {
-                    td { "id " (it.id) " " code { (it.address) } }
+                    td { "ID " (it.id) " " code { (it.address) } }
                     td .number { (text::grouped(it.behind_bytes)) }
                     td .number { (text::grouped(it.behind_ms)) }
                     td .number { (text::grouped(it.silent_ms)) }
@@ -105,12 +105,12 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
                 } } }
             } } }
         }
-        h2 { "Figures" }
+        h2 { "Runtime statistics" }
         @match &broker.stats {
             Ok(stats) => (pairs(stats)),
             Err(cause) => (warnings([cause])),
         }
-        h2 { "Settings" }
+        h2 { "Configuration" }
         @match &settings {
             Ok(settings) => details { summary { (settings.len()) " settings" } (pairs(settings)) },
             Err(cause) => (warnings([cause])),

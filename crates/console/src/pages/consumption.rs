@@ -39,13 +39,15 @@ pub(super) async fn show(context: &RequestContext, stored: &MessageExt) -> Marku
     let same_name = brokers.list.iter().find(|broker| broker.address == store);
     let master = same_name.and_then(|at| brokers.masters().find(|it| it.name == at.name));
     let Some(master) = master.map(|master| master.address.clone()) else {
-        return html! { p .quiet { "Unknown: no broker that is registered stored it." } };
+        return html! {
+            p .quiet { "Unknown: the broker that stored this message, or its master, is not registered." }
+        };
     };
     let admin = context.cluster.client.admin();
     let names = context.cluster.request(admin.groups_of_at(&master, &stored.message.topic)).await;
     let mut names = match names {
         Ok(names) => names,
-        Err(cause) => return warnings([&format!("which groups there are is unknown: {cause}")]),
+        Err(cause) => return warnings([&format!("failed to list the consumer groups: {cause}")]),
     };
     names.sort();
     let omitted = names.len().saturating_sub(GROUPS_MAX);
@@ -55,9 +57,9 @@ pub(super) async fn show(context: &RequestContext, stored: &MessageExt) -> Marku
     });
     let statuses = request.await;
     html! {
-        @if statuses.is_empty() { p .quiet { "No group has consumed its topic." } } @else {
+        @if statuses.is_empty() { p .quiet { "No consumer group has consumed this topic." } } @else {
             div .scroll { table {
-                thead { tr { th { "Group" } th { "What" } } }
+                thead { tr { th { "Consumer group" } th { "Status" } } }
                 tbody { @for (group, status) in &statuses { tr {
                     td { a href=(link("/group", &[("name", group)])) { (group) } }
                     td { (describe(group, status)) }
@@ -70,15 +72,19 @@ pub(super) async fn show(context: &RequestContext, stored: &MessageExt) -> Marku
 
 fn describe(group: &str, status: &Result<Status, String>) -> Markup {
     html! { @match status {
-        Ok(Status::Consumed) => "consumed, or skipped by a reset",
-        Ok(Status::Pending(0)) => "not consumed yet: it is next",
-        Ok(Status::Pending(before)) => { "not consumed yet: " (format::count(*before)) " before it in its queue" }
-        Ok(Status::Filtered(subscription)) => { "passed over: the group wants " code { (subscription) } }
-        Ok(Status::DeadLettered) => { "failed to the end: "
-            a href=(link("/dead-letters", &[("group", group)])) { "a dead letter" } }
-        Ok(Status::Retried(times)) => { "failed " (times) " times, and was tried again" }
-        Ok(Status::Unknown) => "unknown: its members keep their own offsets",
-        Err(cause) => { "unknown: " (cause) }
+        Ok(Status::Consumed) => "Consumed, or skipped by an offset reset",
+        Ok(Status::Pending(0)) => "Not consumed yet: next in the queue",
+        Ok(Status::Pending(before)) => { "Not consumed yet: " (format::count(*before)) " ahead in the queue" }
+        Ok(Status::Filtered(subscription)) => {
+            "Filtered out: the group subscribes to " code { (subscription) }
+        }
+        Ok(Status::DeadLettered) => { "Failed: moved to the "
+            a href=(link("/dead-letters", &[("group", group)])) { "dead-letter queue" } }
+        Ok(Status::Retried(times)) => {
+            "Retried after " (format::quantity(u64::from(*times), "failed attempt"))
+        }
+        Ok(Status::Unknown) => "Unknown: the broker has no offset for this group and queue",
+        Err(cause) => { "Unknown: " (cause) }
     } }
 }
 

@@ -30,10 +30,12 @@ async fn groups(context: &RequestContext) -> Result<Reply, PageError> {
     let names: Vec<&str> = names.filter(|name| name.to_lowercase().contains(&filter)).collect();
     let body = html! {
         (warnings(&topics.warnings))
-        p { "A message that a group fails on sixteen times (or as often as the group is set to) is kept here." }
-        (search("/dead-letters", query, "Part of a group's name", html! {}))
+        p { "A message moves to a consumer group's dead-letter queue (DLQ) when it exceeds the group's \
+            retry limit, which is 16 by default." }
+        (search("/dead-letters", query, "Filter by group name", html! {}))
         @if names.is_empty() {
-            p .quiet { @if topics.warnings.is_empty() { "No group has dead letters." } @else { "None is known." } }
+            p .quiet { @if topics.warnings.is_empty() { "No dead letters." }
+                @else { "Unknown: data is incomplete." } }
         } @else {
             ul { @for name in on_page(&names, page) {
                 li { a href=(link("/dead-letters", &[("group", name)])) { (name) } }
@@ -51,13 +53,14 @@ async fn letters(context: &RequestContext, group: &str) -> Result<Reply, PageErr
     let table = |is_selectable: bool| -> Markup {
         html! { div .scroll { table {
             thead { tr {
-                @if is_selectable { th { input type="checkbox" data-all="id" aria-label="All"; } }
-                th { "Stored" } th { "Topic" } th .number { "Failed" } th { "Keys" } th { "Body" }
+                @if is_selectable { th { input type="checkbox" data-all="id" aria-label="Select all"; } }
+                th { "Store time" } th { "Original topic" } th .number { "Failed attempts" }
+                th { "Keys" } th { "Body" }
             } }
             tbody { @for letter in letters.iter().rev() {
                 @let (stored, id) = (&letter.message, letter.message.offset_message_id());
                 tr {
-                    @if is_selectable { td { input type="checkbox" name="id" value=(id) aria-label="Choose"; } }
+                    @if is_selectable { td { input type="checkbox" name="id" value=(id) aria-label="Select"; } }
                     td { a href=(link("/message", &[("topic", &stored.message.topic), ("id", &id)])) {
                         (format::time(stored.store_timestamp)) } }
                     td { (letter.origin().unwrap_or("unknown")) }
@@ -69,59 +72,62 @@ async fn letters(context: &RequestContext, group: &str) -> Result<Reply, PageErr
         } } }
     };
     let body = html! {
-        p { a href=(link("/group", &[("name", group)])) { "The group" } " · "
+        p { a href=(link("/group", &[("name", group)])) { "Group details" } " · "
             a href="/dead-letters" { "All groups with dead letters" } }
-        @if letters.is_empty() { p .quiet { "It has no dead letters." } }
+        @if letters.is_empty() { p .quiet { "This group has no dead letters." } }
         @else if context.read_only.is_some() { (table(false)) (context.form("", html! {})) }
         @else {
             (context.form("/dead-letters/resend", html! {
                 input type="hidden" name="group" value=(group);
                 (table(true))
-                button { "Send the chosen ones again" }
+                button { "Resend selected" }
             }))
-            p .quiet { "Each goes to the topic that it comes from, for all groups there, as a new message. It \
-                        stays here, too, until it expires." }
+            p .quiet { "Each message is sent to its original topic as a new message, so every group that \
+                subscribes to the topic receives it. The dead letter remains here until it expires." }
         }
         @if letters.len() >= SHOWN_MAX as usize {
-            p .quiet { "The newest " (SHOWN_MAX) " are shown. All of them: " code { "hotfire dlq list" } }
+            p .quiet { "Showing the newest " (SHOWN_MAX) ". To list all dead letters, run "
+                code { "hotfire dlq list" } }
         }
     };
-    Ok(Page::new(format!("Dead letters of {group}"), body).into())
+    Ok(Page::new(format!("Dead letters: {group}"), body).into())
 }
 
 fn read_error(group: &str, cause: &str) -> PageError {
-    PageError::bad_gateway(format!("the dead letters of {group} cannot be read: {cause}"))
+    PageError::bad_gateway(format!("failed to read the dead letters of {group}: {cause}"))
 }
 
 /// Resends the selected dead letters to their original topics.
 pub(super) async fn resend(context: &RequestContext) -> Result<Reply, PageError> {
-    let group = context.fields.required("group", "the group")?;
+    let group = context.fields.required("group", "consumer group")?;
     let back = link("/dead-letters", &[("group", group)]);
     let ids: Vec<&str> = context.fields.all("id").collect();
     if ids.is_empty() {
-        return Err(
-            PageError::bad_request("no dead letter is chosen").hint("go back and tick some")
-        );
+        return Err(PageError::bad_request("no messages selected")
+            .hint("go back and select at least one message"));
     }
     let request =
         context.cluster.request(context.cluster.client.dead_letters(group, SHOWN_MAX)).await;
     let mut letters = request.map_err(|cause| read_error(group, &cause))?;
     letters.retain(|letter| ids.iter().any(|id| letter.is(id)));
     if letters.len() < ids.len() {
-        let message = "some of the chosen ones are no longer among the newest; nothing was sent";
+        let message = "some selected messages are no longer in the list; no messages were resent";
         return Err(PageError::new(hyper::StatusCode::CONFLICT, message)
-            .hint("open the list again and choose from it"));
+            .hint("reload the list and select the messages again"));
     }
     let resent = context.cluster.client.resend(&letters).await;
     context.cluster.invalidate();
     if let Some((id, error)) = &resent.failed {
-        let message = format!("{id} was not sent again: {error}. {} before it were", resent.sent);
+        let message = format!(
+            "failed to resend {id}: {error}; messages resent before the failure: {}",
+            resent.sent
+        );
         return Err(PageError::bad_gateway(message));
     }
-    let mut message = format!("Sent again: {}.", resent.sent);
+    let mut message = format!("Messages resent: {}.", resent.sent);
     if !resent.without_origin.is_empty() {
         let ids = resent.without_origin.join(", ");
-        message += &format!(" Left out, as they do not say which topic they come from: {ids}.");
+        message += &format!(" Skipped because the original topic is unknown: {ids}.");
     }
     Ok(context.confirm(message, back))
 }

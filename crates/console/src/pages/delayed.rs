@@ -25,7 +25,7 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
         match result {
             Ok(list) => lists.push((master.name, list)),
             Err(cause) => {
-                errors.push(format!("{}: {cause}; what waits there is unknown", master.name))
+                errors.push(format!("{}: {cause}; its delayed messages are not shown", master.name))
             }
         }
     }
@@ -39,14 +39,15 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
     let undeliverable: u64 = lists.iter().map(|(_, list)| list.set_aside).sum();
     let body = html! {
         (warnings(&errors))
-        (search("/delayed", query.topic.as_deref().unwrap_or_default(), "Topic, its whole name", html! {}))
+        (search("/delayed", query.topic.as_deref().unwrap_or_default(), "Exact topic name", html! {}))
         @if !lists.is_empty() {
-            p { "Waiting, for all topics together: " strong { (format::quantity(total, "message")) } "."
-                @if undeliverable > 0 { " " (text::grouped(undeliverable)) " more could not be delivered; the brokers' logs say why." }
+            p { "Pending across all topics: " strong { (format::quantity(total, "message")) } "."
+                @if undeliverable > 0 { " " (text::grouped(undeliverable))
+                    " more could not be delivered. See the broker logs." }
             }
-            @if pending.is_empty() { p .quiet { "None that matches." } } @else { div .scroll { table {
-                thead { tr { th { "Due" } th { "Topic" } th { "Stored" } th { "Tag" } th { "Keys" }
-                    th .number { "Bytes" } @if context.read_only.is_none() { th {} } } }
+            @if pending.is_empty() { p .quiet { "No delayed messages found." } } @else { div .scroll { table {
+                thead { tr { th { "Delivery time" } th { "Topic" } th { "Store time" } th { "Tag" }
+                    th { "Keys" } th .number { "Size (bytes)" } @if context.read_only.is_none() { th {} } } }
                 tbody { @for (_, it) in &pending { tr {
                     td { (format::time(it.due_ms)) }
                     td { a href=(link("/topic", &[("name", &it.topic)])) { (it.topic) } }
@@ -58,12 +59,12 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
                         summary { "Cancel" }
                         (context.form("/delayed/cancel", html! {
                             input type="hidden" name="handle" value=(it.recall_handle);
-                            button .danger { "Never deliver it" }
+                            button .danger { "Cancel delivery" }
                         }))
                     } } }
                 } } }
             } } }
-            @if pending.len() >= SHOWN_MAX as usize { p .quiet { "The earliest " (SHOWN_MAX) " are shown." } }
+            @if pending.len() >= SHOWN_MAX as usize { p .quiet { "Showing the earliest " (SHOWN_MAX) "." } }
         }
     };
     Ok(Page::new("Delayed messages", body).into())
@@ -71,11 +72,11 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
 
 /// Cancels a delayed message using its recall handle.
 pub(super) async fn cancel(context: &RequestContext) -> Result<Reply, PageError> {
-    let handle = context.fields.required("handle", "the message")?;
+    let handle = context.fields.required("handle", "recall handle")?;
     let recalled = context.cluster.request(context.cluster.client.recall(handle)).await;
     recalled.map_err(|cause| {
-        PageError::bad_gateway(format!("the message is not cancelled: {cause}"))
-            .hint("see in the list whether it still waits")
+        PageError::bad_gateway(format!("failed to cancel the message: {cause}"))
+            .hint("check the list to see whether the message is still pending")
     })?;
-    Ok(context.confirm("Cancelled: it will not be delivered.", "/delayed".to_owned()))
+    Ok(context.confirm("Cancelled. The message will not be delivered.", "/delayed".to_owned()))
 }

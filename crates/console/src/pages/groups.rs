@@ -43,13 +43,15 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
     };
     let mut found: Vec<&Group> = groups.list.iter().filter(is_match).collect();
     found.sort_by_key(|group| std::cmp::Reverse(group.lag()));
-    let all = html! { label .inline { input type="checkbox" name="all" value="1" checked[is_all]; " tools', too" } };
+    let all = html! {
+        label .inline { input type="checkbox" name="all" value="1" checked[is_all]; " Show system groups" }
+    };
     let body = html! {
         (warnings(&groups.warnings))
-        (search("/groups", query, "Part of a name", all))
-        p .quiet { (format::quantity(found.len() as u64, "group")) ", those furthest behind first" }
+        (search("/groups", query, "Filter by name", all))
+        p .quiet { (format::quantity(found.len() as u64, "group")) ", sorted by lag" }
         @if !found.is_empty() { div .scroll { table {
-            thead { tr { th { "Group" } th .number { "Behind" } th { "Topics" } } }
+            thead { tr { th { "Consumer group" } th .number { "Lag" } th { "Topics" } } }
             tbody { @for group in on_page(&found, page) { tr {
                 td { a href=(link("/group", &[("name", &group.name)])) { (group.name) } }
                 td .number { (format::count_or_none(group.lag())) }
@@ -58,7 +60,7 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
         } } }
         (pager("/groups", &[("q", query), ("all", if is_all { "1" } else { "" })], page, found.len()))
     };
-    Ok(Page::new("Groups", body).into())
+    Ok(Page::new("Consumer groups", body).into())
 }
 
 /// A queue and the group's offsets in it.
@@ -100,7 +102,10 @@ async fn fetch_details(context: &RequestContext, name: &str) -> GroupDetails {
                 consumers.into_iter().for_each(|consumers| found.add(consumers));
             }
             Err(cause) => {
-                found.warnings.push(format!("{}: {cause}; its part is missing below", master.name));
+                found.warnings.push(format!(
+                    "{}: {cause}; its offsets and consumers are not shown",
+                    master.name
+                ));
             }
         }
     }
@@ -108,14 +113,14 @@ async fn fetch_details(context: &RequestContext, name: &str) -> GroupDetails {
 }
 
 pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
-    let name = context.fields.required("name", "the group")?;
+    let name = context.fields.required("name", "consumer group")?;
     let found = fetch_details(context, name).await;
     let groups = context.cluster.groups().await;
     let is_known = groups.list.iter().any(|group| group.name == name);
     let is_complete = found.warnings.is_empty() && groups.warnings.is_empty();
     if !is_known && found.queues.is_empty() && found.consumers.is_empty() && is_complete {
-        return Err(PageError::not_found(format!("there is no group {name}"))
-            .hint("the list of groups has a search; a group is made by its first consumer"));
+        return Err(PageError::not_found(format!("consumer group {name} not found"))
+            .hint("search the group list; a group is created when its first consumer connects"));
     }
     let mut topics: BTreeMap<&str, (Lag, Vec<QueueProgress<'_>>)> = BTreeMap::new();
     for (queue, at) in &found.queues {
@@ -128,23 +133,23 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
     let body = html! {
         (warnings(&found.warnings))
         @if has_dead {
-            p { a href=(link("/dead-letters", &[("group", name)])) { "Its dead letters" } }
+            p { a href=(link("/dead-letters", &[("group", name)])) { "View dead letters" } }
         }
-        (chart("Messages behind", &[(name, &context.history.group_lag(name))]))
+        (chart("Consumer lag (messages)", &[(name, &context.history.group_lag(name))]))
         h2 { "Topics" }
-        @if topics.is_empty() { p .quiet { "It has consumed nothing." } }
+        @if topics.is_empty() { p .quiet { "This group has not consumed any messages." } }
         @for (topic, (lag, queues)) in &topics {
             details open[topics.len() <= 2 && queues.len() <= 16] {
                 summary {
-                    strong { (topic) } " behind by " (format::count(lag.messages))
-                    ", consumed to " (format::wire_time(lag.consumed_to_ms))
+                    strong { (topic) } ": lag " (format::count(lag.messages))
+                    ", consumed up to " (format::wire_time(lag.consumed_to_ms))
                 }
-                p { a href=(link("/topic", &[("name", topic)])) { "The topic" } " · "
+                p { a href=(link("/topic", &[("name", topic)])) { "Topic details" } " · "
                     a href=(link("/group/reset", &[("group", name), ("topic", topic)])) {
-                        "Let the group go on somewhere else" } }
+                        "Reset offsets" } }
                 div .scroll { table {
-                    thead { tr { th { "Broker:queue" } th .number { "Behind" } th .number { "Committed" }
-                        th .number { "End" } th { "Consumed to" } } }
+                    thead { tr { th { "Broker:queue" } th .number { "Lag" } th .number { "Consumer offset" }
+                        th .number { "Broker offset" } th { "Consumed up to" } } }
                     tbody { @for (queue, at) in queues { tr {
                         td { (queue.broker_name) ":" (queue.queue_id) }
                         td .number { (format::count((at.broker_offset - at.consumer_offset).max(0))) }
@@ -155,25 +160,28 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
                 } }
             }
         }
-        h2 { "Members" }
+        h2 { "Consumers" }
         (consumers(&found, is_complete))
     };
-    Ok(Page::new(format!("Group {name}"), body).into())
+    Ok(Page::new(format!("Consumer group {name}"), body).into())
 }
 
 fn consumers(found: &GroupDetails, is_complete: bool) -> Markup {
     html! {
         @if found.consumers.is_empty() {
-            p .quiet { @if is_complete { "Nobody is connected." } @else { "None is known." } }
+            p .quiet { @if is_complete { "No consumers online." } @else { "Unknown: data is incomplete." } }
         } @else {
             div .scroll { table {
-                thead { tr { th { "Client" } th { "Address" } th { "Language" } } }
+                thead { tr { th { "Client ID" } th { "Address" } th { "Language" } } }
                 tbody { @for consumer in found.consumers.values() { tr {
-                    td { (consumer.client_id) } td { code { (consumer.client_addr) } } td { (consumer.language) }
+                    td { (consumer.client_id) } td { code { (consumer.client_addr) } }
+                    td { (consumer.language) }
                 } } }
             } }
-            h3 { "What they want" }
-            ul { @for (topic, subscription) in &found.subscriptions { li { (topic) ": " code { (subscription.sub_string) } } } }
+            h3 { "Subscriptions" }
+            ul { @for (topic, subscription) in &found.subscriptions {
+                li { (topic) ": " code { (subscription.sub_string) } }
+            } }
         }
     }
 }

@@ -49,19 +49,19 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
         form .stack action="/messages" role="search" {
             label { "Topic" input name="topic" value=(topic.unwrap_or_default()) required; }
             div .row {
-                label { "Id" input name="id"; }
-                label { "or key" input name="key" value=(key.unwrap_or_default()); }
-                label { "stored from" input name="from" value=(from.unwrap_or_default())
+                label { "Message ID" input name="id"; }
+                label { "Or message key" input name="key" value=(key.unwrap_or_default()); }
+                label { "Start time" input name="from" value=(from.unwrap_or_default())
                     placeholder="15m, 2h, 2026-12-20 09:30"; }
             }
-            button { "Look" }
+            button { "Search" }
         }
         @if let Some(found) = &found {
             (warnings(&found.warnings))
             p .quiet { @match (key, at) {
-                (Some(_), _) => "Messages with this key, the newest first",
-                (None, None | Some(Position::Last)) => "The newest messages",
-                (None, Some(_)) => "The first messages from then on",
+                (Some(_), _) => "Messages with this key, newest first",
+                (None, None | Some(Position::Last)) => "Latest messages, newest first",
+                (None, Some(_)) => "Messages from the start time, oldest first",
             } }
             (table(&found.messages))
         }
@@ -71,10 +71,10 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
 
 fn table(messages: &[MessageExt]) -> Markup {
     html! {
-        @if messages.is_empty() { p { "None was found. Deleted messages cannot be." } } @else {
+        @if messages.is_empty() { p { "No messages found." } } @else {
             div .scroll { table {
-                thead { tr { th { "Stored" } th { "Queue" } th .number { "Offset" } th { "Tag" } th { "Keys" }
-                    th { "Body" } } }
+                thead { tr { th { "Store time" } th { "Queue" } th .number { "Offset" } th { "Tag" }
+                    th { "Keys" } th { "Body" } } }
                 tbody { @for it in messages { tr {
                     td { a href=(message_url(it)) { (format::time(it.store_timestamp)) } }
                     td { (it.queue_id) }
@@ -132,7 +132,7 @@ async fn by_key(
         match result {
             Ok(found) => messages.extend(found),
             Err(cause) => {
-                warnings.push(format!("{}: {cause}; what it has is unknown", master.name))
+                warnings.push(format!("{}: {cause}; its messages are not shown", master.name))
             }
         }
     }
@@ -142,8 +142,8 @@ async fn by_key(
 }
 
 fn read_error(topic: &str, cause: &str) -> PageError {
-    PageError::bad_gateway(format!("the messages of {topic} cannot be read: {cause}"))
-        .hint("check the topic's name; the list of topics has a search")
+    PageError::bad_gateway(format!("failed to read messages from {topic}: {cause}"))
+        .hint("check the topic name in the topic list")
 }
 
 /// Finds the first messages at or after the position `at`. Finds the latest messages if `at` is
@@ -166,14 +166,16 @@ async fn by_time(
         }
     }
     if queues.is_empty() {
-        let cause = found.warnings.first().map_or("no broker has this topic", String::as_str);
+        let cause = found.warnings.first().map_or("topic not found on any broker", String::as_str);
         return Err(read_error(topic, cause));
     }
     queues.retain(|(_, offsets)| offsets.max_offset > offsets.min_offset);
     queues.sort_by_key(|(_, offsets)| std::cmp::Reverse(offsets.last_update_timestamp));
     if queues.len() > QUEUES_MAX {
-        let warning =
-            format!("of {} queues, the {QUEUES_MAX} that were written last are read", queues.len());
+        let warning = format!(
+            "searched only the {QUEUES_MAX} most recently written of {} queues",
+            queues.len()
+        );
         found.warnings.push(warning);
         queues.truncate(QUEUES_MAX);
     }
@@ -227,14 +229,15 @@ async fn pull(
 }
 
 pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
-    let topic = context.fields.required("topic", "the topic")?;
-    let id = context.fields.required("id", "the message's id")?;
+    let topic = context.fields.required("topic", "topic")?;
+    let id = context.fields.required("id", "message ID")?;
     let found = context.cluster.request(context.cluster.client.view_message(topic, id)).await;
     let found = found.map_err(|cause| read_error(topic, &cause))?;
     let stored = found.ok_or_else(|| {
-        PageError::not_found(format!("{topic} has no message {id}")).hint(
-            "check the id and the topic. A delayed message or one of a transaction is there only when its \
-             time or its decision has come; deleted messages cannot be found",
+        PageError::not_found(format!("message {id} not found in topic {topic}")).hint(
+            "check the message ID and the topic. A delayed message appears only after its delivery \
+             time, and a transactional message only after it is committed. The message may also \
+             have been deleted",
         )
     })?;
     let message = &stored.message;
@@ -242,18 +245,18 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
     let body = html! {
         dl {
             dt { "Topic" } dd { a href=(link("/topic", &[("name", topic)])) { (topic) } }
-            dt { "Place" } dd { "queue " (stored.queue_id) ", offset " (text::grouped(stored.queue_offset.0))
-                ", at " code { (stored.store_host) } }
-            dt { "Stored" } dd { (format::time(stored.store_timestamp)) }
-            dt { "Sent" } dd { (format::time(stored.born_timestamp)) " by " code { (stored.born_host) } }
+            dt { "Location" } dd { "queue " (stored.queue_id) ", offset " (text::grouped(stored.queue_offset.0))
+                ", store host " code { (stored.store_host) } }
+            dt { "Store time" } dd { (format::time(stored.store_timestamp)) }
+            dt { "Born time" } dd { (format::time(stored.born_timestamp)) " from " code { (stored.born_host) } }
             dt { "Tag" } dd { (format::short(message.tags())) }
             dt { "Keys" } dd { (message.keys().unwrap_or(format::NONE)) }
-            dt { "Id" } dd { code { (stored.message_id()) } }
-            dt { "Id of its place" } dd { code { (stored.offset_message_id()) } }
-            @if stored.reconsume_times > 0 { dt { "Failed" } dd { (stored.reconsume_times) " times" } }
+            dt { "Message ID" } dd { code { (stored.message_id()) } }
+            dt { "Offset message ID" } dd { code { (stored.offset_message_id()) } }
+            @if stored.reconsume_times > 0 { dt { "Failed attempts" } dd { (stored.reconsume_times) } }
         }
         @if is_original {
-            h2 { "What became of it" }
+            h2 { "Consumption status" }
             (consumption::show(context, &stored).await)
         }
         h2 { "Body" }

@@ -63,12 +63,12 @@ pub(crate) async fn reply(context: &RequestContext, is_post: bool) -> Result<Rep
         (true, "/transactions/decide") => transactions::decide(context).await,
         (_, path) if GET_PATHS.contains(&path) || POST_PATHS.contains(&path) => {
             let message = if is_post {
-                "this page only shows something"
+                "this page does not accept POST requests"
             } else {
-                "this is no page, but what a form does"
+                "this URL accepts only form submissions (POST)"
             };
             Err(PageError::new(StatusCode::METHOD_NOT_ALLOWED, message))
         }
-        (_, path) => Err(PageError::not_found(format!("there is no page {path}"))),
+        (_, path) => Err(PageError::not_found(format!("page {path} not found"))),
     }
 }

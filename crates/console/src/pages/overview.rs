@@ -21,12 +21,12 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
     let body = html! {
         (alerts(&brokers, &groups))
         div .charts {
-            (chart("Messages a second", &[("stored", &produced), ("consumed", &consumed)]))
-            (chart("Messages that groups have not consumed", &[("all groups", &context.history.total_lag())]))
+            (chart("Throughput (messages/s)", &[("produced", &produced), ("consumed", &consumed)]))
+            (chart("Consumer lag (messages)", &[("all groups", &context.history.total_lag())]))
         }
         h2 { "Brokers" }
         (brokers::table(&brokers))
-        h2 { "Groups furthest behind" }
+        h2 { "Top consumer groups by lag" }
         (lagging_groups(&groups))
     };
     Ok(Page::new("Overview", body).with_auto_refresh().into())
@@ -36,7 +36,7 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
 fn alerts(brokers: &Brokers, groups: &Groups) -> Markup {
     let mut found: Vec<String> = brokers.warning.clone().into_iter().collect();
     if brokers.warning.is_none() && brokers.list.is_empty() {
-        found.push("no broker is registered; start one: hotfire broker".to_owned());
+        found.push("no brokers are registered; start a broker with `hotfire broker`".to_owned());
     }
     for broker in &brokers.list {
         let name = format!("{} ({})", broker.name, broker.address);
@@ -49,18 +49,22 @@ fn alerts(brokers: &Brokers, groups: &Groups) -> Markup {
         };
         let stat = |name: &str| stats.get(name).filter(|text| !text.is_empty());
         if let Some(cause) = stat("storePoisoned") {
-            found.push(format!("{name} takes no messages any more: {cause}"));
+            found.push(format!(
+                "{name} no longer accepts messages because its store failed: {cause}"
+            ));
         }
         if let Some(cause) = stat("diskFull") {
-            found.push(format!("{name} refuses messages, its disk is full: {cause}"));
+            found.push(format!("{name} is rejecting messages because its disk is full: {cause}"));
         }
         if let Some(count) = stat("delayedSetAside").filter(|count| *count != "0") {
-            found.push(format!("{name} could not deliver {count} delayed messages; see its log"));
+            found.push(format!(
+                "{name} failed to deliver {count} delayed messages; see the broker log"
+            ));
         }
         if let Some(cause) =
             broker.replication.as_ref().and_then(|replication| replication.trouble.as_ref())
         {
-            found.push(format!("{name} does not follow its master: {cause}"));
+            found.push(format!("{name} is not replicating from its master: {cause}"));
         }
     }
     let is_new = |warning: &&String| !found.iter().any(|known| known.contains(warning.as_str()));
@@ -78,17 +82,18 @@ fn lagging_groups(groups: &Groups) -> Markup {
     lagging.sort_by(|(one, _), (other, _)| other.cmp(one));
     html! {
         @if lagging.is_empty() {
-            p .quiet { @if groups.warnings.is_empty() { "No group is behind." } @else { "Unknown." } }
+            p .quiet { @if groups.warnings.is_empty() { "No consumer lag." }
+                @else { "Unknown: data is incomplete." } }
         } @else {
             div .scroll { table {
-                thead { tr { th { "Group" } th .number { "Behind" } th { "Topics" } } }
+                thead { tr { th { "Consumer group" } th .number { "Lag" } th { "Topics" } } }
                 tbody { @for (lag, group) in lagging.iter().take(GROUPS_SHOWN) { tr {
                     td { a href=(link("/group", &[("name", &group.name)])) { (group.name) } }
                     td .number { (format::count(*lag)) }
                     td { (super::groups::topic_links(group)) }
                 } } }
             } }
-            p { a href="/groups" { "All groups" } }
+            p { a href="/groups" { "All consumer groups" } }
         }
     }
 }

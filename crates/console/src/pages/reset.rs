@@ -19,8 +19,8 @@ struct ResetParams<'a> {
 fn parse_params(context: &RequestContext) -> Result<ResetParams<'_>, PageError> {
     let to = context.fields.position("to", context.cluster.clock.now_ms())?;
     Ok(ResetParams {
-        group: context.fields.required("group", "the group")?,
-        topic: context.fields.required("topic", "the topic")?,
+        group: context.fields.required("group", "consumer group")?,
+        topic: context.fields.required("topic", "topic")?,
         to: to.map(|to| match to {
             Position::First => ResetTo::First,
             Position::Last => ResetTo::Last,
@@ -37,10 +37,12 @@ async fn plan(
     let admin = context.cluster.client.admin();
     let planned = context.cluster.request(admin.plan_reset(params.group, params.topic, to)).await;
     let moves = planned.map_err(|cause| {
-        PageError::bad_gateway(format!("what would move is not known: {cause}; nothing was moved"))
+        PageError::bad_gateway(format!(
+            "failed to compute the new offsets: {cause}; no offsets were changed"
+        ))
     })?;
     if moves.is_empty() {
-        return Err(PageError::not_found(format!("there is no topic {}", params.topic)));
+        return Err(PageError::not_found(format!("topic {} not found", params.topic)));
     }
     Ok(moves)
 }
@@ -54,14 +56,17 @@ pub(super) async fn preview(context: &RequestContext) -> Result<Reply, PageError
         None => None,
     };
     let body = html! {
-        p { "Where shall " strong { (params.group) } " go on in " strong { (params.topic) } "?" }
+        p { "Reset the offsets of consumer group " strong { (params.group) }
+            " for topic " strong { (params.topic) } " to:" }
         form .search action="/group/reset" {
             input type="hidden" name="group" value=(params.group);
             input type="hidden" name="topic" value=(params.topic);
-            input name="to" value=(text) list="places" required autofocus aria-label="Where to"
+            input name="to" value=(text) list="places" required autofocus aria-label="Target position"
                 placeholder="first, last, 15m, 2h, 2026-12-20 09:30";
-            datalist #places { @for position in ["first", "last", "15m", "1h", "1d"] { option value=(position) {} } }
-            button { "Show what would move" }
+            datalist #places {
+                @for position in ["first", "last", "15m", "1h", "1d"] { option value=(position) {} }
+            }
+            button { "Preview" }
         }
         @if let Some((to, moves)) = &moves {
             (table(moves))
@@ -69,12 +74,12 @@ pub(super) async fn preview(context: &RequestContext) -> Result<Reply, PageError
                 input type="hidden" name="group" value=(params.group);
                 input type="hidden" name="topic" value=(params.topic);
                 input type="hidden" name="to" value=(absolute_position(*to));
-                button .danger { "Move the group" }
+                button .danger { "Reset offsets" }
             }))
         }
-        p { a href=(link("/group", &[("name", params.group)])) { "Back to the group" } }
+        p { a href=(link("/group", &[("name", params.group)])) { "Back to group" } }
     };
-    Ok(Page::new("Move a group", body).into())
+    Ok(Page::new("Reset consumer offsets", body).into())
 }
 
 /// Formats the target position for the confirmation form. A relative time such as `1h` becomes an
@@ -95,18 +100,19 @@ fn table(moves: &[Move]) -> Markup {
         redelivered -= step.min(0);
     }
     html! {
-        p { "All together it skips " strong { (format::quantity(skipped.unsigned_abs(), "message")) }
-            " and consumes " strong { (format::count(redelivered)) } " again." }
+        p { "In total, the reset skips " strong { (format::quantity(skipped.unsigned_abs(), "message")) }
+            " and redelivers " strong { (format::count(redelivered)) } "." }
         div .scroll { table {
-            thead { tr { th { "Broker:queue" } th .number { "Committed" } th .number { "Next" } th { "Means" } } }
+            thead { tr { th { "Broker:queue" } th .number { "Current offset" }
+                th .number { "New offset" } th { "Effect" } } }
             tbody { @for it in moves { tr {
                 td { (it.queue.broker_name) ":" (it.queue.queue_id) }
                 td .number { (format::count_or_none(it.from)) }
                 td .number { (format::count(it.to)) }
                 td { @match it.to - it.from.unwrap_or(0) {
-                    0 => { "nothing changes" }
+                    0 => { "no change" }
                     step @ 1.. => { "skips " (format::count(step)) }
-                    step => { "consumes " (format::count(-step)) " again" }
+                    step => { "redelivers " (format::count(-step)) }
                 } }
             } } }
         } }
@@ -116,20 +122,23 @@ fn table(moves: &[Move]) -> Markup {
 /// Resets the group's offsets and redirects to the group page.
 pub(super) async fn reset(context: &RequestContext) -> Result<Reply, PageError> {
     let params = parse_params(context)?;
-    let to = params
-        .to
-        .ok_or_else(|| PageError::bad_request("where the group shall go on is missing"))?;
+    let to = params.to.ok_or_else(|| PageError::bad_request("target position is required"))?;
     let moves = plan(context, &params, to).await?;
     let admin = context.cluster.client.admin();
     let moved = context.cluster.request(admin.reset(params.group, params.topic, to, &moves)).await;
     context.cluster.invalidate();
     let has_consumers = moved.map_err(|cause| {
-        PageError::bad_gateway(format!("the group is perhaps moved in some queues only: {cause}"))
-            .hint("look where it is, and move it again: that does no harm")
+        PageError::bad_gateway(format!(
+            "failed to reset the offsets: {cause}; some queues may already have been reset"
+        ))
+        .hint("check the group's offsets and repeat the reset, which is safe to retry")
     })?;
     let message = match has_consumers {
-        true => "Moved: its members are told, and go on there within some 10 s.",
-        false => "Moved.",
+        true => {
+            "Offsets reset. The online consumers were notified and resume from the new \
+             offsets within about 10 s."
+        }
+        false => "Offsets reset.",
     };
     Ok(context.confirm(message, link("/group", &[("name", params.group)])))
 }

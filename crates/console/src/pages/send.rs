@@ -21,7 +21,7 @@ pub(super) fn form(context: &RequestContext, topic: &str) -> Markup {
                 label { "Body" textarea name="body" rows="4" required {} }
                 div .row {
                     label { "Tag" input name="tag"; }
-                    label { "Keys, with blanks between" input name="keys"; }
+                    label { "Keys (space-separated)" input name="keys"; }
                 }
                 button { "Send" }
             }
@@ -31,7 +31,7 @@ pub(super) fn form(context: &RequestContext, topic: &str) -> Markup {
 
 /// Sends the test message and redirects to its detail page.
 pub(super) async fn send(context: &RequestContext) -> Result<Reply, PageError> {
-    let topic = context.fields.required("topic", "the topic")?;
+    let topic = context.fields.required("topic", "topic")?;
     // Browsers submit line breaks as CRLF.
     let body = context.fields.verbatim("body").replace("\r\n", "\n");
     let mut message = Message::new(topic, body);
@@ -45,12 +45,15 @@ pub(super) async fn send(context: &RequestContext) -> Result<Reply, PageError> {
     let producer = producer.map_err(|error| PageError::bad_gateway(error.to_string()))?;
     let sent = producer.send(message).await;
     producer.shutdown().await;
-    let sent = sent.map_err(|error| PageError::bad_gateway(format!("the message: {error}")))?;
+    let sent = sent
+        .map_err(|error| PageError::bad_gateway(format!("failed to send the message: {error}")))?;
     context.cluster.invalidate();
     let queue = format!("{}:{}", sent.queue.broker_name, sent.queue.queue_id);
-    let mut confirmation = format!("Sent: it is message {} of queue {queue}.", sent.queue_offset.0);
+    let mut confirmation =
+        format!("Message sent to queue {queue} at offset {}.", sent.queue_offset.0);
     if sent.status != SendStatus::Ok {
-        confirmation += " It is stored, but not yet as safely as the broker is set to.";
+        confirmation +=
+            " It was stored, but the configured flush or replication was not confirmed.";
     }
     Ok(context
         .confirm(confirmation, link("/message", &[("topic", topic), ("id", &sent.message_id)])))

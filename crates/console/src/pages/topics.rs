@@ -17,17 +17,17 @@ use crate::response::{Page, PageError, Reply};
 
 /// The filters of the topic list: value of the `kind` parameter, topic category and label.
 const KINDS: [(&str, TopicKind, &str); 4] = [
-    ("", TopicKind::Normal, "Users' topics"),
-    ("retry", TopicKind::Retry, "Retries of groups"),
-    ("dead", TopicKind::DeadLetter, "Dead letters of groups"),
-    ("system", TopicKind::System, "The brokers' own"),
+    ("", TopicKind::Normal, "Normal topics"),
+    ("retry", TopicKind::Retry, "Retry topics"),
+    ("dead", TopicKind::DeadLetter, "Dead-letter topics"),
+    ("system", TopicKind::System, "System topics"),
 ];
 
 pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
     let (query, page) = (context.fields.get("q").unwrap_or_default(), context.fields.page()?);
     let selection = context.fields.get("kind").unwrap_or_default();
     let Some((_, kind, _)) = KINDS.iter().find(|(name, ..)| *name == selection) else {
-        return Err(PageError::bad_request(format!("{selection:?} is no kind of topics")));
+        return Err(PageError::bad_request(format!("invalid topic type {selection:?}")));
     };
     let topics = context.cluster.topics().await;
     let filter = query.to_lowercase();
@@ -35,16 +35,16 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
         |topic: &&Topic| topic.kind == *kind && topic.name.to_lowercase().contains(&filter);
     let found: Vec<&Topic> = topics.list.iter().filter(is_match).collect();
     let kinds = html! {
-        select name="kind" aria-label="Kind" {
+        select name="kind" aria-label="Topic type" {
             @for (name, _, label) in KINDS { option value=(name) selected[name == selection] { (label) } }
         }
     };
     let body = html! {
         (warnings(&topics.warnings))
-        (search("/topics", query, "Part of a name", kinds))
+        (search("/topics", query, "Filter by name", kinds))
         p .quiet { (format::quantity(found.len() as u64, "topic")) }
         @if !found.is_empty() { div .scroll { table {
-            thead { tr { th { "Topic" } th { "Queues" } th { "Clients may" } th { "Brokers" } } }
+            thead { tr { th { "Topic" } th { "Queues" } th { "Permissions" } th { "Brokers" } } }
             tbody { @for topic in on_page(&found, page) { tr {
                 td { a href=(link("/topic", &[("name", &topic.name)])) { (topic.name) } }
                 td { (per_broker(topic, queues)) }
@@ -67,7 +67,7 @@ fn per_broker(topic: &Topic, setting: impl Fn(&TopicConfig) -> String) -> String
 fn queues(config: &TopicConfig) -> String {
     match (config.write_queue_nums, config.read_queue_nums) {
         (write, read) if write == read => write.to_string(),
-        (write, read) => format!("{write} to write, {read} to read"),
+        (write, read) => format!("{write} write / {read} read"),
     }
 }
 
@@ -76,12 +76,12 @@ fn permission_label(perm: u32) -> &'static str {
         (true, true) => "read, write",
         (true, false) => "read",
         (false, true) => "write",
-        (false, false) => "nothing",
+        (false, false) => "none",
     }
 }
 
 pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
-    let name = context.fields.required("name", "the topic")?.to_owned();
+    let name = context.fields.required("name", "topic")?.to_owned();
     let mut topics = context.cluster.topics().await;
     if topics.list.iter().all(|topic| topic.name != name) {
         // The topic may have been created after the list was cached.
@@ -90,8 +90,8 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
     }
     let known = topics.list.iter().find(|topic| topic.name == name);
     if known.is_none() && topics.warnings.is_empty() {
-        return Err(PageError::not_found(format!("there is no topic {name}"))
-            .hint("the list of topics has a search; a topic is made with its first message"));
+        return Err(PageError::not_found(format!("topic {name} not found"))
+            .hint("search the topic list; a topic is created when its first message is sent"));
     }
     let request = context.cluster.query_masters(|client, master| {
         let name = name.clone();
@@ -110,7 +110,7 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
                 consumers.extend(groups.into_iter().map(|group| (group, None)));
             }
             Err(cause) => {
-                errors.push(format!("{}: {cause}; its queues are missing below", master.name))
+                errors.push(format!("{}: {cause}; its queues are not shown", master.name))
             }
         }
     }
@@ -125,10 +125,10 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
     });
     let body = html! {
         (warnings(&errors))
-        p { a href=(link("/messages", &[("topic", &name)])) { "Its messages" } }
+        p { a href=(link("/messages", &[("topic", &name)])) { "Browse messages" } }
         h2 { "Queues" }
         (table(&queues))
-        h2 { "Consumed by" }
+        h2 { "Consumer groups" }
         (warnings(&groups.warnings))
         (consumer_groups(&consumers, &name))
         @if can_send {
@@ -142,11 +142,11 @@ pub(super) async fn show(context: &RequestContext) -> Result<Reply, PageError> {
 fn table(queues: &BTreeMap<MessageQueue, TopicOffset>) -> Markup {
     let all: i64 = queues.values().map(|at| at.max_offset - at.min_offset).sum();
     html! {
-        @if queues.is_empty() { p .quiet { "No queue is known." } } @else {
+        @if queues.is_empty() { p .quiet { "No queues found." } } @else {
             p { "Stored: " (format::quantity(all.unsigned_abs(), "message")) "." }
             div .scroll { table {
-                thead { tr { th { "Broker:queue" } th .number { "Messages" } th .number { "First" }
-                    th .number { "End" } th { "Last stored" } } }
+                thead { tr { th { "Broker:queue" } th .number { "Messages" } th .number { "Min offset" }
+                    th .number { "Max offset" } th { "Last update" } } }
                 tbody { @for (queue, at) in queues { tr {
                     td { (queue.broker_name) ":" (queue.queue_id) }
                     td .number { (format::count(at.max_offset - at.min_offset)) }
@@ -162,14 +162,15 @@ fn table(queues: &BTreeMap<MessageQueue, TopicOffset>) -> Markup {
 /// Renders the consumer groups of a topic, with each group's lag if it is known.
 fn consumer_groups(found: &BTreeMap<String, Option<Lag>>, topic: &str) -> Markup {
     html! {
-        @if found.is_empty() { p .quiet { "No group has consumed it." } } @else {
+        @if found.is_empty() { p .quiet { "No consumer group has consumed this topic." } } @else {
             div .scroll { table {
-                thead { tr { th { "Group" } th .number { "Behind" } th { "Consumed to" } th {} } }
+                thead { tr { th { "Consumer group" } th .number { "Lag" } th { "Consumed up to" } th {} } }
                 tbody { @for (group, lag) in found { tr {
                     td { a href=(link("/group", &[("name", group)])) { (group) } }
                     td .number { (format::count_or_none(lag.map(|lag| lag.messages))) }
                     td { (format::wire_time(lag.map_or(0, |lag| lag.consumed_to_ms))) }
-                    td { a href=(link("/group/reset", &[("group", group), ("topic", topic)])) { "Move" } }
+                    td { a href=(link("/group/reset", &[("group", group), ("topic", topic)])) {
+                        "Reset offsets" } }
                 } } }
             } }
         }

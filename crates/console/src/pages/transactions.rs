@@ -22,8 +22,10 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
         match result {
             Ok(list) => lists.push((master.name, list)),
             Err(cause) => {
-                errors
-                    .push(format!("{}: {cause}; what is undecided there is unknown", master.name));
+                errors.push(format!(
+                    "{}: {cause}; its pending transactions are not shown",
+                    master.name
+                ));
             }
         }
     }
@@ -35,12 +37,13 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
     let total: u64 = lists.iter().map(|(_, list)| list.total).sum();
     let body = html! {
         (warnings(&errors))
-        (search("/transactions", group.unwrap_or_default(), "Producer group, its whole name", html! {}))
+        (search("/transactions", group.unwrap_or_default(), "Exact producer group name", html! {}))
         @if !lists.is_empty() {
-            p { "Undecided: " strong { (format::quantity(total, "transaction")) } ". Brokers ask their producers about them." }
+            p { "Pending: " strong { (format::quantity(total, "transaction")) }
+                ". The brokers send transaction checks to the producers to resolve them." }
             @if !pending.is_empty() { div .scroll { table {
-                thead { tr { th { "Since" } th { "Topic" } th { "Producer group" } th .number { "Asked" }
-                    th { "Keys" } th { "Id" } @if context.read_only.is_none() { th {} } } }
+                thead { tr { th { "Store time" } th { "Topic" } th { "Producer group" } th .number { "Checks" }
+                    th { "Keys" } th { "Message ID" } @if context.read_only.is_none() { th {} } } }
                 tbody { @for (broker, it) in &pending { tr {
                     td { (format::time(it.stored_ms)) }
                     td { (it.topic) }
@@ -49,7 +52,7 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
                     td { (format::short(it.keys.as_deref())) }
                     td { code { (it.msg_id) } }
                     @if context.read_only.is_none() { td { details .decide {
-                        summary { "Decide" }
+                        summary { "Resolve" }
                         (context.form("/transactions/decide", html! {
                             input type="hidden" name="broker" value=(broker);
                             input type="hidden" name="id" value=(it.msg_id);
@@ -67,31 +70,33 @@ pub(super) async fn list(context: &RequestContext) -> Result<Reply, PageError> {
 /// Commits or rolls back a pending transaction on behalf of its producer.
 pub(super) async fn decide(context: &RequestContext) -> Result<Reply, PageError> {
     let (broker, id) = (
-        context.fields.required("broker", "the broker")?,
-        context.fields.required("id", "the id")?,
+        context.fields.required("broker", "broker name")?,
+        context.fields.required("id", "message ID")?,
     );
-    let (state, done) = match context.fields.required("state", "the decision")? {
-        "commit" => (TransactionState::Commit, "Committed"),
-        "rollback" => (TransactionState::RollBack, "Rolled back"),
-        other => return Err(PageError::bad_request(format!("{other:?} is no decision"))),
+    let (state, done) = match context.fields.required("state", "transaction state")? {
+        "commit" => (TransactionState::Commit, "Transaction committed"),
+        "rollback" => (TransactionState::RollBack, "Transaction rolled back"),
+        other => {
+            return Err(PageError::bad_request(format!("invalid transaction state {other:?}")));
+        }
     };
     let client = &context.cluster.client;
     let failed = |cause: String| {
-        PageError::bad_gateway(format!("it is perhaps not decided: {cause}"))
-            .hint("see in the list whether it still waits")
+        PageError::bad_gateway(format!("failed to resolve the transaction: {cause}"))
+            .hint("check the list to see whether the transaction is still pending")
     };
     let found =
         context.cluster.request(client.undecided(None, Some(id), 1)).await.map_err(failed)?;
     let found = found.into_iter().find(|(name, _)| name == broker);
     let transaction = found.and_then(|(_, list)| list.transactions.into_iter().next());
     let transaction = transaction.ok_or_else(|| {
-        PageError::not_found(format!("no undecided transaction of {broker} has the id {id}"))
-            .hint("it was decided meanwhile, or set aside after the last question to its producers")
+        PageError::not_found(format!("pending transaction {id} not found on {broker}"))
+            .hint("it was already resolved, or was set aside after its last transaction check")
     })?;
     let decided = context.cluster.request(client.decide(broker, &transaction, state)).await;
     let message = match decided.map_err(failed)? {
         true => format!("{done}."),
-        false => "Its producer decided it meanwhile.".to_owned(),
+        false => "The producer had already resolved this transaction.".to_owned(),
     };
     Ok(context.confirm(message, "/transactions".to_owned()))
 }

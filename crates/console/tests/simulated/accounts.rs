@@ -15,20 +15,21 @@ async fn log_in(fixture: &Fixture, account: &str, secret: &str) -> Result<String
         return Err(response.status);
     }
     assert_eq!(response.header("location"), Some("/topics"));
-    let cookie = response.header("set-cookie").expect("a cookie");
+    let cookie = response.header("set-cookie").expect("the login sets a cookie");
     assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
-    Ok(format!("Cookie: {}\r\n", cookie.split(';').next().expect("a pair")))
+    Ok(format!("Cookie: {}\r\n", cookie.split(';').next().expect("the cookie has a value")))
 }
 
 #[test]
 fn login_is_required_and_account_permissions_apply() {
     run(40, "console:8082", Some(ACCOUNTS), async |fixture| {
-        let address = fixture.runtime.net.resolve("console:8082").await.expect("an address")[0];
+        let address =
+            fixture.runtime.net.resolve("console:8082").await.expect("the host resolves")[0];
         let fixture = fixture.listening_at(&address.to_string());
         for path in ["/", "/topics?q=a", "/broker?name=broker-a"] {
             let refused = fixture.get(path).await;
             assert_eq!(refused.status, 303, "{path}");
-            assert!(refused.header("location").expect("a way").starts_with("/login?then=%2F"));
+            assert!(refused.header("location").expect("a redirect").starts_with("/login?then=%2F"));
         }
         assert_eq!(log_in(&fixture, "the-root", "12345678").await, Err(403), "a wrong secret");
         assert_eq!(log_in(&fixture, "nobody-1", "12345678").await, Err(403));
@@ -36,7 +37,7 @@ fn login_is_required_and_account_permissions_apply() {
         let forged = "Cookie: hotfire-console-8082=0000\r\n";
         assert_eq!(fixture.get_with("/", forged).await.status, 303);
 
-        let root = log_in(&fixture, "the-root", "87654321").await.expect("he is known");
+        let root = log_in(&fixture, "the-root", "87654321").await.expect("the login succeeds");
         let form = format!("topic={TOPIC}&body=hello");
         // A logged-in user can make changes even though the console is not on a loopback address.
         let sent = fixture.post_with("/topics", "/topic/send", &form, &root).await;
@@ -44,13 +45,18 @@ fn login_is_required_and_account_permissions_apply() {
         let shown = fixture.get_with(&format!("/topic?name={TOPIC}"), &root).await;
         assert!(shown.body.contains("Stored: 1 message."), "{}", shown.body);
 
-        let shop = log_in(&fixture, "the-shop", "12345678").await.expect("he is known");
-        let token = fixture.get_with("/", &root).await.field("token").expect("a form").to_owned();
+        let shop = log_in(&fixture, "the-shop", "12345678").await.expect("the login succeeds");
+        let token = fixture
+            .get_with("/", &root)
+            .await
+            .field("token")
+            .expect("the page has a form")
+            .to_owned();
         let stolen = format!("token={token}&{form}");
         assert_eq!(
             fixture.submit("/topic/send", &stolen, &shop).await.status,
             403,
-            "another's token"
+            "another session's token"
         );
         let other = "topic=Secrets&body=hello";
         let refused = fixture.post_with("/", "/topic/send", other, &shop).await;
@@ -58,7 +64,7 @@ fn login_is_required_and_account_permissions_apply() {
         assert!(refused.body.contains("[ACL]"), "{}", refused.body);
 
         assert_eq!(fixture.post_with("/", "/logout", "", &root).await.status, 303);
-        assert_eq!(fixture.get_with("/", &root).await.status, 303, "he has left");
+        assert_eq!(fixture.get_with("/", &root).await.status, 303, "the session has ended");
     });
 }
 

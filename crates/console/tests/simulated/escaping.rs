@@ -43,7 +43,7 @@ async fn start_xss_consumer(fixture: &Fixture) -> (Client, PushConsumer) {
         let consumer = PushConsumer::start(&client, config, subscriptions, Arc::new(Listener));
         (client, consumer.expect("the consumer starts"))
     });
-    started.await.expect("the node lives")
+    started.await.expect("the node is running")
 }
 
 #[test]
@@ -66,7 +66,11 @@ fn bodies_keys_tags_and_client_ids_are_escaped() {
         ] {
             let page = fixture.get(&path).await;
             assert_eq!(page.status, 200, "{path}: {}", page.body);
-            assert!(contains_escaped_payload(&page.body), "{path} does not show it: {}", page.body);
+            assert!(
+                contains_escaped_payload(&page.body),
+                "{path} does not show the payload: {}",
+                page.body
+            );
         }
     });
 }

@@ -65,7 +65,7 @@ pub(crate) fn run<F: Future<Output = ()>>(
     let console_node = world.node("console");
     let control = world.control();
     if let Some(accounts) = accounts {
-        control.lay_file(&broker, ACL_FILE, accounts.as_bytes()).expect("a path below the root");
+        control.lay_file(&broker, ACL_FILE, accounts.as_bytes()).expect("a valid path");
     }
     let runtime = control.runtime(&console_node);
     world.block_on(async {
@@ -76,7 +76,7 @@ pub(crate) fn run<F: Future<Output = ()>>(
                 .await
                 .map(drop)
         });
-        started.await.expect("the node lives").expect("the name server starts");
+        started.await.expect("the node is running").expect("the name server starts");
         let store = StoreConfig {
             index_slots: 16,
             index_entries: 200,
@@ -92,7 +92,7 @@ pub(crate) fn run<F: Future<Output = ()>>(
             ..BrokerConfig::new("broker-a", store)
         };
         let started = control.on(&broker, async move { Broker::start(&clocks, config).await });
-        let _broker = started.await.expect("the node lives").expect("the broker starts");
+        let _broker = started.await.expect("the node is running").expect("the broker starts");
         let namesrv = ClientConfig::new(vec!["namesrv:9876".to_owned()]);
         let config =
             ConsoleConfig { listen: listen.to_owned(), names: Vec::new(), client: namesrv.clone() };
@@ -101,7 +101,7 @@ pub(crate) fn run<F: Future<Output = ()>>(
             let client = Client::start(&at, namesrv);
             (client, Console::start(&at, config).await)
         });
-        let (client, console) = started.await.expect("the node lives");
+        let (client, console) = started.await.expect("the node is running");
         let console = console.expect("the console starts");
         let listen = listen.to_owned();
         scenario(Fixture { control, broker, console_node, runtime, client, listen }).await;
@@ -122,25 +122,30 @@ impl Fixture {
             let producer = Producer::start(&client, "PG", ProducerConfig::default())?;
             producer.send(message).await
         });
-        sent.await.expect("the node lives").expect("the broker takes it")
+        sent.await.expect("the node is running").expect("the send succeeds")
     }
 
     /// Sends a raw HTTP request and parses the response.
     pub(crate) async fn request(&self, request: String) -> Response {
         let (net, listen) = (self.runtime.net.clone(), self.listen.clone());
         let response = self.control.on(&self.console_node, async move {
-            let mut stream = net.connect(&listen, SECOND).await.expect("it listens");
-            stream.write_all(request.as_bytes()).await.expect("it reads");
+            let mut stream = net.connect(&listen, SECOND).await.expect("the console is listening");
+            stream.write_all(request.as_bytes()).await.expect("the request is written");
             let mut response = Vec::new();
             // The connection may be reset if the console rejects the request before reading all of
             // it.
             let _ = stream.read_to_end(&mut response).await;
-            String::from_utf8(response).expect("text")
+            String::from_utf8(response).expect("the response is UTF-8")
         });
-        let response = response.await.expect("the node lives");
-        let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
+        let response = response.await.expect("the node is running");
+        let (head, body) =
+            response.split_once("\r\n\r\n").expect("the response has headers and a body");
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        Response { status: status.expect("a status"), head: head.to_owned(), body: body.to_owned() }
+        Response {
+            status: status.expect("a status code"),
+            head: head.to_owned(),
+            body: body.to_owned(),
+        }
     }
 
     /// Sends a GET request.
@@ -187,6 +192,6 @@ impl Fixture {
     /// Asserts that `response` is a redirect and follows it.
     pub(crate) async fn follow(&self, response: &Response) -> Response {
         assert_eq!(response.status, 303, "{}", response.body);
-        self.get(response.header("location").expect("a way")).await
+        self.get(response.header("location").expect("a Location header")).await
     }
 }

@@ -18,7 +18,7 @@ async fn request_broker(fixture: &Fixture, code: RequestCode, header: &impl Comm
     let asked = fixture.control.on(&fixture.console_node, async move {
         client.request("broker:10911", request, 10 * SECOND).await
     });
-    let response = asked.await.expect("the node lives").expect("the broker answers");
+    let response = asked.await.expect("the node is running").expect("the broker responds");
     assert_eq!(response.response_code(), ResponseCode::SUCCESS, "{:?}", response.remark);
 }
 
@@ -30,9 +30,9 @@ fn test_message_is_sent_and_shown_with_its_consumption_status() {
         let form = format!("topic={TOPIC}&body=good%0D%0Aday&keys=k1+k2&tag=T");
         let sent = fixture.post(&page, "/topic/send", &form).await;
         let shown = fixture.follow(&sent).await;
-        assert!(shown.body.contains("Sent: it is message"), "{}", shown.body);
+        assert!(shown.body.contains("Message sent to queue"), "{}", shown.body);
         assert!(shown.body.contains("good\nday") && shown.body.contains("k1 k2"), "{}", shown.body);
-        assert!(shown.body.contains("No group has consumed its topic"), "{}", shown.body);
+        assert!(shown.body.contains("No consumer group has consumed this topic"), "{}", shown.body);
         fixture.control.sleep(SECOND).await;
         let found = fixture.get(&format!("/messages?topic={TOPIC}&key=k2")).await;
         assert_eq!(found.body.matches("/message?topic").count(), 1, "{}", found.body);
@@ -54,18 +54,22 @@ fn offset_reset_matches_its_preview() {
         fixture.control.sleep(5 * SECOND).await;
         let message = format!("/message?topic={TOPIC}&id={}", sent.message_id);
         let shown = fixture.get(&message).await;
-        assert!(shown.body.contains("consumed, or skipped by a reset"), "{}", shown.body);
+        assert!(shown.body.contains("Consumed, or skipped by an offset reset"), "{}", shown.body);
         let preview = format!("/group/reset?group=CG&topic={TOPIC}&to=first");
         let shown = fixture.get(&preview).await;
-        assert!(shown.body.contains("consumes 1 again"), "{}", shown.body);
+        assert!(shown.body.contains("redelivers 1"), "{}", shown.body);
         let shown = fixture.get(&message).await;
-        assert!(shown.body.contains("consumed, or"), "a preview moves nothing: {}", shown.body);
+        assert!(
+            shown.body.contains("Consumed, or"),
+            "a preview changes no offsets: {}",
+            shown.body
+        );
         let form = format!("group=CG&topic={TOPIC}&to=first");
         let moved = fixture.post(&preview, "/group/reset", &form).await;
         let shown = fixture.follow(&moved).await;
-        assert!(shown.body.contains("Moved."), "{}", shown.body);
+        assert!(shown.body.contains("Offsets reset."), "{}", shown.body);
         let shown = fixture.get(&message).await;
-        assert!(shown.body.contains("not consumed yet: it is next"), "{}", shown.body);
+        assert!(shown.body.contains("Not consumed yet: next in the queue"), "{}", shown.body);
     });
 }
 
@@ -76,18 +80,23 @@ fn selected_dead_letters_are_resent() {
         // Pull the message to learn its CommitLog offset, which the send-back request needs.
         let client = fixture.client.clone();
         let read = fixture.control.on(&fixture.console_node, async move {
-            let consumer = hotfire_client::PullConsumer::new(&client, "CG").expect("a name");
+            let consumer =
+                hotfire_client::PullConsumer::new(&client, "CG").expect("a valid group name");
             let mut found = Vec::new();
             for queue in consumer.queues(TOPIC).await.expect("a route") {
                 let from = message::QueueOffset(0);
                 let options = hotfire_client::PullOptions::default();
                 found.extend(
-                    consumer.pull(&queue, from, 32, &options).await.expect("it reads").messages,
+                    consumer
+                        .pull(&queue, from, 32, &options)
+                        .await
+                        .expect("the pull succeeds")
+                        .messages,
                 );
             }
             found
         });
-        let poison = read.await.expect("the node lives").remove(0);
+        let poison = read.await.expect("the node is running").remove(0);
         let header = ConsumerSendMsgBackRequestHeader {
             offset: poison.physical_offset.0 as i64,
             group: "CG".into(),
@@ -99,7 +108,7 @@ fn selected_dead_letters_are_resent() {
         let groups = fixture.get("/dead-letters").await;
         assert!(groups.body.contains("/dead-letters?group=CG"), "{}", groups.body);
         let letters = fixture.get("/dead-letters?group=CG").await;
-        let id = letters.field("id").expect("a letter to choose").to_owned();
+        let id = letters.field("id").expect("a selectable dead letter").to_owned();
         let page = "/dead-letters?group=CG";
         let none = fixture.post(page, "/dead-letters/resend", "group=CG").await;
         assert_eq!(none.status, 400, "{}", none.body);
@@ -107,7 +116,7 @@ fn selected_dead_letters_are_resent() {
         assert_eq!(fixture.post(page, "/dead-letters/resend", &gone).await.status, 409);
         let sent = fixture.post(page, "/dead-letters/resend", &format!("group=CG&id={id}")).await;
         let shown = fixture.follow(&sent).await;
-        assert!(shown.body.contains("Sent again: 1."), "{}", shown.body);
+        assert!(shown.body.contains("Messages resent: 1."), "{}", shown.body);
         let found = fixture.get(&format!("/messages?topic={TOPIC}")).await;
         assert_eq!(found.body.matches("doomed").count(), 2, "{}", found.body);
     });
@@ -119,7 +128,7 @@ fn a_delayed_message_is_cancelled() {
         fixture.send(Message::new(TOPIC, "later").with_delay_level(18)).await;
         fixture.control.sleep(SECOND).await;
         let page = fixture.get("/delayed").await;
-        let handle = page.field("handle").expect("a message that waits").to_owned();
+        let handle = page.field("handle").expect("a pending delayed message").to_owned();
         let mut encoded = String::new();
         for byte in handle.bytes() {
             encoded.push_str(&format!("%{byte:02X}"));

@@ -15,7 +15,8 @@ fn cross_site_posts_are_rejected() {
     run(10, LOOPBACK, None, async |fixture| {
         fixture.send(message::Message::new(TOPIC, "first")).await;
         let page = format!("/topic?name={TOPIC}");
-        let token = fixture.get(&page).await.field("token").expect("a form").to_owned();
+        let token =
+            fixture.get(&page).await.field("token").expect("the page has a form").to_owned();
         let with_token = format!("token={token}&{FORM}");
         for (form, headers) in [
             (FORM, ""),
@@ -28,7 +29,7 @@ fn cross_site_posts_are_rejected() {
         ] {
             let refused = fixture.submit("/topic/send", form, headers).await;
             assert_eq!(refused.status, 403, "{form} {headers} {}", refused.body);
-            assert!(refused.body.contains("nothing was done"), "{}", refused.body);
+            assert!(refused.body.contains("no changes were made"), "{}", refused.body);
         }
         assert_eq!(stored(&fixture).await, 1);
         let own = "Origin: http://127.0.0.1:8082\r\nSec-Fetch-Site: same-origin\r\n";
@@ -53,15 +54,15 @@ fn unknown_host_names_are_rejected() {
 fn invalid_requests_are_rejected_with_a_reason() {
     run(12, LOOPBACK, None, async |fixture| {
         for (path, status, expected) in [
-            ("/nowhere", 404, "there is no page /nowhere"),
-            ("/topic", 400, "the topic is missing"),
-            ("/topic?name=nobodys", 404, "there is no topic nobodys"),
-            ("/group?name=nobodys", 404, "there is no group nobodys"),
-            ("/topics?page=0", 400, "is no page"),
-            ("/topics?kind=odd", 400, "is no kind"),
-            ("/message?topic=t", 400, "id is missing"),
+            ("/nowhere", 404, "page /nowhere not found"),
+            ("/topic", 400, "topic is required"),
+            ("/topic?name=nobodys", 404, "topic nobodys not found"),
+            ("/group?name=nobodys", 404, "consumer group nobodys not found"),
+            ("/topics?page=0", 400, "invalid page number"),
+            ("/topics?kind=odd", 400, "invalid topic type"),
+            ("/message?topic=t", 400, "message ID is required"),
             ("/group/reset?group=g&topic=t&to=yesterday", 400, "expected first, last"),
-            ("/topic/send", 405, "what a form does"),
+            ("/topic/send", 405, "only form submissions"),
         ] {
             let refused = fixture.get(path).await;
             assert_eq!(refused.status, status, "{path}: {}", refused.body);
@@ -69,7 +70,11 @@ fn invalid_requests_are_rejected_with_a_reason() {
         }
         let page = format!("/topics?page={}", u64::MAX);
         assert_eq!(fixture.get(&page).await.status, 200, "a page beyond the end is empty");
-        assert_eq!(fixture.post("/topics", "/topics", "").await.status, 403, "no page, no token");
+        assert_eq!(
+            fixture.post("/topics", "/topics", "").await.status,
+            403,
+            "the request has no valid token"
+        );
         let request = "DELETE / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
         assert_eq!(fixture.request(request.to_owned()).await.status, 405);
         let long = format!("topic=t&body={}", "x".repeat(9 << 20));
@@ -81,7 +86,8 @@ fn invalid_requests_are_rejected_with_a_reason() {
 fn remote_access_without_acl_is_read_only() {
     run(13, "console:8082", None, async |fixture| {
         fixture.send(message::Message::new(TOPIC, "first")).await;
-        let address = fixture.runtime.net.resolve("console:8082").await.expect("an address")[0];
+        let address =
+            fixture.runtime.net.resolve("console:8082").await.expect("the host resolves")[0];
         let headers = "";
         let get = format!(
             "GET /topic?name={TOPIC} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
@@ -92,7 +98,8 @@ fn remote_access_without_acl_is_read_only() {
         // The login page also contains the CSRF token, so the token alone must not grant write
         // access.
         let get = format!("GET /login HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        let token = fixture.request(get).await.field("token").expect("a form").to_owned();
+        let token =
+            fixture.request(get).await.field("token").expect("the page has a form").to_owned();
         let form = format!("token={token}&{FORM}");
         let length = form.len();
         let refused = fixture

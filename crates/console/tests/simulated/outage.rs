@@ -26,8 +26,8 @@ fn cached_data_is_shown_while_a_broker_is_down() {
         fixture.control.sleep(20 * SECOND).await;
         let topics = fixture.get("/topics").await;
         assert!(topics.body.contains("/topic?name=TopicTest"), "{}", topics.body);
-        assert!(topics.body.contains("what it said before is shown"), "{}", topics.body);
+        assert!(topics.body.contains("showing cached data"), "{}", topics.body);
         let overview = fixture.get("/").await;
-        assert!(overview.body.contains("does not answer"), "{}", overview.body);
+        assert!(overview.body.contains(">unavailable</td>"), "{}", overview.body);
     });
 }
