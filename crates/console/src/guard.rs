@@ -1,78 +1,83 @@
-//! Which requests come from the reader of our own pages.
+//! Protection against cross-site request forgery (CSRF) and DNS rebinding.
 //!
-//! A browser sends requests for every site that it shows. Another site may aim a form at this console, or
-//! give itself a DNS name that leads here. So a request must name this console as its reader would, and one
-//! that changes something must come from one of its pages, and bring the token that only they know.
+//! Another website can submit a form to the console through the user's browser, or point its own
+//! DNS name at the console's address. Every request must therefore have an allowed `Host` header. A
+//! request that changes state must also originate from a console page and include the CSRF token
+//! embedded in that page.
 
 use std::net::{IpAddr, SocketAddr};
 
 use hyper::StatusCode;
 use hyper::header::{self, HeaderMap, HeaderName};
 
-use crate::response::Trouble;
+use crate::response::PageError;
 
-/// Where browsers say what kind of site a request comes from.
+/// The header in which browsers report whether a request is same-origin or cross-site.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Under which names the console is there, and for whom.
-pub(crate) struct Names {
-    /// Where it listens.
+/// The host names that the console accepts in the `Host` header.
+pub(crate) struct AllowedHosts {
+    /// The address on which the console listens.
     pub(crate) local: SocketAddr,
-    /// Names that the operator gave it, besides addresses and `localhost`.
-    pub(crate) given: Vec<String>,
+    /// The host names configured by the operator. IP addresses and `localhost` are always accepted.
+    pub(crate) configured: Vec<String>,
 }
 
-impl Names {
-    /// Whether the request calls the console by a name that is its own. Gives whether it is one that only
-    /// this machine can use.
-    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<bool, Trouble> {
+impl AllowedHosts {
+    /// Validates the `Host` header. Returns true if the request is local, which means that both the
+    /// `Host` header and the listen address refer to the loopback interface.
+    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<bool, PageError> {
         let host = text(headers, &header::HOST).unwrap_or_default();
         let name = without_port(host);
         let address = name.parse::<IpAddr>().ok();
         let is_localhost = name == "localhost" || name.ends_with(".localhost");
-        let is_given = self.given.iter().any(|given| given.eq_ignore_ascii_case(name));
-        if address.is_none() && !is_localhost && !is_given {
-            let what = format!("this console does not go by the name {name:?}");
-            return Err(Trouble::new(StatusCode::MISDIRECTED_REQUEST, what).remedy(
-                "open it by its address, or start it with --host NAME if the name is its own",
+        let is_configured =
+            self.configured.iter().any(|configured| configured.eq_ignore_ascii_case(name));
+        if address.is_none() && !is_localhost && !is_configured {
+            let message = format!("host name {name:?} is not allowed");
+            return Err(PageError::new(StatusCode::MISDIRECTED_REQUEST, message).hint(
+                "open the console by its IP address, or start it with --host NAME to allow this name",
             ));
         }
-        let is_here = is_localhost || address.is_some_and(|address| address.is_loopback());
-        Ok(is_here && self.local.ip().is_loopback())
+        let is_local = is_localhost || address.is_some_and(|address| address.is_loopback());
+        Ok(is_local && self.local.ip().is_loopback())
     }
 }
 
-/// Whether a request that changes something comes from one of our own pages, as far as browsers say.
-pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Trouble> {
+/// Rejects a request if its `Origin` or `Sec-Fetch-Site` header shows that it came from another
+/// origin.
+pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
     let host = text(headers, &header::HOST).unwrap_or_default();
-    let is_ours = |origin: &str| {
+    let is_same_origin = |origin: &str| {
         let origin = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
         origin.is_some_and(|origin| origin.eq_ignore_ascii_case(host))
     };
-    let is_from_elsewhere = text(headers, &header::ORIGIN).is_some_and(|origin| !is_ours(origin))
+    let is_cross_origin = text(headers, &header::ORIGIN)
+        .is_some_and(|origin| !is_same_origin(origin))
         || text(headers, &FETCH_SITE).is_some_and(|site| !["same-origin", "none"].contains(&site));
-    if is_from_elsewhere {
-        return Err(Trouble::new(
+    if is_cross_origin {
+        return Err(PageError::new(
             StatusCode::FORBIDDEN,
-            "another site sent this; nothing was done",
+            "cross-site request rejected; no changes were made",
         )
-        .remedy("if you meant it, do it on the console's own page"));
+        .hint("submit the form from a page of this console"));
     }
     Ok(())
 }
 
-/// Whether two secrets are the same, in a time that does not say how much of them is.
-pub(crate) fn is_same(one: &str, other: &str) -> bool {
+/// Compares two secrets in constant time, so that timing does not reveal the length of a matching
+/// prefix.
+pub(crate) fn constant_time_eq(one: &str, other: &str) -> bool {
     let differing = one.bytes().zip(other.bytes()).fold(0, |all, (one, other)| all | (one ^ other));
     one.len() == other.len() && differing == 0
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    // One that is no text is nobody's.
+    // A value that is not visible ASCII becomes "?", which matches no host or origin.
     headers.get(name).map(|value| value.to_str().unwrap_or("?"))
 }
 
-/// The host of `HOST[:PORT]`, of an IPv6 address without its brackets.
+/// Extracts the host from `HOST[:PORT]`, removing the brackets around an IPv6 address.
 fn without_port(host: &str) -> &str {
     match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),
@@ -85,22 +90,25 @@ mod tests {
     use super::*;
 
     fn headers(pairs: &[(HeaderName, &'static str)]) -> HeaderMap {
-        pairs.iter().map(|(name, value)| (name.clone(), value.parse().expect("a value"))).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| (name.clone(), value.parse().expect("a valid header value")))
+            .collect()
     }
 
     #[test]
-    fn only_addresses_and_own_names_lead_here() {
-        let names = |local: &str| Names {
-            local: local.parse().expect("an address"),
-            given: vec!["console.example".to_owned()],
+    fn only_ip_addresses_and_allowed_hosts_are_accepted() {
+        let hosts = |local: &str| AllowedHosts {
+            local: local.parse().expect("a valid address"),
+            configured: vec!["console.example".to_owned()],
         };
-        let check = |local, host| names(local).check(&headers(&[(header::HOST, host)])).ok();
-        for (host, here) in [
+        let check = |local, host| hosts(local).check(&headers(&[(header::HOST, host)])).ok();
+        for (host, is_local) in [
             ("127.0.0.1:8082", Some(true)),
             ("localhost:8082", Some(true)),
             ("[::1]:8082", Some(true)),
             ("a.localhost", Some(true)),
-            // Through something that passes it on.
+            // These requests arrive through a proxy, so they are not local.
             ("Console.Example", Some(false)),
             ("10.0.0.7:8082", Some(false)),
             ("evil.example:8082", None),
@@ -108,14 +116,14 @@ mod tests {
             ("127.0.0.1.evil.example", None),
             ("", None),
         ] {
-            assert_eq!(check("127.0.0.1:8082", host), here, "{host}");
+            assert_eq!(check("127.0.0.1:8082", host), is_local, "{host}");
         }
-        assert_eq!(check("0.0.0.0:8082", "127.0.0.1:8082"), Some(false), "others reach it, too");
-        assert!(names("127.0.0.1:1").check(&HeaderMap::new()).is_err());
+        assert_eq!(check("0.0.0.0:8082", "127.0.0.1:8082"), Some(false), "not a loopback listener");
+        assert!(hosts("127.0.0.1:1").check(&HeaderMap::new()).is_err());
     }
 
     #[test]
-    fn only_our_own_pages_change_something() {
+    fn cross_origin_requests_are_rejected() {
         let check = |name: HeaderName, value| {
             check_origin(&headers(&[(header::HOST, "localhost:8082"), (name, value)])).is_ok()
         };
@@ -128,8 +136,12 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_the_same_or_not() {
-        assert!(is_same("abc", "abc") && is_same("", ""));
-        assert!(!is_same("abc", "abd") && !is_same("abc", "ab") && !is_same("", "a"));
+    fn secret_comparison_requires_an_exact_match() {
+        assert!(constant_time_eq("abc", "abc") && constant_time_eq("", ""));
+        assert!(
+            !constant_time_eq("abc", "abd")
+                && !constant_time_eq("abc", "ab")
+                && !constant_time_eq("", "a")
+        );
     }
 }

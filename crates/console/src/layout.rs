@@ -1,62 +1,63 @@
-//! The frame of every page, and the parts that several have.
+//! The page layout and the components that pages share.
 
 use maud::{DOCTYPE, Markup, html};
 
+use crate::context::RequestContext;
 use crate::fields::link;
-use crate::response::{Page, Trouble};
-use crate::visit::Visit;
+use crate::response::{Page, PageError};
 
-/// Rows of a list on one page.
+/// The number of rows per page of a list.
 pub(crate) const ROWS_MAX: usize = 100;
-/// Where each list is, its name, and the key that leads there after `g`.
-const PLACES: [(&str, &str, &str); 7] = [
+/// The navigation entries: path, label and keyboard shortcut (pressed after `g`).
+const NAVIGATION: [(&str, &str, &str); 7] = [
     ("/", "Overview", "o"),
     ("/topics", "Topics", "t"),
-    ("/groups", "Groups", "g"),
+    ("/groups", "Consumer groups", "g"),
     ("/messages", "Messages", "m"),
     ("/dead-letters", "Dead letters", "d"),
-    ("/delayed", "Delayed", "w"),
+    ("/delayed", "Delayed messages", "w"),
     ("/transactions", "Transactions", "x"),
 ];
 
-/// A whole page.
-pub(crate) fn frame(visit: &Visit, page: &Page) -> Markup {
-    let note = visit.fields.get("note").and_then(|id| visit.notes.take(id));
+/// Wraps a page's content in the header, navigation and footer.
+pub(crate) fn frame(context: &RequestContext, page: &Page) -> Markup {
+    let note = context.fields.get("note").and_then(|id| context.flash.take(id));
     document(
         &page.title,
         html! {
             header {
-                a .skip href="#main" { "To the content" }
+                a .skip href="#main" { "Skip to content" }
                 a .home href="/" { "hotfire" }
-                nav aria-label="Pages" {
-                    @for (path, name, key) in PLACES {
-                        a href=(path) data-key=(key) aria-current=[is_here(&visit.path, path).then_some("page")] {
+                nav aria-label="Main navigation" {
+                    @for (path, name, key) in NAVIGATION {
+                        a href=(path) data-key=(key)
+                            aria-current=[is_in_section(&context.path, path).then_some("page")] {
                             (name)
                         }
                     }
                 }
-                @if let Some(account) = &visit.account {
-                    (visit.form("/logout", html! { button .plain title=(account) { "Log out" } }))
+                @if let Some(account) = &context.account {
+                    (context.form("/logout", html! { button .plain title=(account) { "Log out" } }))
                 }
             }
-            main #main tabindex="-1" data-live[page.is_live] {
+            main #main tabindex="-1" data-live[page.auto_refresh] {
                 @if let Some(note) = note { p .note role="status" { (note) } }
                 h1 { (page.title) }
                 (page.body)
             }
             footer {
-                span { "Name servers: " (visit.namesrv) }
-                span { "Times are UTC" }
-                @if let Some(reason) = visit.read_only { span { (reason) } }
-                span { "Keys: " kbd { "/" } " search, " kbd { "g" } " and a letter: "
-                    @for (_, name, key) in PLACES { kbd { (key) } " " (name.to_lowercase()) " " }
+                span { "Name servers: " (context.namesrv) }
+                span { "All times are UTC" }
+                @if let Some(reason) = context.read_only { span { (reason) } }
+                span { "Shortcuts: " kbd { "/" } " search, " kbd { "g" } " then: "
+                    @for (_, name, key) in NAVIGATION { kbd { (key) } " " (name.to_lowercase()) " " }
                 }
             }
         },
     )
 }
 
-/// A page for somebody who is not let in further, or for a request that is not served.
+/// Renders a page without navigation, for the login form and for errors.
 pub(crate) fn bare(title: &str, body: Markup) -> Markup {
     document(
         title,
@@ -67,14 +68,14 @@ pub(crate) fn bare(title: &str, body: Markup) -> Markup {
     )
 }
 
-/// What is wrong, and the way out.
-pub(crate) fn trouble(trouble: &Trouble) -> Markup {
+/// Renders an error page with the message and the suggested fix, if any.
+pub(crate) fn error_page(error: &PageError) -> Markup {
     bare(
-        "That did not work",
+        "Request failed",
         html! {
-            p .trouble { (trouble.what) }
-            @if let Some(remedy) = &trouble.remedy { p { "What to do: " (remedy) } }
-            p { a href="/" { "To the overview" } }
+            p .trouble { (error.message) }
+            @if let Some(hint) = &error.hint { p { "Suggestion: " (hint) } }
+            p { a href="/" { "Back to overview" } }
         },
     )
 }
@@ -97,35 +98,36 @@ fn document(title: &str, body: Markup) -> Markup {
     }
 }
 
-/// Whether a page belongs to a list: `/topic` to `/topics`.
-fn is_here(at: &str, place: &str) -> bool {
-    let singular = place.trim_end_matches('s');
-    at == place || (place != "/" && (at == singular || at.starts_with(&format!("{singular}/"))))
+/// Returns true if the path `at` belongs to the navigation entry `section`. For example, `/topic`
+/// belongs to `/topics`.
+fn is_in_section(at: &str, section: &str) -> bool {
+    let singular = section.trim_end_matches('s');
+    at == section || (section != "/" && (at == singular || at.starts_with(&format!("{singular}/"))))
 }
 
-/// What is wrong with what is shown.
-pub(crate) fn troubles<'a>(troubles: impl IntoIterator<Item = &'a String>) -> Markup {
-    html! { @for trouble in troubles { p .trouble role="alert" { (trouble) } } }
+/// Renders each warning as an alert.
+pub(crate) fn warnings<'a>(warnings: impl IntoIterator<Item = &'a String>) -> Markup {
+    html! { @for warning in warnings { p .trouble role="alert" { (warning) } } }
 }
 
-/// A field to search a list with, and what else it sends along.
-pub(crate) fn search(path: &str, query: &str, what: &str, further: Markup) -> Markup {
+/// Renders the search form of a list. `controls` contains additional form controls.
+pub(crate) fn search(path: &str, query: &str, placeholder: &str, controls: Markup) -> Markup {
     html! {
         form .search action=(path) role="search" {
-            input type="search" name="q" value=(query) placeholder=(what) aria-label=(what);
-            (further)
+            input type="search" name="q" value=(query) placeholder=(placeholder) aria-label=(placeholder);
+            (controls)
             button { "Search" }
         }
     }
 }
 
-/// Those of a list that are on this page.
+/// Returns the items on the zero-based page `page`.
 pub(crate) fn on_page<T>(list: &[T], page: usize) -> &[T] {
     let begin = page.saturating_mul(ROWS_MAX).min(list.len());
     &list[begin..list.len().min(begin + ROWS_MAX)]
 }
 
-/// The ways to the other pages of a list.
+/// Renders the pagination links of a list.
 pub(crate) fn pager(path: &str, fields: &[(&str, &str)], page: usize, total: usize) -> Markup {
     let last = total.saturating_sub(1) / ROWS_MAX;
     let to = |page: usize| {
@@ -136,10 +138,10 @@ pub(crate) fn pager(path: &str, fields: &[(&str, &str)], page: usize, total: usi
     };
     html! {
         @if total > ROWS_MAX {
-            nav .pager aria-label="Pages of the list" {
-                @if page > 0 { a rel="prev" href=(to(page - 1)) { "← Before" } }
+            nav .pager aria-label="Pagination" {
+                @if page > 0 { a rel="prev" href=(to(page - 1)) { "← Previous" } }
                 span { "Page " (page + 1) " of " (last + 1) }
-                @if page < last { a rel="next" href=(to(page + 1)) { "After →" } }
+                @if page < last { a rel="next" href=(to(page + 1)) { "Next →" } }
             }
         }
     }
@@ -150,15 +152,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_place_is_marked() {
-        for (at, place) in [
+    fn exactly_one_navigation_entry_is_current() {
+        for (at, section) in [
             ("/", "/"),
             ("/topic", "/topics"),
             ("/group/reset", "/groups"),
             ("/message", "/messages"),
         ] {
-            let here = PLACES.iter().filter(|(path, ..)| is_here(at, path));
-            assert_eq!(here.map(|(path, ..)| *path).collect::<Vec<_>>(), [place], "{at}");
+            let current = NAVIGATION.iter().filter(|(path, ..)| is_in_section(at, path));
+            assert_eq!(current.map(|(path, ..)| *path).collect::<Vec<_>>(), [section], "{at}");
         }
     }
 

@@ -1,26 +1,26 @@
-//! Letting a group go on somewhere else in a topic: first what would move, then the move.
+//! Resetting a consumer group's offsets for a topic, with a preview before the reset.
 
 use hotfire_client::{Move, ResetTo};
 use maud::{Markup, html};
 use text::Position;
 
+use crate::context::RequestContext;
 use crate::fields::link;
-use crate::response::{Page, Reply, Trouble};
-use crate::show;
-use crate::visit::Visit;
+use crate::format;
+use crate::response::{Page, PageError, Reply};
 
-/// What the form asks for.
-struct Wanted<'a> {
+/// The parameters of the reset form.
+struct ResetParams<'a> {
     group: &'a str,
     topic: &'a str,
     to: Option<ResetTo>,
 }
 
-fn read(visit: &Visit) -> Result<Wanted<'_>, Trouble> {
-    let to = visit.fields.position("to", visit.cluster.clock.now_ms())?;
-    Ok(Wanted {
-        group: visit.fields.need("group", "the group")?,
-        topic: visit.fields.need("topic", "the topic")?,
+fn parse_params(context: &RequestContext) -> Result<ResetParams<'_>, PageError> {
+    let to = context.fields.position("to", context.cluster.clock.now_ms())?;
+    Ok(ResetParams {
+        group: context.fields.required("group", "consumer group")?,
+        topic: context.fields.required("topic", "topic")?,
         to: to.map(|to| match to {
             Position::First => ResetTo::First,
             Position::Last => ResetTo::Last,
@@ -29,52 +29,62 @@ fn read(visit: &Visit) -> Result<Wanted<'_>, Trouble> {
     })
 }
 
-async fn plan(visit: &Visit, wanted: &Wanted<'_>, to: ResetTo) -> Result<Vec<Move>, Trouble> {
-    let admin = visit.cluster.client.admin();
-    let planned = visit.cluster.ask(admin.plan_reset(wanted.group, wanted.topic, to)).await;
+async fn plan(
+    context: &RequestContext,
+    params: &ResetParams<'_>,
+    to: ResetTo,
+) -> Result<Vec<Move>, PageError> {
+    let admin = context.cluster.client.admin();
+    let planned = context.cluster.request(admin.plan_reset(params.group, params.topic, to)).await;
     let moves = planned.map_err(|cause| {
-        Trouble::cluster(format!("what would move is not known: {cause}; nothing was moved"))
+        PageError::bad_gateway(format!(
+            "failed to compute the new offsets: {cause}; no offsets were changed"
+        ))
     })?;
     if moves.is_empty() {
-        return Err(Trouble::missing(format!("there is no topic {}", wanted.topic)));
+        return Err(PageError::not_found(format!("topic {} not found", params.topic)));
     }
     Ok(moves)
 }
 
-/// Asks where to, and shows what that would do.
-pub(super) async fn preview(visit: &Visit) -> Result<Reply, Trouble> {
-    let wanted = read(visit)?;
-    let text = visit.fields.get("to").unwrap_or_default();
-    let moves = match wanted.to {
-        Some(to) => Some((to, plan(visit, &wanted, to).await?)),
+/// Renders the reset form. If a target position is given, also previews the new offsets.
+pub(super) async fn preview(context: &RequestContext) -> Result<Reply, PageError> {
+    let params = parse_params(context)?;
+    let text = context.fields.get("to").unwrap_or_default();
+    let moves = match params.to {
+        Some(to) => Some((to, plan(context, &params, to).await?)),
         None => None,
     };
     let body = html! {
-        p { "Where shall " strong { (wanted.group) } " go on in " strong { (wanted.topic) } "?" }
+        p { "Reset the offsets of consumer group " strong { (params.group) }
+            " for topic " strong { (params.topic) } " to:" }
         form .search action="/group/reset" {
-            input type="hidden" name="group" value=(wanted.group);
-            input type="hidden" name="topic" value=(wanted.topic);
-            input name="to" value=(text) list="places" required autofocus aria-label="Where to"
+            input type="hidden" name="group" value=(params.group);
+            input type="hidden" name="topic" value=(params.topic);
+            input name="to" value=(text) list="places" required autofocus aria-label="Target position"
                 placeholder="first, last, 15m, 2h, 2026-12-20 09:30";
-            datalist #places { @for place in ["first", "last", "15m", "1h", "1d"] { option value=(place) {} } }
-            button { "Show what would move" }
+            datalist #places {
+                @for position in ["first", "last", "15m", "1h", "1d"] { option value=(position) {} }
+            }
+            button { "Preview" }
         }
         @if let Some((to, moves)) = &moves {
             (table(moves))
-            (visit.form("/group/reset", html! {
-                input type="hidden" name="group" value=(wanted.group);
-                input type="hidden" name="topic" value=(wanted.topic);
-                input type="hidden" name="to" value=(fixed(*to));
-                button .danger { "Move the group" }
+            (context.form("/group/reset", html! {
+                input type="hidden" name="group" value=(params.group);
+                input type="hidden" name="topic" value=(params.topic);
+                input type="hidden" name="to" value=(absolute_position(*to));
+                button .danger { "Reset offsets" }
             }))
         }
-        p { a href=(link("/group", &[("name", wanted.group)])) { "Back to the group" } }
+        p { a href=(link("/group", &[("name", params.group)])) { "Back to group" } }
     };
-    Ok(Page::new("Move a group", body).into())
+    Ok(Page::new("Reset consumer offsets", body).into())
 }
 
-/// A place that means the same later on: an hour ago is another time in a minute.
-fn fixed(to: ResetTo) -> String {
+/// Formats the target position for the confirmation form. A relative time such as `1h` becomes an
+/// absolute timestamp, so that the reset uses the same time as the preview.
+fn absolute_position(to: ResetTo) -> String {
     match to {
         ResetTo::First => "first".to_owned(),
         ResetTo::Last => "last".to_owned(),
@@ -83,46 +93,52 @@ fn fixed(to: ResetTo) -> String {
 }
 
 fn table(moves: &[Move]) -> Markup {
-    let (mut skipped, mut again) = (0, 0);
+    let (mut skipped, mut redelivered) = (0, 0);
     for it in moves {
         let step = it.to - it.from.unwrap_or(0);
         skipped += step.max(0);
-        again -= step.min(0);
+        redelivered -= step.min(0);
     }
     html! {
-        p { "All together it skips " strong { (show::things(skipped.unsigned_abs(), "message")) }
-            " and consumes " strong { (show::count(again)) } " again." }
+        p { "In total, the reset skips " strong { (format::quantity(skipped.unsigned_abs(), "message")) }
+            " and redelivers " strong { (format::count(redelivered)) } "." }
         div .scroll { table {
-            thead { tr { th { "Broker:queue" } th .number { "Committed" } th .number { "Next" } th { "Means" } } }
+            thead { tr { th { "Broker:queue" } th .number { "Current offset" }
+                th .number { "New offset" } th { "Effect" } } }
             tbody { @for it in moves { tr {
                 td { (it.queue.broker_name) ":" (it.queue.queue_id) }
-                td .number { (show::count_or_none(it.from)) }
-                td .number { (show::count(it.to)) }
+                td .number { (format::count_or_none(it.from)) }
+                td .number { (format::count(it.to)) }
                 td { @match it.to - it.from.unwrap_or(0) {
-                    0 => { "nothing changes" }
-                    step @ 1.. => { "skips " (show::count(step)) }
-                    step => { "consumes " (show::count(-step)) " again" }
+                    0 => { "no change" }
+                    step @ 1.. => { "skips " (format::count(step)) }
+                    step => { "redelivers " (format::count(-step)) }
                 } }
             } } }
         } }
     }
 }
 
-/// Moves it.
-pub(super) async fn reset(visit: &Visit) -> Result<Reply, Trouble> {
-    let wanted = read(visit)?;
-    let to = wanted.to.ok_or_else(|| Trouble::request("where the group shall go on is missing"))?;
-    let moves = plan(visit, &wanted, to).await?;
-    let admin = visit.cluster.client.admin();
-    let moved = visit.cluster.ask(admin.reset(wanted.group, wanted.topic, to, &moves)).await;
-    visit.cluster.outdate();
-    let has_members = moved.map_err(|cause| {
-        Trouble::cluster(format!("the group is perhaps moved in some queues only: {cause}"))
-            .remedy("look where it is, and move it again: that does no harm")
+/// Resets the group's offsets and redirects to the group page.
+pub(super) async fn reset(context: &RequestContext) -> Result<Reply, PageError> {
+    let params = parse_params(context)?;
+    let to = params.to.ok_or_else(|| PageError::bad_request("target position is required"))?;
+    let moves = plan(context, &params, to).await?;
+    let admin = context.cluster.client.admin();
+    let moved = context.cluster.request(admin.reset(params.group, params.topic, to, &moves)).await;
+    context.cluster.invalidate();
+    let has_consumers = moved.map_err(|cause| {
+        PageError::bad_gateway(format!(
+            "failed to reset the offsets: {cause}; some queues may already have been reset"
+        ))
+        .hint("check the group's offsets and repeat the reset, which is safe to retry")
     })?;
-    let what = match has_members {
-        true => "Moved: its members are told, and go on there within some 10 s.",
-        false => "Moved.",
+    let message = match has_consumers {
+        true => {
+            "Offsets reset. The online consumers were notified and resume from the new \
+             offsets within about 10 s."
+        }
+        false => "Offsets reset.",
     };
-    Ok(visit.done(what, link("/group", &[("name", wanted.group)])))
+    Ok(context.confirm(message, link("/group", &[("name", params.group)])))
 }

@@ -1,4 +1,4 @@
-//! A world with a name server, a broker and a console, and a browser that sees only text.
+//! The test fixture: a simulated name server, broker and console, and a minimal HTTP client.
 
 use std::time::Duration;
 
@@ -14,59 +14,60 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const TOPIC: &str = "TopicTest";
-/// What somebody writes who wants to run a script on an operator's screen.
-pub(crate) const EVIL: &str = "\"'><script>alert(1)</script>&amp;";
-/// Where the broker's accounts stand.
+/// A cross-site scripting payload.
+pub(crate) const XSS_PAYLOAD: &str = "\"'><script>alert(1)</script>&amp;";
+/// The path of the broker's ACL file.
 pub(crate) const ACL_FILE: &str = "accounts.yml";
 
-/// Where things run.
-pub(crate) struct Scene {
+/// The simulated nodes and the client that a test uses.
+pub(crate) struct Fixture {
     pub(crate) control: Control,
     pub(crate) broker: Node,
-    /// Where the console runs, and the browser.
-    pub(crate) here: Node,
+    /// The node that runs the console and the HTTP client.
+    pub(crate) console_node: Node,
     pub(crate) runtime: Runtime,
     pub(crate) client: Client,
     listen: String,
 }
 
-/// An answer as a browser sees it.
+/// A parsed HTTP response.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
 }
 
-impl Seen {
-    /// A header's value.
+impl Response {
+    /// Returns the value of the first header with this name.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let pairs = self.head.lines().filter_map(|line| line.split_once(": "));
         pairs.filter(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value).next()
     }
 
-    /// The value of the first field of that name.
+    /// Returns the value of the first form field with this name in the HTML body.
     pub(crate) fn field(&self, name: &str) -> Option<&str> {
         let (_, rest) = self.body.split_once(&format!("name=\"{name}\" value=\""))?;
         rest.split('"').next()
     }
 }
 
-/// Runs a scenario with a console that listens there, in front of a broker with that file of accounts.
+/// Runs `scenario` against a console that listens on `listen`. If `accounts` is given, it becomes
+/// the broker's ACL file.
 pub(crate) fn run<F: Future<Output = ()>>(
     seed: u64,
     listen: &str,
     accounts: Option<&str>,
-    scenario: impl FnOnce(Scene) -> F,
+    scenario: impl FnOnce(Fixture) -> F,
 ) {
     let world = World::new(seed);
     let (namesrv, broker) = (world.node("namesrv"), world.node("broker"));
-    let here = world.node("console");
+    let console_node = world.node("console");
     let control = world.control();
     if let Some(accounts) = accounts {
-        control.lay_file(&broker, ACL_FILE, accounts.as_bytes()).expect("a path below the root");
+        control.lay_file(&broker, ACL_FILE, accounts.as_bytes()).expect("a valid path");
     }
-    let runtime = control.runtime(&here);
+    let runtime = control.runtime(&console_node);
     world.block_on(async {
         let (at, clocks) = (control.runtime(&namesrv), control.runtime(&broker));
         let started = control.on(&namesrv, async move {
@@ -75,7 +76,7 @@ pub(crate) fn run<F: Future<Output = ()>>(
                 .await
                 .map(drop)
         });
-        started.await.expect("the node lives").expect("the name server starts");
+        started.await.expect("the node is running").expect("the name server starts");
         let store = StoreConfig {
             index_slots: 16,
             index_entries: 200,
@@ -91,100 +92,106 @@ pub(crate) fn run<F: Future<Output = ()>>(
             ..BrokerConfig::new("broker-a", store)
         };
         let started = control.on(&broker, async move { Broker::start(&clocks, config).await });
-        let _broker = started.await.expect("the node lives").expect("the broker starts");
+        let _broker = started.await.expect("the node is running").expect("the broker starts");
         let namesrv = ClientConfig::new(vec!["namesrv:9876".to_owned()]);
         let config =
             ConsoleConfig { listen: listen.to_owned(), names: Vec::new(), client: namesrv.clone() };
         let at = runtime.clone();
-        let started = control.on(&here, async move {
+        let started = control.on(&console_node, async move {
             let client = Client::start(&at, namesrv);
             (client, Console::start(&at, config).await)
         });
-        let (client, console) = started.await.expect("the node lives");
+        let (client, console) = started.await.expect("the node is running");
         let console = console.expect("the console starts");
         let listen = listen.to_owned();
-        scenario(Scene { control, broker, here, runtime, client, listen }).await;
+        scenario(Fixture { control, broker, console_node, runtime, client, listen }).await;
         drop(console);
     });
 }
 
-impl Scene {
-    /// The same console, called by another address.
+impl Fixture {
+    /// Changes the address that the HTTP client connects to and sends in the `Host` header.
     pub(crate) fn listening_at(self, listen: &str) -> Self {
         Self { listen: listen.to_owned(), ..self }
     }
 
-    /// Sends a message.
+    /// Sends a message to the broker with a producer.
     pub(crate) async fn send(&self, message: Message) -> SendResult {
         let client = self.client.clone();
-        let sent = self.control.on(&self.here, async move {
+        let sent = self.control.on(&self.console_node, async move {
             let producer = Producer::start(&client, "PG", ProducerConfig::default())?;
             producer.send(message).await
         });
-        sent.await.expect("the node lives").expect("the broker takes it")
+        sent.await.expect("the node is running").expect("the send succeeds")
     }
 
-    /// Writes a request as it is.
-    pub(crate) async fn ask(&self, request: String) -> Seen {
+    /// Sends a raw HTTP request and parses the response.
+    pub(crate) async fn request(&self, request: String) -> Response {
         let (net, listen) = (self.runtime.net.clone(), self.listen.clone());
-        let answer = self.control.on(&self.here, async move {
-            let mut stream = net.connect(&listen, SECOND).await.expect("it listens");
-            stream.write_all(request.as_bytes()).await.expect("it reads");
-            let mut answer = Vec::new();
-            // What was refused before it was read may end in a reset.
-            let _ = stream.read_to_end(&mut answer).await;
-            String::from_utf8(answer).expect("text")
+        let response = self.control.on(&self.console_node, async move {
+            let mut stream = net.connect(&listen, SECOND).await.expect("the console is listening");
+            stream.write_all(request.as_bytes()).await.expect("the request is written");
+            let mut response = Vec::new();
+            // The connection may be reset if the console rejects the request before reading all of
+            // it.
+            let _ = stream.read_to_end(&mut response).await;
+            String::from_utf8(response).expect("the response is UTF-8")
         });
-        let answer = answer.await.expect("the node lives");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+        let response = response.await.expect("the node is running");
+        let (head, body) =
+            response.split_once("\r\n\r\n").expect("the response has headers and a body");
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        Seen { status: status.expect("a status"), head: head.to_owned(), body: body.to_owned() }
+        Response {
+            status: status.expect("a status code"),
+            head: head.to_owned(),
+            body: body.to_owned(),
+        }
     }
 
-    /// Asks for a page.
-    pub(crate) async fn get(&self, path: &str) -> Seen {
+    /// Sends a GET request.
+    pub(crate) async fn get(&self, path: &str) -> Response {
         self.get_with(path, "").await
     }
 
-    /// The same with further headers, each ended by `\r\n`.
-    pub(crate) async fn get_with(&self, path: &str, headers: &str) -> Seen {
+    /// Sends a GET request with additional headers, each terminated by `\r\n`.
+    pub(crate) async fn get_with(&self, path: &str, headers: &str) -> Response {
         let host = &self.listen;
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n{headers}Connection: close\r\n\r\n");
-        self.ask(request).await
+        self.request(request).await
     }
 
-    /// Sends a form, with the token of the page that it stands on.
-    pub(crate) async fn post(&self, page: &str, path: &str, form: &str) -> Seen {
+    /// Posts a form to `path` with the CSRF token taken from `page`.
+    pub(crate) async fn post(&self, page: &str, path: &str, form: &str) -> Response {
         self.post_with(page, path, form, "").await
     }
 
-    /// The same with further headers.
+    /// Posts a form like [`Self::post`], with additional headers.
     pub(crate) async fn post_with(
         &self,
         page: &str,
         path: &str,
         form: &str,
         headers: &str,
-    ) -> Seen {
+    ) -> Response {
         let page = self.get_with(page, headers).await;
         let form = format!("token={}&{form}", page.field("token").unwrap_or("none"));
         self.submit(path, &form, headers).await
     }
 
-    /// Sends a form as it is.
-    pub(crate) async fn submit(&self, path: &str, form: &str, headers: &str) -> Seen {
+    /// Posts a form without adding a CSRF token.
+    pub(crate) async fn submit(&self, path: &str, form: &str, headers: &str) -> Response {
         let (host, length) = (&self.listen, form.len());
-        self.ask(format!(
+        self.request(format!(
             "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n{headers}Connection: \
              close\r\n\r\n{form}"
         ))
         .await
     }
 
-    /// The page that an answer leads to.
-    pub(crate) async fn follow(&self, answer: &Seen) -> Seen {
-        assert_eq!(answer.status, 303, "{}", answer.body);
-        self.get(answer.header("location").expect("a way")).await
+    /// Asserts that `response` is a redirect and follows it.
+    pub(crate) async fn follow(&self, response: &Response) -> Response {
+        assert_eq!(response.status, 303, "{}", response.body);
+        self.get(response.header("location").expect("a Location header")).await
     }
 }

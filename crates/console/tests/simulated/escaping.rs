@@ -1,4 +1,4 @@
-//! What users wrote is text on every page.
+//! Tests that user-supplied data is escaped on every page.
 
 use std::sync::Arc;
 
@@ -9,12 +9,13 @@ use hotfire_client::{
 use message::Message;
 use runtime::Boxed;
 
-use crate::scene::{EVIL, SECOND, Scene, TOPIC, run};
+use crate::fixture::{Fixture, SECOND, TOPIC, XSS_PAYLOAD, run};
 
-const HERE: &str = "127.0.0.1:8082";
+const LOOPBACK: &str = "127.0.0.1:8082";
 
-/// Fails when a page runs what somebody wrote; gives whether it shows it.
-fn shows(page: &str) -> bool {
+/// Asserts that the page does not contain the unescaped payload. Returns true if it contains the
+/// escaped payload.
+fn contains_escaped_payload(page: &str) -> bool {
     assert!(!page.contains("<script>alert"), "{page}");
     assert!(!page.contains("\"'>"), "{page}");
     page.contains("&lt;script&gt;alert(1)&lt;/script&gt;")
@@ -28,33 +29,33 @@ impl MessageListener for Listener {
     }
 }
 
-/// A member of a group whose id somebody has chosen with care.
-async fn evil_member(scene: &Scene) -> (Client, PushConsumer) {
+/// Starts a consumer whose client ID contains the cross-site scripting payload.
+async fn start_xss_consumer(fixture: &Fixture) -> (Client, PushConsumer) {
     let config = ClientConfig {
-        instance_name: EVIL.to_owned(),
+        instance_name: XSS_PAYLOAD.to_owned(),
         ..ClientConfig::new(vec!["namesrv:9876".to_owned()])
     };
-    let runtime = scene.runtime.clone();
-    let started = scene.control.on(&scene.here, async move {
+    let runtime = fixture.runtime.clone();
+    let started = fixture.control.on(&fixture.console_node, async move {
         let client = Client::start(&runtime, config);
         let config = PushConfig { from: ConsumeFrom::First, ..PushConfig::new("CG") };
-        let wanted = vec![Subscription::new(TOPIC, "*")];
-        let consumer = PushConsumer::start(&client, config, wanted, Arc::new(Listener));
+        let subscriptions = vec![Subscription::new(TOPIC, "*")];
+        let consumer = PushConsumer::start(&client, config, subscriptions, Arc::new(Listener));
         (client, consumer.expect("the consumer starts"))
     });
-    started.await.expect("the node lives")
+    started.await.expect("the node is running")
 }
 
 #[test]
-fn bodies_keys_tags_and_client_ids_are_text() {
-    run(1, HERE, None, async |scene| {
-        let message = Message::new(TOPIC, EVIL.to_owned())
-            .with_keys(EVIL)
-            .with_tags(EVIL)
-            .with_property(EVIL, EVIL);
-        let sent = scene.send(message).await;
-        let _member = evil_member(&scene).await;
-        scene.control.sleep(15 * SECOND).await;
+fn bodies_keys_tags_and_client_ids_are_escaped() {
+    run(1, LOOPBACK, None, async |fixture| {
+        let message = Message::new(TOPIC, XSS_PAYLOAD.to_owned())
+            .with_keys(XSS_PAYLOAD)
+            .with_tags(XSS_PAYLOAD)
+            .with_property(XSS_PAYLOAD, XSS_PAYLOAD);
+        let sent = fixture.send(message).await;
+        let _consumer = start_xss_consumer(&fixture).await;
+        fixture.control.sleep(15 * SECOND).await;
         for path in [
             format!("/messages?topic={TOPIC}"),
             format!(
@@ -63,16 +64,20 @@ fn bodies_keys_tags_and_client_ids_are_text() {
             format!("/message?topic={TOPIC}&id={}", sent.message_id),
             "/group?name=CG".to_owned(),
         ] {
-            let page = scene.get(&path).await;
+            let page = fixture.get(&path).await;
             assert_eq!(page.status, 200, "{path}: {}", page.body);
-            assert!(shows(&page.body), "{path} does not show it: {}", page.body);
+            assert!(
+                contains_escaped_payload(&page.body),
+                "{path} does not show the payload: {}",
+                page.body
+            );
         }
     });
 }
 
 #[test]
-fn what_an_address_says_is_text_also_where_it_is_refused() {
-    run(2, HERE, None, async |scene| {
+fn query_parameters_are_escaped_on_pages_and_errors() {
+    run(2, LOOPBACK, None, async |fixture| {
         let evil = "%22%27%3E%3Cscript%3Ealert(1)%3C/script%3E";
         for (path, status) in [
             (format!("/topics?q={evil}"), 200),
@@ -91,9 +96,9 @@ fn what_an_address_says_is_text_also_where_it_is_refused() {
             (format!("/transactions?q={evil}"), 200),
             (format!("/broker?name={evil}"), 404),
         ] {
-            let page = scene.get(&path).await;
+            let page = fixture.get(&path).await;
             assert_eq!(page.status, status, "{path}: {}", page.body);
-            assert!(shows(&page.body), "{path}: {}", page.body);
+            assert!(contains_escaped_payload(&page.body), "{path}: {}", page.body);
             let policy = page.header("content-security-policy").expect("a policy");
             assert!(
                 policy.contains("default-src 'none'") && !policy.contains("unsafe"),
