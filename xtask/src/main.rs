@@ -1,0 +1,94 @@
+//! `cargo xtask`: development tasks that drive the `hotfire` binary as a process.
+//!
+//! Every task starts its processes through [`harness`]. This package depends on no other workspace
+//! crate, so it tests only what a user can observe.
+
+#![expect(clippy::disallowed_methods, reason = "the tasks use real processes, files and clocks")]
+
+mod docs;
+mod election;
+mod failover;
+mod harness;
+mod kill9;
+mod load;
+mod screenshot;
+mod script;
+mod tutorial;
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::str::FromStr;
+
+use anyhow::{Result, anyhow, bail};
+
+const USAGE: &str = "\
+Usage: cargo xtask TASK
+
+Tests with real processes:
+  kill9 [ROUNDS]        Kill a broker under load and verify every acknowledged message [10 rounds]
+                          MODES    flush mode and directIo of successive rounds
+                                   [SYNC,false ASYNC,true SYNC,true ASYNC,false]
+  failover [ROUNDS]     Kill a SYNC_MASTER under load, promote its slave and verify it [10 rounds]
+  election [ROUNDS]     Fail the leader of a replica group under unmodified clients [6 rounds]
+                          HOW      faults of successive rounds; cut requires root [killed paused cut]
+                          CLIENTS  clients to run [java-4.9.8 java-5.3.3 go]
+                          GONE     seconds for which the leader is unavailable [6]
+                          WINDOW   duplicateSendWindow; 0 allows duplicates [60000]
+                          SERVER   test this RocketMQ version instead, such as 4.9.7 with GONE=25
+  tutorial FILE...      Run the `sh` code blocks of Markdown pages
+
+Documentation:
+  docs [--check]        Regenerate docs/reference/, or fail if it is out of date
+  screenshot FILE       Save a PNG of the console's overview page under sample traffic
+
+Building blocks for scripts (see ci/harness.sh):
+  exec COMMAND...       Run a command with a scratch directory, then kill all of its processes
+  free-ports COUNT      Print free ports whose neighbours from -2 to +30 are also free
+  await-port PORT PID   Wait until a loopback port accepts connections; fail if process PID exits
+  await-broker NAMESRV PID
+                        Wait until a broker has registered; fail if process PID exits
+
+Environment:
+  HOTFIRE               Path of the binary to test [build the debug binary]
+  KEEP                  If set, keep the scratch directory and print its path";
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match run(&arguments.iter().map(String::as_str).collect::<Vec<_>>()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("FAILED: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: &[&str]) -> Result<()> {
+    match *arguments {
+        ["kill9"] => kill9::run(10),
+        ["kill9", rounds] => kill9::run(positive(rounds)?),
+        ["failover"] => failover::run(10),
+        ["failover", rounds] => failover::run(positive(rounds)?),
+        ["election"] => election::run(6),
+        ["election", rounds] => election::run(positive(rounds)?),
+        ["tutorial", ref pages @ ..] if !pages.is_empty() => tutorial::run(pages),
+        ["docs"] => docs::generate(),
+        ["docs", "--check"] => docs::check(),
+        ["screenshot", file] => screenshot::run(Path::new(file)),
+        ["exec", program, ref arguments @ ..] => script::exec(program, arguments),
+        ["free-ports", count] => script::print_free_ports(positive(count)?),
+        ["await-port", port, pid] => script::await_port(positive(port)?, positive(pid)?),
+        ["await-broker", namesrv, pid] => script::await_broker(namesrv, positive(pid)?),
+        [harness::reaper::TASK] => harness::reaper::run(),
+        [] | ["help" | "-h" | "--help"] => {
+            println!("{USAGE}");
+            Ok(())
+        }
+        _ => bail!("unknown task or arguments: {}\n\n{USAGE}", arguments.join(" ")),
+    }
+}
+
+fn positive<T: FromStr + PartialOrd + Default>(text: &str) -> Result<T> {
+    let number = text.parse().ok().filter(|number| *number > T::default());
+    number.ok_or_else(|| anyhow!("expected a positive number, but got {text:?}"))
+}

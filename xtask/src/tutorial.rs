@@ -1,0 +1,130 @@
+//! `cargo xtask tutorial`: runs the commands of Markdown pages, to prove that they work.
+//!
+//! The fenced blocks of a page whose info string is exactly `sh` form one Bash script. The script
+//! runs in an empty directory, which is also its `HOME`, with `hotfire` on its `PATH`. Servers that
+//! it starts in the background are killed when it ends.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::harness::{Harness, hotfire, ports, wait};
+
+/// The ports of `hotfire standalone` with its default settings and up to three brokers: the name
+/// server, the console, the metrics endpoints, and each broker's VIP, client and replication port.
+const DEFAULT_PORTS: [u16; 14] =
+    [9876, 8082, 5557, 5558, 5559, 10909, 10911, 10912, 10919, 10921, 10922, 10929, 10931, 10932];
+
+const PAGE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Reports the command that stops the script. Script lines have the same numbers as page lines.
+const ERROR_TRAP: &str = r#"trap 'echo "$0:$LINENO: exit code $?: $BASH_COMMAND" >&2' ERR"#;
+
+/// Runs the pages one after another, because they all use the default ports.
+pub(crate) fn run(pages: &[&str]) -> Result<()> {
+    let binary = hotfire::binary()?;
+    for page in pages {
+        println!("--- {page}");
+        run_page(Path::new(page), &binary).with_context(|| format!("failed to run {page}"))?;
+    }
+    println!("tutorial: {} pages passed", pages.len());
+    Ok(())
+}
+
+fn run_page(page: &Path, binary: &Path) -> Result<()> {
+    let script = extract_script(&fs::read_to_string(page)?)?;
+    let taken = taken_ports();
+    ensure!(taken.is_empty(), "the default ports {taken:?} are in use; stop the servers on them");
+    Harness::run(|harness| {
+        let (home, bin) = (harness.scratch().join("home"), harness.scratch().join("bin"));
+        fs::create_dir(&home)?;
+        fs::create_dir(&bin)?;
+        std::os::unix::fs::symlink(binary, bin.join("hotfire"))?;
+        let inherited = std::env::var_os("PATH").unwrap_or_default();
+        let path =
+            std::env::join_paths([bin].into_iter().chain(std::env::split_paths(&inherited)))?;
+        let mut bash = Command::new("bash");
+        // Line 1 of a page is never inside a block, so the trap can take that line.
+        bash.args(["-euo", "pipefail", "-c", &format!("{ERROR_TRAP}{script}")]).arg(page);
+        bash.current_dir(&home).env("HOME", &home).env("PATH", path).env_remove("NAMESRV_ADDR");
+        harness.spawn_unlogged("the script", bash.stdin(Stdio::null()))?.await_success(PAGE_TIMEOUT)
+    })?;
+    wait::until("the page's servers to release the default ports", wait::TIMEOUT, || {
+        Ok(taken_ports().is_empty())
+    })
+}
+
+fn taken_ports() -> Vec<u16> {
+    DEFAULT_PORTS.into_iter().filter(|&port| !ports::is_free(port)).collect()
+}
+
+/// The opening or closing line of a fenced code block.
+struct Fence<'a> {
+    indent: usize,
+    marker: &'a str,
+    info: &'a str,
+}
+
+impl<'a> Fence<'a> {
+    fn parse(line: &'a str) -> Option<Self> {
+        let text = line.trim_start_matches(' ');
+        let symbol = text.chars().next().filter(|symbol| matches!(symbol, '`' | '~'))?;
+        let (marker, info) = text.split_at(text.len() - text.trim_start_matches(symbol).len());
+        let fence = Self { indent: line.len() - text.len(), marker, info: info.trim() };
+        (marker.len() >= 3 && !info.contains('`')).then_some(fence)
+    }
+
+    fn closes(&self, opening: &Self) -> bool {
+        self.marker.starts_with(opening.marker) && self.info.is_empty()
+    }
+}
+
+/// Returns `markdown` with every line outside the `sh` blocks replaced by an empty line.
+fn extract_script(markdown: &str) -> Result<String> {
+    let (mut script, mut open) = (String::new(), None);
+    for line in markdown.lines() {
+        match (&open, Fence::parse(line)) {
+            (None, fence) => open = fence,
+            (Some(opening), Some(fence)) if fence.closes(opening) => open = None,
+            (Some(Fence { info: "sh", indent, .. }), _) => {
+                let spaces = line.len() - line.trim_start_matches(' ').len();
+                script.push_str(&line[spaces.min(*indent)..]);
+            }
+            (Some(_), _) => {}
+        }
+        script.push('\n');
+    }
+    ensure!(open.is_none(), "a code block is not closed");
+    ensure!(!script.trim().is_empty(), "the page has no commands in `sh` blocks");
+    Ok(script)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_sh_blocks_are_extracted_and_keep_their_line_numbers() {
+        let page =
+            "# Title\n```sh\none\n```\n```bash\nno\n```\n```sh title\nno\n```\n~~~sh\ntwo\n~~~";
+        let script = extract_script(page).unwrap();
+        let commands: Vec<_> = (1..).zip(script.lines()).filter(|(_, it)| !it.is_empty()).collect();
+        assert_eq!(commands, [(3, "one"), (12, "two")]);
+    }
+
+    #[test]
+    fn a_block_in_a_list_is_unindented() {
+        let page = "1. Step\n   ```sh\n   cat <<END\n     text\n   END\n   ```";
+        assert_eq!(extract_script(page).unwrap().trim(), "cat <<END\n  text\nEND");
+    }
+
+    #[test]
+    fn a_page_without_commands_or_with_an_unclosed_block_is_rejected() {
+        for page in ["Text", "````text\n```sh\nquoted\n```\n````", "```sh\nunclosed"] {
+            assert!(extract_script(page).is_err(), "{page}");
+        }
+    }
+}
