@@ -1,15 +1,21 @@
-//! Store directories that older versions wrote, opened with this one.
+//! Opens stores that older versions wrote, and verifies their contents with the current binary.
+//!
+//! `ci/old-stores/README.md` describes the stores.
 
-#![expect(clippy::disallowed_methods, reason = "the tests stand where the operator does")]
+#![expect(clippy::disallowed_methods, reason = "the tests run real processes on real files")]
 
-use std::io::{BufRead, BufReader};
+use std::fs;
+use std::io::Write;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// What the stores were written with. Messages are kept for as long as anybody runs this.
-const SETTINGS: [&str; 8] = [
+/// The settings that the stores were written with. Retention is 100 years, so nothing expires.
+const SETTINGS: [&str; 10] = [
     "brokerName=broker-a",
     "flushDiskType=SYNC_FLUSH",
     "mappedFileSizeCommitLog=65536",
@@ -18,154 +24,356 @@ const SETTINGS: [&str; 8] = [
     "maxIndexNum=1024",
     "fileReservedTime=876000",
     "diskSpaceWarningLevelRatio=0.99",
+    "metricsExporterType=DISABLE",
+    "vipPortEnable=false",
 ];
 
-fn hotfire() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hotfire"));
-    command.env_remove("NAMESRV_ADDR").stdin(Stdio::null());
-    command
+const MEMBERS: [&str; 3] = ["n0", "n1", "n2"];
+
+/// Bounds every wait, so that missing data fails a test instead of hanging it.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn fixture(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/old-stores").join(path)
 }
 
-/// A copy of an old store, served on free ports.
-struct Served {
-    dir: tempfile::TempDir,
-    server: Child,
-    namesrv: String,
-}
-
-impl Served {
-    fn start(dir: tempfile::TempDir) -> Self {
-        let mut command = hotfire();
-        command.args(["standalone", "--namesrv", "127.0.0.1:0", "--listen", "127.0.0.1:0"]);
-        command.arg("--data").arg(dir.path());
-        for setting in SETTINGS {
-            command.args(["--set", setting]);
+/// Copies a fixture directory, because a broker modifies its store.
+fn copy_fixture(path: &str) -> tempfile::TempDir {
+    fn copy(from: &Path, to: &Path) {
+        fs::create_dir_all(to).unwrap();
+        for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+            let target = to.join(entry.file_name());
+            match entry.path().is_dir() {
+                true => copy(&entry.path(), &target),
+                false => drop(fs::copy(entry.path(), target).unwrap()),
+            }
         }
-        let mut server = command.stdout(Stdio::piped()).spawn().unwrap();
-        let lines = BufReader::new(server.stdout.take().unwrap()).lines().map(Result::unwrap);
-        let said: Vec<String> = lines.take_while(|line| !line.contains("Next, ")).collect();
-        let said = said.join("\n");
-        let (_, rest) = said.split_once("name server").unwrap_or_else(|| panic!("it said: {said}"));
-        let namesrv = rest.split_whitespace().next().unwrap().to_owned();
-        Self { dir, server, namesrv }
     }
+    let dir = tempfile::tempdir().unwrap();
+    copy(&fixture(path), dir.path());
+    dir
+}
 
-    /// What a tool says of this cluster, one JSON object per line.
-    fn ask(&self, verb: &str, topic: &str, more: &[&str]) -> Vec<Value> {
-        let on = [verb, "--namesrv", &self.namesrv, "--topic", topic, "--json"];
-        let output = hotfire().args(on).args(more).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let lines = output.stdout.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        lines.map(|line| serde_json::from_slice(line).unwrap()).collect()
-    }
+fn read_json(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
+}
 
-    /// Asks it to end, and waits until it has.
-    fn end(&mut self) {
-        let pid = self.server.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
-        assert!(self.server.wait().unwrap().success());
+/// Returns a free loopback address. Members must know each other's ports in advance, so port 0 is
+/// not an option. The ports lie below the ephemeral range and below the range of `cargo xtask`.
+fn free_address() -> String {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let next = || std::process::id() % 80 * 100 + NEXT.fetch_add(1, Ordering::Relaxed) % 1_000;
+    let candidates = std::iter::repeat_with(|| format!("127.0.0.1:{}", 11_000 + next()));
+    candidates.take(1_000).find(|address| TcpListener::bind(address).is_ok()).unwrap()
+}
+
+fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let start = Instant::now();
+    loop {
+        if let Some(value) = poll() {
+            return value;
+        }
+        assert!(start.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-impl Drop for Served {
+/// A `hotfire` process that is killed when it is dropped.
+struct Process(Child);
+
+impl Process {
+    fn spawn(arguments: &[&str], stdout: impl Into<Stdio>) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hotfire"));
+        command.args(arguments).env_remove("NAMESRV_ADDR").stdin(Stdio::piped()).stdout(stdout);
+        Self(command.spawn().unwrap())
+    }
+
+    fn succeeds(&mut self, what: &str) -> bool {
+        wait_for(what, || self.0.try_wait().unwrap()).success()
+    }
+}
+
+impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.server.kill();
-        let _ = self.server.wait();
+        // These calls fail if the process has already exited.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let target = to.join(entry.file_name());
-        match entry.path().is_dir() {
-            true => copy(&entry.path(), &target),
-            false => drop(std::fs::copy(entry.path(), target).unwrap()),
+/// A name server and the brokers that serve the copy of a fixture.
+struct Cluster {
+    namesrv: String,
+    /// The name server, followed by the brokers.
+    servers: Vec<Process>,
+}
+
+impl Cluster {
+    /// Starts one broker on `dir/store`.
+    fn single(dir: &Path) -> Self {
+        Self::start(dir, &[("store", Vec::new())])
+    }
+
+    /// Starts a replica group on `dir/n0`, `dir/n1` and `dir/n2`, with new ports.
+    fn group(dir: &Path) -> Self {
+        let addresses = MEMBERS.map(|_| free_address());
+        relocate_members(dir, &addresses);
+        let peers = MEMBERS.iter().zip(&addresses).map(|(id, address)| format!("{id}-{address}"));
+        let peers = format!("dLegerPeers={}", peers.collect::<Vec<_>>().join(";"));
+        let settings = |id| {
+            vec!["enableDLegerCommitLog=true".into(), peers.clone(), format!("dLegerSelfId={id}")]
+        };
+        Self::start(dir, &MEMBERS.map(|id| (id, settings(id))))
+    }
+
+    /// Starts a broker for each store name and extra settings, and waits until all have registered.
+    fn start(dir: &Path, brokers: &[(&str, Vec<String>)]) -> Self {
+        let namesrv = free_address();
+        let data = |name: &str| format!("--data={}", dir.join(name).display());
+        let arguments = ["namesrv", "--listen", &namesrv, &data("namesrv")];
+        let mut cluster =
+            Self { servers: vec![Process::spawn(&arguments, Stdio::null())], namesrv };
+        wait_for("the name server", || std::net::TcpStream::connect(&cluster.namesrv).ok());
+        for (store, extra) in brokers {
+            let (listen, data) = (free_address(), data(store));
+            let mut arguments = vec!["broker", "-n", &cluster.namesrv, "--listen", &listen, &data];
+            let settings = SETTINGS.into_iter().chain(extra.iter().map(String::as_str));
+            arguments.extend(settings.flat_map(|setting| ["--set", setting]));
+            cluster.servers.push(Process::spawn(&arguments, Stdio::null()));
+        }
+        wait_for("a leader and all followers to register", || {
+            for server in &mut cluster.servers {
+                assert_eq!(server.0.try_wait().unwrap(), None, "a server exited during startup");
+            }
+            let listed = parse_lines(&cluster.try_run("cluster --json", "")?);
+            let has_leader = listed.iter().any(|it| it["id"] == 0 && it["error"].is_null());
+            (has_leader && listed.len() == brokers.len()).then_some(())
+        });
+        cluster
+    }
+
+    /// Runs a subcommand with `input` on stdin. Returns its stdout, or `None` if it fails.
+    fn try_run(&self, command: &str, input: &str) -> Option<String> {
+        let arguments: Vec<&str> = command.split(' ').chain(["-n", &self.namesrv]).collect();
+        let stdout = tempfile::NamedTempFile::new().unwrap();
+        let mut process = Process::spawn(&arguments, stdout.reopen().unwrap());
+        process.0.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        process.succeeds(command).then(|| fs::read_to_string(stdout.path()).unwrap())
+    }
+
+    fn run(&self, command: &str, input: &str) -> String {
+        self.try_run(command, input).unwrap_or_else(|| panic!("`hotfire {command}` failed"))
+    }
+
+    /// Runs a subcommand with `--json`, and returns the objects that it prints.
+    fn json(&self, command: &str) -> Vec<Value> {
+        parse_lines(&self.run(&format!("{command} --json"), ""))
+    }
+
+    /// Runs a subcommand that prints messages, and returns them as sorted rows.
+    fn rows(&self, command: &str) -> Vec<String> {
+        let mut rows: Vec<String> = self.json(command).iter().map(to_row).collect();
+        rows.sort();
+        rows
+    }
+
+    /// Shuts all servers down gracefully, the name server last.
+    fn stop(mut self) {
+        for server in self.servers.iter_mut().rev() {
+            let pid = server.0.id().to_string();
+            assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+            assert!(server.succeeds("a graceful shutdown"));
         }
     }
 }
 
-fn old(commit: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/old-stores").join(commit)
+/// Replaces the members' old addresses in a copied group, so that no member connects to a port that
+/// now belongs to another process. The rest of each file stays byte for byte as it was written.
+fn relocate_members(dir: &Path, addresses: &[String]) {
+    let election = read_json(&dir.join("n0/election.json"));
+    let members = election["decision"]["members"]["all"].as_object().unwrap();
+    for path in MEMBERS.map(|id| dir.join(id).join("replication.json")) {
+        let mut text = fs::read_to_string(&path).unwrap();
+        for (member, address) in members.values().zip(addresses) {
+            text = text.replace(member["address"].as_str().unwrap(), address);
+        }
+        fs::write(path, text).unwrap();
+    }
 }
 
-/// A message as `messages.tsv` has it.
-fn row(message: &Value) -> String {
-    let cell = |name: &str| match &message[name] {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
+fn parse_lines(text: &str) -> Vec<Value> {
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// Formats a message as a row of `messages.tsv`.
+fn to_row(message: &Value) -> String {
+    let cell = |name: &str| match (name, &message[name]) {
+        // A query may identify the broker by its old address instead of its name.
+        ("queue", Value::String(text)) => format!("broker-a:{}", text.rsplit(':').next().unwrap()),
+        (_, Value::Null) => "-".to_owned(),
+        (_, Value::String(text)) => text.clone(),
+        (_, other) => other.to_string(),
     };
     let names = ["topic", "queue", "offset", "messageId", "offsetMessageId", "tag", "keys", "body"];
     names.map(cell).join("\t")
 }
 
-/// Everything that a client can ask about the store of fcc0939.
-fn is_as_it_was(served: &Served) {
-    let text = std::fs::read_to_string(old("fcc0939").join("messages.tsv")).unwrap();
-    let of = |topic: &str| -> Vec<&str> {
-        text.lines().filter(|line| line.split('\t').next() == Some(topic)).collect()
-    };
-    let sorted = |messages: Vec<Value>| {
-        // A query names a queue by the address that its messages were stored at.
-        let named = |message| row(message).replace("\t127.0.0.1:29877:", "\tbroker-a:");
-        let mut rows: Vec<String> = messages.iter().map(named).collect();
-        rows.sort();
-        rows
-    };
-    for (topic, count) in [("Orders", 400), ("Events", 200)] {
-        let all = ["--from", "first", "--max", &count.to_string()];
-        assert_eq!(sorted(served.ask("consume", topic, &all)), of(topic), "all of {topic}");
+/// The rows of a fixture's `messages.tsv`.
+struct Messages(String);
+
+impl Messages {
+    fn read(dir: &Path) -> Self {
+        Self(fs::read_to_string(dir.join("messages.tsv")).unwrap())
     }
-    // By key, and by the id that the producer was told. The other id names the broker's old address.
-    let order: Vec<&str> =
-        of("Orders").into_iter().filter(|line| line.contains("\torder-7 north\t")).collect();
-    assert_eq!(order.len(), 20);
-    assert_eq!(sorted(served.ask("query", "Orders", &["--key", "order-7"])), order);
-    let id = order[0].split('\t').nth(3).unwrap();
-    assert_eq!(sorted(served.ask("query", "Orders", &["--id", id])), order[..1]);
-    // The group goes on where it was, in each queue: it gets what it had not taken, and no more.
-    let taken = [("broker-a:0", 32), ("broker-a:1", 38), ("broker-a:2", 40), ("broker-a:3", 40)];
-    let is_left = |line: &&str| {
-        let cells: Vec<&str> = line.split('\t').collect();
-        let (queue, offset) = (cells[1], cells[2].parse::<u64>().unwrap());
-        taken.iter().any(|(name, committed)| queue == *name && offset >= *committed)
-    };
-    let rest: Vec<&str> = of("Orders").into_iter().filter(is_left).collect();
-    assert_eq!(rest.len(), 250);
-    let more = ["--group", "billing", "--max", "250"];
-    assert_eq!(sorted(served.ask("consume", "Orders", &more)), rest, "what is left for `billing`");
-}
 
-/// The topics in a store directory, by name.
-fn topics(store: &Path) -> serde_json::Map<String, Value> {
-    let text = std::fs::read(store.join("config/topics.json")).unwrap();
-    let file: Value = serde_json::from_slice(&text).unwrap();
-    file["topicConfigTable"].as_object().unwrap().clone()
-}
+    fn of(&self, topic: &str) -> Vec<&str> {
+        self.0.lines().filter(|row| row.split('\t').next() == Some(topic)).collect()
+    }
 
-/// Opens a copy of the store of fcc0939 after `change` was done to it.
-fn opens_as_it_was(change: impl FnOnce(&Path)) {
-    let (dir, store) = (tempfile::tempdir().unwrap(), old("fcc0939/store"));
-    copy(&store, dir.path());
-    change(dir.path());
-    let mut served = Served::start(dir);
-    is_as_it_was(&served);
-    served.end();
-    let now = topics(served.dir.path());
-    for (name, topic) in topics(&store) {
-        assert_eq!(now.get(&name), Some(&topic), "topic {name}");
+    /// Verifies that `topic` starts with its `count` expected messages.
+    fn verify_topic(&self, cluster: &Cluster, topic: &str, count: usize) {
+        let command = format!("consume --topic {topic} --from first --max {count}");
+        assert_eq!(cluster.rows(&command), self.of(topic), "messages of {topic}");
+    }
+
+    /// Verifies the queries by key and by `msgId`. An `offsetMsgId` contains the broker's old
+    /// address, so it cannot be queried.
+    fn verify_index(&self, cluster: &Cluster) {
+        let has_key = |row: &&str| row.split(['\t', ' ']).any(|word| word == "order-7");
+        let order: Vec<&str> = self.of("Orders").into_iter().filter(has_key).collect();
+        assert_eq!(order.len(), 20);
+        assert_eq!(cluster.rows("query --topic Orders --key order-7"), order);
+        let id = order[0].split('\t').nth(3).unwrap();
+        assert_eq!(cluster.rows(&format!("query --topic Orders --id {id}")), order[..1]);
+    }
+
+    /// Verifies that the group `billing` resumes at the `committed` offset of each queue.
+    fn verify_resume(&self, cluster: &Cluster, committed: &[u64], remaining: usize) {
+        let is_unconsumed = |row: &&str| {
+            let cells: Vec<&str> = row.split('\t').collect();
+            let queue: usize = cells[1].strip_prefix("broker-a:").unwrap().parse().unwrap();
+            cells[2].parse::<u64>().unwrap() >= committed[queue]
+        };
+        let expected: Vec<&str> = self.of("Orders").into_iter().filter(is_unconsumed).collect();
+        let command = format!("consume --topic Orders --group billing --max {remaining}");
+        assert_eq!(cluster.rows(&command), expected, "unconsumed messages of `billing`");
     }
 }
 
-#[test]
-fn a_store_of_format_1_is_as_it_was() {
-    opens_as_it_was(|_| {});
+/// Verifies that every topic of the fixture store `old` is unchanged in the store `new`.
+fn verify_topic_configs(old: &str, new: &Path) {
+    let topics =
+        |store: &Path| read_json(&store.join("config/topics.json"))["topicConfigTable"].take();
+    let current = topics(new);
+    for (name, topic) in topics(&fixture(old)).as_object().unwrap() {
+        assert_eq!(&current[name], topic, "topic {name}");
+    }
+}
+
+/// Verifies that the two lists match in every field that `expected` has. Newer versions may add
+/// fields, and a transaction's `checks` increases while the broker runs.
+fn verify_fields(what: &str, found: &[Value], expected: &Value) {
+    let expected = expected.as_array().unwrap();
+    assert_eq!(found.len(), expected.len(), "{what}: {found:?}");
+    for (found, expected) in found.iter().zip(expected) {
+        for (name, value) in expected.as_object().unwrap().iter().filter(|it| it.0 != "checks") {
+            assert_eq!(&found[name], value, "{what}: {name} of {found}");
+        }
+    }
+}
+
+/// Creates the file that a broker leaves behind when it does not shut down gracefully.
+fn mark_as_crashed(store: &Path) {
+    fs::write(store.join("abort"), "").unwrap();
+}
+
+fn verify_fcc0939(dir: &Path) {
+    let (cluster, messages) = (Cluster::single(dir), Messages::read(dir));
+    messages.verify_topic(&cluster, "Orders", 400);
+    messages.verify_topic(&cluster, "Events", 200);
+    messages.verify_index(&cluster);
+    messages.verify_resume(&cluster, &[32, 38, 40, 40], 250);
+    cluster.stop();
+    verify_topic_configs("fcc0939/store", &dir.join("store"));
+}
+
+/// Verifies a fixture of 56f54c8 against its manifest, and then completes some of its pending work.
+fn verify_56f54c8(cluster: &Cluster, dir: &Path) {
+    let (messages, manifest) = (Messages::read(dir), read_json(&dir.join("manifest.json")));
+    let delayed = || {
+        // In a replica group, the command lists each message again for each write name.
+        let mut listed = cluster.json("delayed list");
+        listed.retain(|message| message["broker"] == "broker-a");
+        listed
+    };
+    for (topic, count) in [("Orders", 240), ("Payments", 1), ("Reminders", 1)] {
+        messages.verify_topic(cluster, topic, count);
+    }
+    messages.verify_index(cluster);
+    verify_fields("delayed messages", &delayed(), &manifest["delayed"]);
+    verify_fields("transactions", &cluster.json("tx list"), &manifest["transactions"]);
+    let mut queues = cluster.json("group show billing")[0]["queues"].as_array().unwrap().clone();
+    queues.retain(|queue| queue["topic"] == "Orders");
+    verify_fields("consumer offsets", &queues, &manifest["offsets"]);
+    let committed: Vec<u64> = queues.iter().map(|it| it["committed"].as_u64().unwrap()).collect();
+    messages.verify_resume(cluster, &committed, 150);
+
+    let field =
+        |list: &str, index: usize, name: &str| manifest[list][index][name].as_str().unwrap();
+    cluster.run(&format!("tx rollback {}", field("transactions", 0, "messageId")), "");
+    cluster.run(&format!("tx commit {}", field("transactions", 1, "messageId")), "");
+    cluster.run(&format!("delayed cancel {}", field("delayed", 0, "recallHandle")), "");
+    wait_for("the pending lists to shrink", || {
+        (cluster.json("tx list").len() == 1 && delayed().len() == 2).then_some(())
+    });
+    // A new message marks the end of each topic, which shows that nothing else was delivered.
+    let topics = [("Payments", "payment 1\npayment 2\nnew\n"), ("Reminders", "delivered\nnew\n")];
+    for (topic, expected) in topics {
+        cluster.run(&format!("produce --topic {topic}"), "new\n");
+        let count = expected.lines().count();
+        let command = format!("consume --topic {topic} --from first --max {count}");
+        assert_eq!(cluster.run(&command, ""), expected);
+    }
+}
+
+fn verify_56f54c8_single(dir: &Path) {
+    let cluster = Cluster::single(dir);
+    verify_56f54c8(&cluster, dir);
+    cluster.stop();
+    verify_topic_configs("56f54c8/single/store", &dir.join("store"));
 }
 
 #[test]
-fn a_store_of_format_1_whose_broker_was_killed_is_recovered_as_it_was() {
-    // The file that a broker leaves behind unless it ends in order.
-    opens_as_it_was(|store| std::fs::write(store.join("abort"), "").unwrap());
+fn fcc0939_store_is_intact() {
+    verify_fcc0939(copy_fixture("fcc0939").path());
+}
+
+#[test]
+fn fcc0939_store_is_intact_after_crash_recovery() {
+    let dir = copy_fixture("fcc0939");
+    mark_as_crashed(&dir.path().join("store"));
+    verify_fcc0939(dir.path());
+}
+
+#[test]
+fn store_of_56f54c8_is_intact() {
+    verify_56f54c8_single(copy_fixture("56f54c8/single").path());
+}
+
+#[test]
+fn store_of_56f54c8_is_intact_after_crash_recovery() {
+    let dir = copy_fixture("56f54c8/single");
+    mark_as_crashed(&dir.path().join("store"));
+    verify_56f54c8_single(dir.path());
+}
+
+#[test]
+fn replica_group_of_56f54c8_elects_a_leader_and_is_intact() {
+    let dir = copy_fixture("56f54c8/group");
+    let cluster = Cluster::group(dir.path());
+    verify_56f54c8(&cluster, dir.path());
+    cluster.stop();
+    for id in MEMBERS {
+        verify_topic_configs(&format!("56f54c8/group/{id}"), &dir.path().join(id));
+    }
 }
