@@ -1,8 +1,8 @@
-//! The import graph among the files of one package has no cycle.
+//! Checks that the files of a package do not import each other in a cycle.
 //!
 //! An edge is a path that starts with `crate::`, `super::` or `self::`, or with the name of a child
-//! module, in production code. A `pub use` in a parent is no edge: a path through
-//! it leads to the file that it names.
+//! module, in production code. A `pub use` is not an edge. Instead, a path through a re-export
+//! counts as an edge to the file that defines the item.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::sources::{Source, is_test};
 
 type Module = Vec<String>;
 
-/// The cycles among the files of each package, as one line each.
+/// Returns one message for each import cycle.
 pub fn violations(sources: &[Source]) -> Vec<String> {
     let mut packages: BTreeMap<&str, Vec<&Source>> = BTreeMap::new();
     for source in sources.iter().filter(|source| source.module.is_some()) {
@@ -26,7 +26,7 @@ fn cycles_of(package: &str, files: &[&Source]) -> Vec<String> {
     let re_exports = re_exports(files, &modules);
     let mut edges: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
     for file in files {
-        let here = file.module.clone().expect("only production files come here");
+        let here = file.module.clone().expect("test files were filtered out");
         let mut imports = Imports { here: here.clone(), modules: &modules, found: BTreeSet::new() };
         imports.visit_file(&file.syntax);
         let targets = imports.found.iter().map(|path| resolve(path, &modules, &re_exports, 8));
@@ -45,13 +45,13 @@ fn name(module: &Module) -> String {
     if module.is_empty() { "the crate's root".to_owned() } else { module.join("::") }
 }
 
-/// (module, exported name) → the absolute path behind it.
+/// Maps a module and a name that it re-exports to the item's absolute path.
 type ReExports = BTreeMap<(Module, String), Module>;
 
 fn re_exports(files: &[&Source], modules: &BTreeSet<Module>) -> ReExports {
     let mut found = ReExports::new();
     for file in files {
-        let here = file.module.clone().expect("only production files come here");
+        let here = file.module.clone().expect("test files were filtered out");
         for item in &file.syntax.items {
             let syn::Item::Use(item) = item else { continue };
             if matches!(item.vis, syn::Visibility::Inherited) {
@@ -67,7 +67,7 @@ fn re_exports(files: &[&Source], modules: &BTreeSet<Module>) -> ReExports {
     found
 }
 
-/// The module whose file a path leads to, looking through re-exports at most `depth` times.
+/// Returns the module that defines the item at `path`, following at most `depth` re-exports.
 fn resolve(
     path: &[String],
     modules: &BTreeSet<Module>,
@@ -78,12 +78,12 @@ fn resolve(
     let module = path[..inside.unwrap_or(0)].to_vec();
     let Some(next) = path.get(module.len()) else { return module };
     match re_exports.get(&(module.clone(), next.clone())) {
-        Some(behind) if depth > 0 => resolve(behind, modules, re_exports, depth - 1),
+        Some(target) if depth > 0 => resolve(target, modules, re_exports, depth - 1),
         _ => module,
     }
 }
 
-/// A path as one from the crate's root; `None` when it leads to another crate.
+/// Makes `path` relative to the crate root. Returns `None` if it refers to another crate.
 fn absolute(path: &[String], here: &Module, modules: &BTreeSet<Module>) -> Option<Module> {
     let first = path.first()?.as_str();
     let child = |name: &str| {
@@ -152,7 +152,7 @@ impl<'ast> Visit<'ast> for Imports<'_> {
     }
 }
 
-/// The strongly connected components of more than one file.
+/// Returns the strongly connected components that contain more than one file.
 fn cycles(edges: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<Vec<Module>> {
     let reach: BTreeMap<&Module, BTreeSet<&Module>> =
         edges.keys().map(|from| (from, reachable(from, edges))).collect();

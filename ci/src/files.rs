@@ -1,14 +1,14 @@
-//! What a reader may count on in every file: module docs, and tests that run.
+//! Checks that every file has module docs and that no test is disabled.
 
 use crate::sources::Source;
 
-/// Attributes that may not appear, and what to do instead. Clippy holds the rest.
+/// Banned attributes, each with its alternative. Clippy enforces the other bans.
 const BANNED: [(&str, &str); 2] = [
-    ("#[ignore", "a test that does not run is no test"),
-    ("#[should_panic", "return a Result and look at it"),
+    ("#[ignore", "fix or delete a test that does not run"),
+    ("#[should_panic", "return a Result and assert on the error"),
 ];
 
-/// Every file without module docs, and every test that is switched off.
+/// Returns one message for each file without module docs and each banned attribute.
 pub fn violations(sources: &[Source]) -> Vec<String> {
     let mut violations = Vec::new();
     for source in sources {

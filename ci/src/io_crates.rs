@@ -1,14 +1,14 @@
-//! Crates that do I/O are for those packages that the allow-list names.
+//! Checks that only the packages on the allow-list depend on crates that perform I/O.
 //!
-//! Reads `[workspace.metadata.io_crates]`: a crate → the packages that may depend on it.
-//! `tokio-full` is tokio with more than its runtime-free features.
+//! `[workspace.metadata.io_crates]` maps each such crate to the packages that may depend on it.
+//! `tokio-full` means tokio with any feature that needs its runtime.
 
 use crate::manifests::Workspace;
 
-/// The features of tokio that need no runtime and reach nothing.
+/// The features of tokio that need no runtime and perform no I/O.
 const TOKIO_HARMLESS: [&str; 3] = ["sync", "macros", "io-util"];
 
-/// Every dependency on an I/O crate that is not on the allow-list.
+/// Returns one message for each dependency on an I/O crate that is not on the allow-list.
 pub fn violations(workspace: &Workspace) -> Vec<String> {
     let allowed = workspace.metadata["io_crates"].as_table().expect("io_crates is a table");
     let mut violations = Vec::new();

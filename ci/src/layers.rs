@@ -1,12 +1,12 @@
-//! Dependencies point down: a crate depends only on crates of lower layers.
+//! Checks that each package depends only on packages in lower layers.
 //!
-//! Reads `[workspace.metadata.layers]` and holds the `[dependencies]` of every package against it.
+//! The layers are defined in `[workspace.metadata.layers]`. Only `[dependencies]` are checked.
 
 use std::collections::BTreeMap;
 
 use crate::manifests::Workspace;
 
-/// Every dependency that does not lead to a lower layer, and every package without a layer.
+/// Returns one message for each dependency that is not in a lower layer and each unlisted package.
 pub fn violations(workspace: &Workspace) -> Vec<String> {
     let layer_of = layers(workspace);
     let mut violations = Vec::new();
@@ -17,7 +17,8 @@ pub fn violations(workspace: &Workspace) -> Vec<String> {
         };
         for dependency in package.dependencies.keys() {
             if layer_of.get(dependency).is_some_and(|other| other >= layer) {
-                violations.push(format!("{} -> {dependency}: does not point down", package.name));
+                violations
+                    .push(format!("{} -> {dependency}: is not in a lower layer", package.name));
             }
         }
     }
@@ -30,7 +31,8 @@ fn layers(workspace: &Workspace) -> BTreeMap<String, i64> {
     for (layer, packages) in table {
         let layer = layer.parse().expect("a layer is a number");
         for package in packages.as_array().expect("a layer is a list") {
-            layer_of.insert(package.as_str().expect("a name").to_owned(), layer);
+            layer_of
+                .insert(package.as_str().expect("a package name is a string").to_owned(), layer);
         }
     }
     layer_of

@@ -1,14 +1,14 @@
-//! Project checks as tests, mutants, and interop with foreign clients.
+//! Checks of the project's structure and documentation.
 //!
-//! Every check is a function here from a tree of sources to the violations in it.
-//! `tests/project_checks.rs` runs each over this tree, and over a small planted
-//! tree that breaks it.
+//! Each check is a function that returns the violations in a source tree. `tests/project_checks.rs`
+//! runs each check on this repository and on a small fixture that violates it.
 
-#![expect(clippy::disallowed_methods, reason = "it reads the tree that it judges")]
+#![expect(clippy::disallowed_methods, reason = "the checks read the source tree from disk")]
 
 pub mod cycles;
 pub mod files;
 pub mod io_crates;
 pub mod layers;
+pub mod links;
 pub mod manifests;
 pub mod sources;

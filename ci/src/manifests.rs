@@ -1,4 +1,4 @@
-//! The workspace as its manifests describe it.
+//! Reads the workspace's packages and dependencies from the Cargo manifests.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,11 +8,11 @@ use toml::{Table, Value};
 /// One package of the workspace.
 #[derive(Debug, Clone)]
 pub struct Package {
-    /// Its name.
+    /// The package name.
     pub name: String,
-    /// Its directory.
+    /// The directory that contains the package's manifest.
     pub dir: PathBuf,
-    /// `[dependencies]`: name of the package meant → features asked for.
+    /// The enabled features of each entry in `[dependencies]`, keyed by its real package name.
     pub dependencies: BTreeMap<String, Vec<String>>,
 }
 
@@ -21,17 +21,17 @@ pub struct Package {
 pub struct Workspace {
     /// The directory of the root manifest.
     pub root: PathBuf,
-    /// `[workspace.metadata]`.
+    /// The `[workspace.metadata]` table.
     pub metadata: Table,
-    /// All members.
+    /// The workspace members.
     pub packages: Vec<Package>,
 }
 
 impl Workspace {
-    /// Reads the workspace below `root`.
+    /// Reads the workspace at `root`.
     ///
     /// # Panics
-    /// When a manifest is missing or is not what cargo would accept.
+    /// Panics if a manifest is missing or invalid.
     pub fn read(root: &Path) -> Self {
         let manifest = read(&root.join("Cargo.toml"));
         let workspace = manifest["workspace"].as_table().expect("the root is a workspace");

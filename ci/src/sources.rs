@@ -6,42 +6,42 @@ use crate::manifests::Workspace;
 
 /// One Rust file.
 pub struct Source {
-    /// The package it belongs to.
+    /// The name of the package that contains the file.
     pub package: String,
-    /// Its path below the workspace's root, for messages.
+    /// The path relative to the workspace root, for use in messages.
     pub path: String,
-    /// Its module path inside the package's crate, such as `["put", "fast"]`; `None` for tests and
-    /// examples.
+    /// The module path within the crate, such as `["put", "fast"]`. It is `None` for tests, examples
+    /// and benchmarks.
     pub module: Option<Vec<String>>,
-    /// Its text.
+    /// The source text.
     pub text: String,
-    /// Its syntax.
+    /// The syntax tree.
     pub syntax: syn::File,
 }
 
 impl Source {
-    /// Reads a file's text as belonging to `package`.
+    /// Parses `text` as a file of `package`.
     ///
     /// # Panics
-    /// When it is not Rust.
+    /// Panics if `text` is not valid Rust.
     pub fn parse(package: &str, path: &str, module: Option<Vec<String>>, text: String) -> Self {
-        let syntax =
-            syn::parse_file(&text).unwrap_or_else(|error| panic!("{path} is not Rust: {error}"));
+        let syntax = syn::parse_file(&text)
+            .unwrap_or_else(|error| panic!("failed to parse {path}: {error}"));
         Self { package: package.to_owned(), path: path.to_owned(), module, text, syntax }
     }
 }
 
-/// All sources of the workspace: `src`, `tests`, `examples` and `benches` of every package.
+/// Reads the Rust files in `src`, `tests`, `examples` and `benches` of every package.
 ///
 /// # Panics
-/// When a file cannot be read.
+/// Panics if a file cannot be read or parsed.
 pub fn all(workspace: &Workspace) -> Vec<Source> {
     let mut sources = Vec::new();
     for package in &workspace.packages {
         for top in ["src", "tests", "examples", "benches"] {
             let base = package.dir.join(top);
             for file in files(&base) {
-                let below = file.strip_prefix(&base).expect("it was found there");
+                let below = file.strip_prefix(&base).expect("the file is inside this directory");
                 let module = (top == "src").then(|| module_of(below));
                 let shown = file.strip_prefix(&workspace.root).unwrap_or(&file);
                 let text = std::fs::read_to_string(&file)
@@ -54,7 +54,7 @@ pub fn all(workspace: &Workspace) -> Vec<Source> {
     sources
 }
 
-/// Whether an item exists for tests only.
+/// Returns true if `item` is marked `#[cfg(test)]`.
 pub fn is_test(item: &syn::Item) -> bool {
     let attributes = match item {
         syn::Item::Mod(item) => &item.attrs,

@@ -1,6 +1,6 @@
-//! `invariants/README.md` lists every property there is, with its claim and its file.
+//! Checks that `invariants/README.md` lists every invariant with its claim and its source file.
 
-#![expect(clippy::disallowed_methods, reason = "it reads a table from a real disk")]
+#![expect(clippy::disallowed_methods, reason = "the test reads the source tree from disk")]
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("ci/ has a parent").to_owned()
 }
 
-/// The text of a field of a struct's literal.
+/// Returns the string literal that is assigned to the field `name` in a struct literal.
 fn text(literal: &syn::ExprStruct, name: &str) -> Option<String> {
     let is_it =
         |field: &&syn::FieldValue| matches!(&field.member, syn::Member::Named(n) if n == name);
@@ -20,7 +20,7 @@ fn text(literal: &syn::ExprStruct, name: &str) -> Option<String> {
     Some(text.value())
 }
 
-/// Id and claim of each property that a file declares.
+/// Returns the id and the claim of each invariant that `file` declares.
 fn claims(file: &syn::File) -> Vec<(String, String)> {
     let literals = file.items.iter().filter_map(|item| match item {
         syn::Item::Const(item) => match &*item.expr {
@@ -34,14 +34,14 @@ fn claims(file: &syn::File) -> Vec<(String, String)> {
         .collect()
 }
 
-/// By family, then by number.
+/// Returns a key that sorts invariant ids by family and then by number.
 fn rank(id: &str) -> (String, u32) {
     let (family, number) = id.split_at(id.find(|c: char| c.is_ascii_digit()).unwrap_or(0));
     (family.to_owned(), number.parse().unwrap_or(0))
 }
 
 #[test]
-fn the_table_of_invariants_is_that_of_the_sources() {
+fn invariants_table_matches_the_sources() {
     let mut rows: Vec<(String, String)> = Vec::new();
     let all = sources::all(&Workspace::read(&root()));
     for source in all.iter().filter(|source| source.package == "invariants") {
@@ -51,10 +51,11 @@ fn the_table_of_invariants_is_that_of_the_sources() {
             rows.push((id, row));
         }
     }
-    assert!(rows.len() > 30, "the properties are not where they were: {}", rows.len());
+    assert!(rows.len() > 30, "found only {} invariants; have they moved?", rows.len());
     rows.sort_by_key(|(id, _)| rank(id));
     let expected: Vec<String> = rows.into_iter().map(|(_, row)| row).collect();
-    let readme = std::fs::read_to_string(root().join("invariants/README.md")).expect("the table");
+    let readme = std::fs::read_to_string(root().join("invariants/README.md"))
+        .expect("the README can be read");
     let is_row = |line: &&str| line.starts_with("| ") && !line.starts_with("| Id ");
     let found: Vec<&str> = readme.lines().filter(is_row).collect();
     let wanted = expected.join("\n");

@@ -1,18 +1,18 @@
-//! The project checks hold in this tree, and each finds a planted violation.
+//! Runs each project check on this repository, and on a fixture that violates the check.
 
-#![expect(clippy::disallowed_methods, reason = "it writes planted trees to a real disk")]
+#![expect(clippy::disallowed_methods, reason = "the tests write their fixtures to disk")]
 
 use std::path::{Path, PathBuf};
 
 use ci::manifests::Workspace;
 use ci::sources::{self, Source};
-use ci::{cycles, files, io_crates, layers};
+use ci::{cycles, files, io_crates, layers, links};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("ci/ has a parent").to_owned()
 }
 
-fn none(violations: Vec<String>) {
+fn assert_none(violations: Vec<String>) {
     assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
 }
 
@@ -22,13 +22,14 @@ fn file(module: &str, text: &str) -> Source {
     Source::parse("planted", &format!("{module}.rs"), Some(path), text.to_owned())
 }
 
-/// A workspace of two packages, `low` below `high`; `low` depends on what is asked for.
+/// Creates a workspace with the package `low` in a layer below the package `high`.
 fn planted_workspace(low_dependencies: &str) -> Workspace {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let write = |path: &str, text: &str| {
         let path = dir.path().join(path);
-        std::fs::create_dir_all(path.parent().expect("it has one")).expect("a directory");
-        std::fs::write(path, text).expect("a file");
+        std::fs::create_dir_all(path.parent().expect("a file has a parent"))
+            .expect("it is writable");
+        std::fs::write(path, text).expect("it is writable");
     };
     write(
         "Cargo.toml",
@@ -45,24 +46,24 @@ fn planted_workspace(low_dependencies: &str) -> Workspace {
 }
 
 #[test]
-fn dependencies_point_down() {
-    none(layers::violations(&Workspace::read(&root())));
+fn packages_depend_only_on_lower_layers() {
+    assert_none(layers::violations(&Workspace::read(&root())));
 }
 
 #[test]
-fn a_dependency_that_climbs_is_found() {
+fn dependency_on_a_higher_layer_is_detected() {
     let found = layers::violations(&planted_workspace("high.workspace = true"));
-    assert_eq!(found, ["low -> high: does not point down"]);
+    assert_eq!(found, ["low -> high: is not in a lower layer"]);
     assert!(layers::violations(&planted_workspace("")).is_empty());
 }
 
 #[test]
-fn io_crates_are_for_those_on_the_list() {
-    none(io_crates::violations(&Workspace::read(&root())));
+fn only_allowed_packages_depend_on_io_crates() {
+    assert_none(io_crates::violations(&Workspace::read(&root())));
 }
 
 #[test]
-fn an_io_crate_off_the_list_is_found() {
+fn disallowed_io_crate_is_detected() {
     let found = io_crates::violations(&planted_workspace(
         "memmap2 = \"1\"\ntokio = { version = \"1\", features = [\"sync\", \"net\"] }",
     ));
@@ -76,11 +77,11 @@ fn an_io_crate_off_the_list_is_found() {
 
 #[test]
 fn no_package_has_an_import_cycle() {
-    none(cycles::violations(&sources::all(&Workspace::read(&root()))));
+    assert_none(cycles::violations(&sources::all(&Workspace::read(&root()))));
 }
 
 #[test]
-fn a_cycle_is_found_also_through_a_re_export() {
+fn cycle_through_a_re_export_is_detected() {
     let cyclic = [
         file("", "//! .\nmod a;\nmod b;\npub use a::A;"),
         file("a", "//! .\nuse crate::b::B;\npub struct A(B);"),
@@ -96,12 +97,12 @@ fn a_cycle_is_found_also_through_a_re_export() {
 }
 
 #[test]
-fn every_file_has_module_docs_and_tests_that_run() {
-    none(files::violations(&sources::all(&Workspace::read(&root()))));
+fn every_file_has_module_docs_and_no_disabled_test() {
+    assert_none(files::violations(&sources::all(&Workspace::read(&root()))));
 }
 
 #[test]
-fn a_file_without_module_docs_is_found() {
+fn missing_module_docs_and_disabled_tests_are_detected() {
     let planted = [
         file("bare", "fn f() {}\n"),
         file("quiet", &format!("//! .\n{}]\nfn f() {{}}\n", concat!("#[", "ignore"))),
@@ -111,4 +112,32 @@ fn a_file_without_module_docs_is_found() {
     assert_eq!(found.len(), 2, "{found:#?}");
     assert!(found[0].contains("does not begin"), "{found:#?}");
     assert!(found[1].contains("does not run"), "{found:#?}");
+}
+
+#[test]
+fn markdown_links_resolve() {
+    assert_none(links::violations(&root()));
+}
+
+#[test]
+fn broken_links_and_anchors_are_detected() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be created");
+    let write = |name, text| std::fs::write(dir.path().join(name), text).expect("it is writable");
+    write("b.md", "# `kill -9`, [twice](a.md)\n## Same\n## Same\n## 快速开始\n```\n# Code\n```\n");
+    write(
+        "a.md",
+        "[ok](b.md#kill--9-twice) [ok](b.md#same-1 \"title\") [ok](/b.md#快速开始) [ok](https://a/b)\n\
+         `[code](gone.md)` [`file`](gone.md) [anchor](b.md#code) [self](#same)\n\
+         ```\n[code](gone.md)\n```\n<img src=\"gone.png\">\n[label]: gone.txt\n",
+    );
+    assert_eq!(
+        links::violations(dir.path()),
+        [
+            "a.md:2: gone.md: no such file",
+            "a.md:2: b.md#code: no such anchor",
+            "a.md:2: #same: no such anchor",
+            "a.md:6: gone.png: no such file",
+            "a.md:7: gone.txt: no such file",
+        ]
+    );
 }
