@@ -1,5 +1,5 @@
-//! A way to a port of this machine on which everything takes longer, in both directions: `far PORT MS`.
-//! Prints the port that it listens on. One file without dependencies: `rustc -O ci/far.rs`.
+//! A TCP proxy to a loopback port that adds latency in both directions: `far PORT MS`.
+//! It prints the port that it listens on. Build it with `rustc -O ci/far.rs`.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -14,28 +14,28 @@ fn main() -> std::io::Result<()> {
     println!("{}", listener.local_addr()?.port());
     for one in listener.incoming() {
         let (one, other) = (one?, TcpStream::connect(("127.0.0.1", port as u16)));
-        // Whoever asks finds nobody there, as without this way.
+        // If the server is down, close the client's connection.
         let Ok(other) = other else { continue };
-        let far = Duration::from_millis(ms);
-        carry(one.try_clone()?, other.try_clone()?, far);
-        carry(other, one, far);
+        let delay = Duration::from_millis(ms);
+        forward(one.try_clone()?, other.try_clone()?, delay);
+        forward(other, one, delay);
     }
     Ok(())
 }
 
-fn carry(mut from: TcpStream, mut to: TcpStream, far: Duration) {
-    let (pieces, under_way) = mpsc::channel::<(Instant, Vec<u8>)>();
+fn forward(mut from: TcpStream, mut to: TcpStream, delay: Duration) {
+    let (pieces, in_flight) = mpsc::channel::<(Instant, Vec<u8>)>();
     thread::spawn(move || {
         let mut piece = vec![0; 256 << 10];
         while let Ok(len @ 1..) = from.read(&mut piece) {
-            if pieces.send((Instant::now() + far, piece[..len].to_vec())).is_err() {
+            if pieces.send((Instant::now() + delay, piece[..len].to_vec())).is_err() {
                 return;
             }
         }
     });
     thread::spawn(move || {
         let _ = to.set_nodelay(true);
-        for (at, piece) in under_way {
+        for (at, piece) in in_flight {
             thread::sleep(at.saturating_duration_since(Instant::now()));
             if to.write_all(&piece).is_err() {
                 break;

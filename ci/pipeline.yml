@@ -1,12 +1,10 @@
-# A public CI in the shape of GitHub Actions: it only calls what a person can call.
+# A GitHub Actions workflow for a public mirror. It only runs scripts that also work locally.
 name: gate
 on: [push, pull_request]
 jobs:
   gate:
     runs-on: ubuntu-latest
     timeout-minutes: 90
-    env:
-      CI: "true"
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-java@v4
@@ -16,3 +14,4 @@ jobs:
       - uses: actions/setup-node@v4
         with: { node-version: "20" }
       - run: .ci/run
+      - run: ci/deny advisories

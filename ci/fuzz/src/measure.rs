@@ -1,4 +1,4 @@
-//! What one call of the hot paths costs, in ns: `cargo run --profile measure --bin measure`.
+//! Microbenchmarks of the protocol's hot paths: `cargo run --profile measure --bin measure`.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -11,19 +11,19 @@ use protocol::fast::{
 use protocol::frame::{Frame, next_frame};
 use protocol::{ResponseCode, SerializeType};
 
-/// As a 4.9.8 Java producer sent it.
+/// A send header captured from a Java 4.9.8 producer.
 const SEND: &[u8] = include_bytes!("../seeds/header_send_json");
-/// As a broker answered it.
+/// A send response header captured from a broker.
 const REPLY: &[u8] = include_bytes!("../seeds/header_reply_json");
-/// A send in the binary form.
+/// A send header in the binary serialization.
 const BINARY: &[u8] = include_bytes!("../seeds/header_send_binary");
 
 fn frame(serialize_type: SerializeType, seed: &'static [u8]) -> Frame {
     Frame { serialize_type, header: Bytes::from_static(&seed[1..]), body: Bytes::new() }
 }
 
-/// The best of many short rounds: what the machine can do when nobody else wants it. An argument
-/// of the program picks the lines that contain it.
+/// Prints the time per call in the fastest of many short rounds, which excludes interference from
+/// other processes. A program argument selects the benchmarks whose names contain it.
 fn measure(name: &str, mut call: impl FnMut()) {
     if std::env::args().nth(1).is_some_and(|part| !name.contains(&part)) {
         return;
@@ -49,7 +49,7 @@ fn main() {
         black_box(send_view(black_box(&send), &mut scratch).is_some());
     });
     let mut last = LastSend::default();
-    measure("send_view, JSON, behind one like it", || {
+    measure("send_view, JSON, after a similar header", || {
         black_box(last.view(black_box(&send)).is_some());
     });
     measure("send_view, ROCKETMQ", || {
@@ -64,13 +64,13 @@ fn main() {
         black_box(send_reply_view(black_box(&reply)));
     });
     let mut last = LastReply::default();
-    measure("send_reply_view, JSON, behind one like it", || {
+    measure("send_reply_view, JSON, after a similar header", || {
         black_box(last.view(black_box(&reply)));
     });
 
     let mut to = BytesMut::with_capacity(4096);
     let mut form = SendForm::new(&request(SerializeType::Json)).expect("it is JSON");
-    measure("encode_send_request, with a form, 100 bytes", || {
+    measure("encode_send_request, from a template, 100 bytes", || {
         to.clear();
         form.encode(&request(SerializeType::Json), &mut to);
         black_box(&to);

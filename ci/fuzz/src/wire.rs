@@ -1,4 +1,4 @@
-//! What `crates/protocol/tests/wire/any_bytes.rs` holds of any bytes, fed by libFuzzer.
+//! Runs the assertions of `crates/protocol/tests/wire/any_bytes.rs` on inputs from libFuzzer.
 
 #![no_main]
 

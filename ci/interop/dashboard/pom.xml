@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- What the pages of the dashboard ask, through the library that it uses. -->
+<!-- Replays the requests of RocketMQ's dashboard through the admin library that the dashboard uses. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>hotfire</groupId>

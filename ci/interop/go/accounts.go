@@ -12,9 +12,9 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/producer"
 )
 
-// Sends with an account to a broker that wants to know who asks.
+// Sends with a correct and a wrong secret key to a broker that has access control enabled.
 func withAccounts() {
-	for _, keys := range []struct{ secretKey, wanted string }{{"12345678", ""}, {"87654321", "secret key is wrong"}} {
+	for _, keys := range []struct{ secretKey, wanted string }{{"12345678", ""}, {"87654321", "[ACL]"}} {
 		check("secret key "+keys.secretKey, func() error {
 			p, err := rocketmq.NewProducer(
 				producer.WithGroupName("shop"+keys.secretKey),

@@ -15,7 +15,7 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/producer"
 )
 
-// What this client notices while its broker's leader is lost, as Failover.java tells it.
+// Measures a leader failover as this client sees it. The input and output match Failover.java.
 func failover(topic string) {
 	names := primitive.NewPassthroughResolver([]string{namesrv})
 	p, err := rocketmq.NewProducer(producer.WithNsResolver(names), producer.WithGroupName("failover-go"))
@@ -30,10 +30,10 @@ func failover(topic string) {
 	var over atomic.Bool
 	last.Store(time.Now().UnixMilli())
 	sinceLast := func() int64 { return time.Now().UnixMilli() - last.Load() }
-	acknowledged, places := map[string]bool{}, map[string]map[string]bool{}
+	acknowledged, offsets := map[string]bool{}, map[string]map[string]bool{}
 	var lock sync.Mutex
 	done := make(chan bool)
-	// Each send has a goroutine of its own, as in an application: one that waits holds up no other.
+	// Each send runs in its own goroutine, as in an application, so a blocked send delays no other.
 	send := func(body string) {
 		result, err := p.SendSync(context.Background(), primitive.NewMessage(topic, []byte(body)))
 		if err != nil || result.Status != primitive.SendOK {
@@ -67,10 +67,10 @@ func failover(topic string) {
 			defer lock.Unlock()
 			for _, msg := range messages {
 				body := string(msg.Body)
-				if places[body] == nil {
-					places[body] = map[string]bool{}
+				if offsets[body] == nil {
+					offsets[body] = map[string]bool{}
 				}
-				places[body][fmt.Sprintf("%d:%d", msg.Queue.QueueId, msg.QueueOffset)] = true
+				offsets[body][fmt.Sprintf("%d:%d", msg.Queue.QueueId, msg.QueueOffset)] = true
 			}
 			return consumer.ConsumeSuccess, nil
 		})
@@ -92,7 +92,7 @@ func failover(topic string) {
 		lock.Lock()
 		lost = 0
 		for body := range acknowledged {
-			if places[body] == nil {
+			if offsets[body] == nil {
 				lost++
 			}
 		}
@@ -105,7 +105,7 @@ func failover(topic string) {
 	lock.Lock()
 	defer lock.Unlock()
 	twice := 0
-	for _, at := range places {
+	for _, at := range offsets {
 		if len(at) > 1 {
 			twice++
 		}

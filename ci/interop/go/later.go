@@ -13,11 +13,11 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/primitive"
 )
 
-// The levels of ci/interop/run that matter here: the first retry is one of level 3, the second of level 4.
+// The first retry uses delay level 3 and the second uses level 4, as configured in ci/interop/run.
 const (
 	firstRetry  = time.Second
 	secondRetry = 2 * time.Second
-	// How long one waits for what must not come again.
+	// How long to wait for unexpected redeliveries.
 	linger = 1500 * time.Millisecond
 )
 
@@ -28,7 +28,7 @@ type delivery struct {
 	keys  string
 }
 
-// What a listener got, by body, in order.
+// The deliveries that a listener received, by body and in order.
 type deliveries struct {
 	sync.Mutex
 	byBody map[string][]delivery
@@ -59,17 +59,17 @@ func (d *deliveries) await(expected int) error {
 		time.Sleep(linger)
 	}
 	if d.count() != expected {
-		return fmt.Errorf("%d instead of %d came: %v", d.count(), expected, d.order)
+		return fmt.Errorf("received %d messages instead of %d: %v", d.count(), expected, d.order)
 	}
 	return nil
 }
 
-// Each body came for the wanted attempts, as it was sent, and no retry was early.
+// Checks that each message was delivered unchanged `attempts` times, and that no retry was early.
 func (d *deliveries) check(topic string, bodies []string, attempts int) error {
 	for _, body := range bodies {
 		got := d.byBody[body]
 		if len(got) != attempts {
-			return fmt.Errorf("%s came %d times instead of %d: %v", body, len(got), attempts, d.order)
+			return fmt.Errorf("%s was delivered %d times instead of %d: %v", body, len(got), attempts, d.order)
 		}
 		for i, one := range got {
 			if one.times != int32(i) || one.topic != topic || one.keys != "key-"+body {
@@ -77,9 +77,9 @@ func (d *deliveries) check(topic string, bodies []string, attempts int) error {
 			}
 			if i > 0 {
 				pause := []time.Duration{firstRetry, secondRetry}[i-1]
-				// The server's clock counts whole milliseconds.
+				// The server's clock has millisecond resolution.
 				if waited := one.at.Sub(got[i-1].at); waited < pause-time.Millisecond {
-					return fmt.Errorf("attempt %d of %s came after %v instead of %v", i, body, waited, pause)
+					return fmt.Errorf("attempt %d of %s arrived after %v instead of %v", i, body, waited, pause)
 				}
 			}
 		}
@@ -94,7 +94,7 @@ func start(group, topic string, listen listener, options ...consumer.Option) (ro
 }
 
 func startWith(selector consumer.MessageSelector, group, topic string, listen listener, options ...consumer.Option) (rocketmq.PushConsumer, error) {
-	if err := known(topic); err != nil {
+	if err := awaitRoute(topic); err != nil {
 		return nil, err
 	}
 	options = append([]consumer.Option{
@@ -113,8 +113,8 @@ func startWith(selector consumer.MessageSelector, group, topic string, listen li
 	return push, err
 }
 
-// Waits until the name server has the topic: what has just been created is registered a moment later.
-func known(topic string) error {
+// Waits until the name server has a route, because the broker registers a new topic asynchronously.
+func awaitRoute(topic string) error {
 	names, err := admin.NewAdmin(admin.WithResolver(primitive.NewPassthroughResolver([]string{namesrv})))
 	if err != nil {
 		return err
@@ -130,8 +130,8 @@ func known(topic string) error {
 	return fmt.Errorf("no route to %s", topic)
 }
 
-// The first heartbeat of a group creates its retry topic; a client learns of it when it starts, or half a
-// minute later. So a member comes and goes before any message of the topic fails.
+// Starts and stops a consumer, whose first heartbeat creates the group's retry topic. The next consumer
+// then finds that topic at startup instead of 30 s later.
 func prepare(p rocketmq.Producer, group, topic string) error {
 	if _, err := p.SendSync(context.Background(), later(topic, "first")); err != nil {
 		return err
@@ -148,10 +148,10 @@ func prepare(p rocketmq.Producer, group, topic string) error {
 	if err := seen.await(1); err != nil {
 		return err
 	}
-	return known("%RETRY%" + group + run)
+	return awaitRoute("%RETRY%" + group + run)
 }
 
-// The member above may leave before its offset is committed; what it has seen comes again then.
+// Skips the message of `prepare`, which is redelivered if its consumer stopped before committing.
 func afterFirst(listen listener) listener {
 	return func(ctx context.Context, messages ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 		if string(messages[0].Body) == "first" {
@@ -210,9 +210,9 @@ func byLevel(p rocketmq.Producer) error {
 		if err := got.check(topic, []string{body}, 1); err != nil {
 			return err
 		}
-		// The server's clock counts whole milliseconds.
+		// The server's clock has millisecond resolution.
 		if early := at.Sub(got.byBody[body][0].at); early > time.Millisecond {
-			return fmt.Errorf("%s came %v early", body, early)
+			return fmt.Errorf("%s arrived %v early", body, early)
 		}
 	}
 	return nil
@@ -257,7 +257,7 @@ func alwaysFails(p rocketmq.Producer) error {
 	got := newDeliveries()
 	push, err := start("dead", topic, afterFirst(func(_ context.Context, messages ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 		got.add(messages[0])
-		return consumer.ConsumeRetryLater, errors.New("as it is meant to")
+		return consumer.ConsumeRetryLater, errors.New("intentional failure")
 	}), consumer.WithMaxReconsumeTimes(2))
 	if err != nil {
 		return err
@@ -298,7 +298,7 @@ func deadAtOnce(p rocketmq.Producer) error {
 	return deadLetters("once", topic, bodies)
 }
 
-// The dead letters of a group are these, each once.
+// Checks that the group's dead-letter queue contains each of these bodies exactly once.
 func deadLetters(group, topic string, bodies []string) error {
 	got := newDeliveries()
 	var mistake sync.Map
@@ -331,11 +331,11 @@ func deadLetters(group, topic string, bodies []string) error {
 	return err
 }
 
-// One succeeds at the third attempt: the queue waits for it, in order.
+// One message succeeds on its third attempt. The later messages of its queue must wait for it.
 func orderly(p rocketmq.Producer) error {
 	topic := "LaterGo-orderly" + run
 	var expected []string
-	var batch []*primitive.Message // it goes to one queue
+	var batch []*primitive.Message // a batch goes to a single queue
 	for i := 0; i < 6; i++ {
 		body := fmt.Sprintf("orderly-%d", i)
 		batch = append(batch, later(topic, body))
@@ -365,24 +365,23 @@ func orderly(p rocketmq.Producer) error {
 		return err
 	}
 	if fmt.Sprint(got.order) != fmt.Sprint(expected) {
-		return fmt.Errorf("came: %v", got.order)
+		return fmt.Errorf("received: %v", got.order)
 	}
 	return nil
 }
 
-// What comes later: delayed messages, those whose listener failed, and dead letters. All of it waits most
-// of its time, and so runs beside each other.
-func comesLater(p rocketmq.Producer) {
-	besideEachOther(p, map[string]func(rocketmq.Producer) error{
+// Tests delayed messages, retries and dead letters. The checks mostly wait, so they run concurrently.
+func delaysAndRetries(p rocketmq.Producer) {
+	runConcurrently(p, map[string]func(rocketmq.Producer) error{
 		"delayed sends by level":                     byLevel,
 		"a listener that fails twice":                failsTwice,
 		"a listener that always fails: dead letters": alwaysFails,
-		"DelayLevelWhenNextConsume -1: dead at once": deadAtOnce,
+		"DelayLevelWhenNextConsume -1: dead letter":  deadAtOnce,
 		"an orderly listener that suspends":          orderly,
 	})
 }
 
-func besideEachOther(p rocketmq.Producer, checks map[string]func(rocketmq.Producer) error) {
+func runConcurrently(p rocketmq.Producer, checks map[string]func(rocketmq.Producer) error) {
 	var all sync.WaitGroup
 	for name, body := range checks {
 		all.Add(1)

@@ -1,4 +1,4 @@
-// The Go client v2 against a running broker: sends and consumes, and checks what arrived.
+// Tests the Go client v2 against a running broker by sending messages and verifying their delivery.
 package main
 
 import (
@@ -23,7 +23,7 @@ var (
 	topic   = "InteropGo_" + run
 	passed  int
 	failed  int
-	counts  sync.Mutex // some checks run beside each other
+	counts  sync.Mutex // some checks run concurrently
 )
 
 func check(name string, run func() error) {
@@ -112,7 +112,7 @@ func consume(group string, selector consumer.MessageSelector, expected map[strin
 	}
 	for body := range received.seen {
 		if !expected[body] {
-			return fmt.Errorf("%s was not to come", body)
+			return fmt.Errorf("received the unexpected message %s", body)
 		}
 	}
 	var mistake error
@@ -132,7 +132,7 @@ func main() {
 		withAccounts()
 	}
 	if len(os.Args) > 2 {
-		fmt.Println(beKilled(os.Args[2], os.Args[3]))
+		fmt.Println(sendAndBlock(os.Args[2], os.Args[3]))
 		os.Exit(1)
 	}
 	sent, tagged := map[string]bool{}, map[string]bool{}
@@ -218,8 +218,8 @@ func main() {
 	check("push consumer of one tag", func() error {
 		return consume("tagged", consumer.MessageSelector{Type: consumer.TAG, Expression: "TagA"}, tagged, time.Second)
 	})
-	comesLater(p)
-	otherWays(p)
+	delaysAndRetries(p)
+	otherFeatures(p)
 	transactions()
 	p.Shutdown()
 	fmt.Printf("%d passed, %d failed\n", passed, failed)

@@ -22,10 +22,10 @@ const (
 	halfIsStored     = "the half message is stored"
 )
 
-// What local transactions came to, as the bodies of their messages say it.
-type book struct {
+// A transaction listener that takes each outcome from the message body.
+type bodyListener struct {
 	sync.Mutex
-	// The transaction's id by body, as it was when it ran.
+	// The id of each local transaction, by message body.
 	ids   map[string]string
 	asked map[string]int
 }
@@ -37,7 +37,7 @@ func outcome(body string) primitive.LocalTransactionState {
 	return primitive.RollbackMessageState
 }
 
-func (b *book) ExecuteLocalTransaction(msg *primitive.Message) primitive.LocalTransactionState {
+func (b *bodyListener) ExecuteLocalTransaction(msg *primitive.Message) primitive.LocalTransactionState {
 	b.Lock()
 	defer b.Unlock()
 	body := string(msg.Body)
@@ -48,12 +48,12 @@ func (b *book) ExecuteLocalTransaction(msg *primitive.Message) primitive.LocalTr
 	return outcome(body)
 }
 
-func (b *book) CheckLocalTransaction(msg *primitive.MessageExt) primitive.LocalTransactionState {
+func (b *bodyListener) CheckLocalTransaction(msg *primitive.MessageExt) primitive.LocalTransactionState {
 	b.Lock()
 	defer b.Unlock()
 	body := string(msg.Body)
 	if id := b.ids[body]; id != "" && id != msg.TransactionId {
-		fmt.Printf("asked about %s as %s instead of %s\n", body, msg.TransactionId, id)
+		fmt.Printf("the check for %s has transaction id %s instead of %s\n", body, msg.TransactionId, id)
 		return primitive.RollbackMessageState
 	}
 	b.asked[body]++
@@ -63,10 +63,10 @@ func (b *book) CheckLocalTransaction(msg *primitive.MessageExt) primitive.LocalT
 	return outcome(body)
 }
 
-// The producer that is killed: it waits in its local transaction.
-type doomed struct{ book }
+// The listener of the producer that gets killed. It blocks in its local transaction.
+type blockingListener struct{ bodyListener }
 
-func (*doomed) ExecuteLocalTransaction(*primitive.Message) primitive.LocalTransactionState {
+func (*blockingListener) ExecuteLocalTransaction(*primitive.Message) primitive.LocalTransactionState {
 	fmt.Println(halfIsStored)
 	select {}
 }
@@ -85,19 +85,19 @@ func member(group string, listener primitive.TransactionListener) (rocketmq.Tran
 	return p, err
 }
 
-func beKilled(group, topic string) error {
-	p, err := member(group, &doomed{})
+func sendAndBlock(group, topic string) error {
+	p, err := member(group, &blockingListener{})
 	if err == nil {
 		_, err = p.SendMessageInTransaction(context.Background(), later(topic, "commit, orphaned"))
 	}
 	return err
 }
 
-// Decided by their producer, by its answer to a check, and by that of another member of its group after
-// it was killed. The topic has one queue, so that a message shows that nothing else came before it.
+// Tests transactions that are resolved directly, by a check, and by another producer after a crash. The
+// topic has one queue, so receiving a message proves that no unexpected message preceded it.
 func transactions() {
 	group, topic := "transactions"+run, "TransactionsGo"+run
-	listener := &book{ids: map[string]string{}, asked: map[string]int{}}
+	listener := &bodyListener{ids: map[string]string{}, asked: map[string]int{}}
 	came := make(chan *primitive.MessageExt, 1000)
 	p, err := member(group, listener)
 	if err != nil {
@@ -120,16 +120,16 @@ func transactions() {
 		case msg := <-came:
 			body := string(msg.Body)
 			if msg.Topic != topic || msg.GetKeys() != "key-"+body || msg.GetTags() != "TagA" {
-				return "", fmt.Errorf("%s came as %v", body, msg)
+				return "", fmt.Errorf("%s arrived as %v", body, msg)
 			}
 			return body, nil
 		case <-time.After(90 * time.Second):
 			listener.Lock()
 			defer listener.Unlock()
-			return "", fmt.Errorf("nothing came; asked about: %v", listener.asked)
+			return "", fmt.Errorf("received no message; transaction checks: %v", listener.asked)
 		}
 	}
-	mustCome := func(kind string) error {
+	mustReceive := func(kind string) error {
 		var expected, bodies []string
 		for i := 0; i < transactionsEach; i++ {
 			body, err := next()
@@ -141,7 +141,7 @@ func transactions() {
 		}
 		sort.Strings(bodies)
 		if fmt.Sprint(bodies) != fmt.Sprint(expected) {
-			return fmt.Errorf("came: %v", bodies)
+			return fmt.Errorf("received: %v", bodies)
 		}
 		return nil
 	}
@@ -170,8 +170,8 @@ func transactions() {
 		return
 	}
 	defer push.Shutdown()
-	check("transactions: what is committed comes", func() error { return mustCome("commit") })
-	check("transactions: unknown, then decided by a check", func() error {
+	check("transactions: committed messages arrive", func() error { return mustReceive("commit") })
+	check("transactions: unknown, then resolved by a check", func() error {
 		for i := 0; i < transactionsEach; i++ {
 			for _, kind := range []string{"unknown, roll back", "unknown, commit"} {
 				if _, err := send(fmt.Sprintf("%s-%d", kind, i)); err != nil {
@@ -179,9 +179,9 @@ func transactions() {
 				}
 			}
 		}
-		return mustCome("unknown, commit")
+		return mustReceive("unknown, commit")
 	})
-	check("transactions: its producer is killed, another answers", func() error {
+	check("transactions: another producer takes over", func() error {
 		other := exec.Command(os.Args[0], namesrv, group, topic)
 		other.Stderr = os.Stderr
 		words, err := other.StdoutPipe()
@@ -195,21 +195,21 @@ func transactions() {
 		other.Process.Kill()
 		other.Wait()
 		if strings.TrimSpace(word) != halfIsStored {
-			return fmt.Errorf("the other producer said %q", word)
+			return fmt.Errorf("the other producer printed %q", word)
 		}
 		body, err := next()
 		if err == nil && body != "commit, orphaned" {
-			err = fmt.Errorf("%s came", body)
+			err = fmt.Errorf("received the unexpected message %s", body)
 		}
 		return err
 	})
-	check("transactions: nothing else comes", func() error {
+	check("transactions: no other message arrives", func() error {
 		if _, err := send("commit, the last"); err != nil {
 			return err
 		}
 		body, err := next()
 		if err == nil && body != "commit, the last" {
-			err = fmt.Errorf("%s came", body)
+			err = fmt.Errorf("received the unexpected message %s", body)
 		}
 		return err
 	})

@@ -16,7 +16,7 @@ import (
 
 const traceTopic = "RMQ_SYS_TRACE_TOPIC"
 
-// Notes all that comes.
+// Records every delivery.
 func (d *deliveries) listen(_ context.Context, messages ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 	for _, msg := range messages {
 		d.add(msg)
@@ -51,7 +51,7 @@ func bySQL(p rocketmq.Producer) error {
 	return got.check(topic, expected, 1)
 }
 
-// Two members of a group each get every message.
+// Both consumers of a broadcast group must receive every message.
 func broadcast(p rocketmq.Producer) error {
 	topic := "WaysGo-broadcast" + run
 	bodies, err := sendAll(p, topic, "broadcast", 20)
@@ -68,24 +68,24 @@ func broadcast(p rocketmq.Producer) error {
 	}
 	for i, got := range members {
 		if err := got.await(len(bodies)); err != nil {
-			return fmt.Errorf("member %d: %w", i, err)
+			return fmt.Errorf("consumer %d: %w", i, err)
 		}
 		if err := got.check(topic, bodies, 1); err != nil {
-			return fmt.Errorf("member %d: %w", i, err)
+			return fmt.Errorf("consumer %d: %w", i, err)
 		}
 	}
 	return nil
 }
 
-// A producer and a consumer with traces: what they did with a message can be read in the topic of traces.
+// With tracing enabled, the trace topic must record the send and the consumption of a message.
 func traces(p rocketmq.Producer) error {
 	topic := "WaysGo-traced" + run
-	// This client sends traces only to a topic that exists. RocketMQ and hotfire create it at the start if
-	// `traceTopicEnable` is set; any other producer's first message creates it, too.
+	// This client sends traces only to a topic that exists. RocketMQ and hotfire create it at startup if
+	// `traceTopicEnable` is set. Here an ordinary send creates it.
 	if _, err := p.SendSync(context.Background(), later(traceTopic, "first")); err != nil {
 		return err
 	}
-	if err := known(traceTopic); err != nil {
+	if err := awaitRoute(traceTopic); err != nil {
 		return err
 	}
 	names := primitive.NewPassthroughResolver([]string{namesrv})
@@ -143,7 +143,7 @@ func traces(p rocketmq.Producer) error {
 }
 
 func newPull(group, topic string) (rocketmq.PullConsumer, error) {
-	if err := known(topic); err != nil {
+	if err := awaitRoute(topic); err != nil {
 		return nil, err
 	}
 	pull, err := rocketmq.NewPullConsumer(
@@ -161,7 +161,7 @@ func newPull(group, topic string) (rocketmq.PullConsumer, error) {
 	return pull, err
 }
 
-// Polls and acknowledges; another member goes on after what is acknowledged.
+// Polls and acknowledges messages. A second consumer must resume after the acknowledged ones.
 func polls(p rocketmq.Producer) error {
 	topic := "WaysGo-polls" + run
 	got := newDeliveries()
@@ -200,7 +200,7 @@ func polls(p rocketmq.Producer) error {
 // Pulls one queue from an offset.
 func pullsFrom(p rocketmq.Producer) error {
 	topic := "WaysGo-pulls" + run
-	var batch []*primitive.Message // it goes to one queue
+	var batch []*primitive.Message // a batch goes to a single queue
 	for i := 0; i < 10; i++ {
 		batch = append(batch, later(topic, fmt.Sprintf("pulls-%d", i)))
 	}
@@ -239,10 +239,10 @@ func requests(p rocketmq.Producer) error {
 			}
 			reply, err := consumer.CreateReplyMessage(msg, nil)
 			if err == nil {
-				// CreateReplyMessage takes the body for properties.
+				// CreateReplyMessage misinterprets its body argument as properties.
 				reply.Body = append([]byte("reply to "), msg.Body...)
 				_, err = p.SendSync(context.Background(), reply)
-				// The broker knows who asks by a heartbeat, and this client sends its first one after a second.
+				// Retry until the broker knows the requester, whose first heartbeat is sent after one second.
 				for i := 0; i < 100 && err != nil; i++ {
 					time.Sleep(100 * time.Millisecond)
 					_, err = p.SendSync(context.Background(), reply)
@@ -294,11 +294,11 @@ func requests(p rocketmq.Producer) error {
 	return nil
 }
 
-// Other ways to get messages, beside each other.
-func otherWays(p rocketmq.Producer) {
-	besideEachOther(p, map[string]func(rocketmq.Producer) error{
+// Tests filters, broadcasts, traces, pull consumers and request-reply concurrently.
+func otherFeatures(p rocketmq.Producer) {
+	runConcurrently(p, map[string]func(rocketmq.Producer) error{
 		"selection by SQL92":                        bySQL,
-		"broadcast to two members":                  broadcast,
+		"broadcast to two consumers":                broadcast,
 		"message traces":                            traces,
 		"pull consumer: polls, acknowledges":        polls,
 		"pull consumer: a queue from an offset":     pullsFrom,

@@ -20,7 +20,7 @@
   </dependencies>
   <profiles>
     <profile>
-      <!-- Part of the client since 5.3. -->
+      <!-- ACL support is a separate artifact before 5.3. -->
       <id>accounts</id>
       <activation><property><name>rocketmq.version</name><value>4.9.8</value></property></activation>
       <dependencies>

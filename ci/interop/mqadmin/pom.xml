@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- RocketMQ's own operators' tool, all commands in one process. -->
+<!-- Runs the commands of RocketMQ's admin tool, mqadmin, in one process. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>hotfire</groupId>

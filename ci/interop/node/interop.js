@@ -1,12 +1,12 @@
 'use strict';
-// The npm client ali-ons against a running broker: sends and consumes, and checks what arrived.
+// Tests the npm client ali-ons against a running broker by sending messages and verifying their delivery.
 
 const { Producer, Consumer, Message } = require('ali-ons');
 
 const nameSrv = process.argv[2];
 const run = Date.now().toString(36);
-// ali-ons creates no topics: the caller has created this one, and those that `listen` names. A retry topic
-// is created with the first heartbeat of its group, too, but this client learns of that half a minute later.
+// ali-ons cannot create topics, so the caller creates this topic and those passed to `listen`. The caller also
+// creates the retry topics, because this client would find automatically created ones only after 30 s.
 const topic = process.argv[3];
 const silent = { info() {}, debug() {}, warn() {}, error() {} };
 const options = { nameSrv: [ nameSrv ], accessKeyId: 'a', accessKeySecret: 's', httpclient: {}, logger: silent };
@@ -41,14 +41,14 @@ async function consume(group, tag, expected) {
   await sleep(500);
   await consumer.close();
   for (const body of expected) if (!received.has(body)) throw new Error(`${received.size} of ${expected.size}; ${body} is missing`);
-  for (const body of received.keys()) if (!expected.has(body)) throw new Error(`${body} was not to come`);
+  for (const body of received.keys()) if (!expected.has(body)) throw new Error(`received the unexpected message ${body}`);
 }
 
-// The levels of ci/interop/run that matter here: the first retry is one of level 3, the second of level 4.
+// The first retry uses delay level 3 and the second uses level 4, as configured in ci/interop/run.
 const retriesMs = [ 1000, 2000 ];
 
-// Consumers start one after another. When one starts, ali-ons asks for the members of every group in its
-// process; if the broker does not know one of them yet, the new consumer pulls and never calls its listener.
+// Consumers start one after another. At each startup, ali-ons queries the consumers of every group in its
+// process. If the broker does not know one of those groups yet, the new consumer pulls and never calls its listener.
 let lastStart = Promise.resolve();
 function listen(...args) {
   const start = lastStart.then(() => startListener(...args));
@@ -56,7 +56,7 @@ function listen(...args) {
   return start;
 }
 
-// A group's listener that notes what it gets, and fails where it is told to.
+// Starts a consumer that records its deliveries, and fails each attempt for which `fails` returns true.
 async function startListener(topic, group, attempts, fails) {
   const order = [];
   const byBody = new Map();
@@ -69,7 +69,7 @@ async function startListener(topic, group, attempts, fails) {
     if (!byBody.has(body)) byBody.set(body, []);
     byBody.get(body).push({ at: Date.now(), times: message.reconsumeTimes, keys: message.keys, from: message.retryTopic });
     order.push(`${body}/${message.reconsumeTimes}`);
-    if (fails(message.reconsumeTimes)) throw new Error('as it is meant to');
+    if (fails(message.reconsumeTimes)) throw new Error('intentional failure');
   });
   await consumer.ready();
   const has = topic => [ ...consumer.processQueueTable.values() ].some(it => it.messageQueue.topic === topic);
@@ -81,19 +81,19 @@ async function startListener(topic, group, attempts, fails) {
 async function exactly(listener, count) {
   for (let i = 0; i < 900 && listener.order.length < count; i++) await sleep(100);
   await sleep(1500);
-  if (listener.order.length !== count) throw new Error(`${listener.order.length} instead of ${count} came: ${listener.order}`);
+  if (listener.order.length !== count) throw new Error(`${listener.order.length} instead of ${count} received: ${listener.order}`);
   for (const [ body, all ] of listener.byBody) {
     for (const one of all) if (one.keys !== `key-${body}`) throw new Error(`the keys of ${body} are ${one.keys}`);
   }
 }
 
-function mustBeTheLadder(listener, bodies) {
+function mustBackOff(listener, bodies) {
   for (const body of bodies) {
     const got = listener.byBody.get(body) || [];
     if (got.map(one => one.times).join() !== '0,1,2') throw new Error(`${body}: ${listener.order}`);
     retriesMs.forEach((pause, i) => {
       const waited = got[i + 1].at - got[i].at;
-      if (waited < pause) throw new Error(`attempt ${i + 1} of ${body} came after ${waited} ms`);
+      if (waited < pause) throw new Error(`attempt ${i + 1} of ${body} arrived after ${waited} ms`);
     });
   }
 }
@@ -122,7 +122,7 @@ async function byLevel(producer, topic) {
   await listener.close();
   for (const [ body, at ] of due) {
     const early = at - listener.byBody.get(body)[0].at;
-    if (early > 0) throw new Error(`${body} came ${early} ms early`);
+    if (early > 0) throw new Error(`${body} arrived ${early} ms early`);
   }
 }
 
@@ -131,7 +131,7 @@ async function failsTwice(producer, topic) {
   const listener = await listen(topic, topic, 16, times => times < 2);
   await exactly(listener, 9);
   await listener.close();
-  mustBeTheLadder(listener, bodies);
+  mustBackOff(listener, bodies);
 }
 
 async function alwaysFails(producer, topic) {
@@ -139,7 +139,7 @@ async function alwaysFails(producer, topic) {
   const listener = await listen(topic, topic, 2, () => true);
   await exactly(listener, 9);
   await listener.close();
-  mustBeTheLadder(listener, bodies);
+  mustBackOff(listener, bodies);
   const letters = await listen(`%DLQ%${topic}`, `${topic}-reader`, 16, () => false);
   await exactly(letters, 3);
   await letters.close();
@@ -168,7 +168,7 @@ async function alwaysFails(producer, topic) {
   });
   await check('push consumer', () => consume('push', '*', sent));
   await check('push consumer of one tag', () => consume('tagged', 'TagA', tagged));
-  // These wait most of their time, and so run beside each other.
+  // These checks mostly wait, so they run concurrently.
   await Promise.all([
     check('delayed sends by level', () => byLevel(producer, `${topic}-levels`)),
     check('a listener that fails twice', () => failsTwice(producer, `${topic}-again`)),

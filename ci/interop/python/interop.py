@@ -1,5 +1,4 @@
-"""The Python client, which is the C++ client 1.x behind ctypes, against a running broker: sends and consumes, and
-checks what arrived."""
+"""Tests the Python client, a ctypes wrapper of the C++ client 1.x, against a running broker."""
 
 import os
 import sys
@@ -16,10 +15,10 @@ from rocketmq.ffi import MessageModel
 namesrv = sys.argv[1]
 run = format(int(time.time() * 1000), 'x')
 topic = 'InteropPython_' + run
-# The levels of ci/interop/run that matter here: the first retry is one of level 3, the second of level 4.
+# The first retry uses delay level 3 and the second uses level 4, as configured in ci/interop/run.
 retries = [1, 2]
 passed = failed = 0
-counts = threading.Lock()  # some checks run beside each other
+counts = threading.Lock()  # some checks run concurrently
 
 
 def check(name, body):
@@ -38,31 +37,31 @@ def check(name, body):
 
 
 class Consumer(PushConsumer):
-    """A listener that raises is to get the message again. The package lets the exception leave its callback, and
-    what C++ gets then is undefined: here it is a clear RECONSUME_LATER."""
+    """Returns RECONSUME_LATER when the listener raises IntentionalFailure. The package itself lets exceptions
+    escape from the callback, which leaves the value returned to C++ undefined."""
 
     def _register_callback(self, callback):
         def answer(consumer, message):
             try:
                 return callback(consumer, message)
-            except MeantToFail:
+            except IntentionalFailure:
                 return 1
         super()._register_callback(answer)
 
 
-class MeantToFail(Exception):
+class IntentionalFailure(Exception):
     pass
 
 
 class Listener:
-    """A push consumer that notes what it gets: (body, attempt, time)."""
+    """A push consumer that records each delivery as (body, attempt, time)."""
 
     def __init__(self, group, topic, tag='*', fails=lambda message: False, **options):
         self.got = []
         self.fails = fails
         self.consumer = Consumer(group + run, **options)
         self.consumer.set_namesrv_addr(namesrv)
-        # Members of a group in one process need names of their own.
+        # Consumers of one group in the same process need distinct instance names.
         self.consumer.set_instance_name('%s%s-%d' % (group, run, time.time_ns()))
         self.consumer.subscribe(topic, self.listen, tag)
         self.consumer.start()
@@ -73,13 +72,13 @@ class Listener:
             body = 'wrong properties of ' + body
         self.got.append((body, message.reconsume_times, time.time()))
         if self.fails(message):
-            raise MeantToFail
+            raise IntentionalFailure
 
     def bodies(self):
         return [body for body, _, _ in self.got if not body.startswith('probe')]
 
     def wait(self, expected, linger=0.5):
-        """Waits for these bodies, and a moment for what is not to come."""
+        """Waits for the expected bodies, and then briefly for unexpected ones."""
         for _ in range(600):
             if len(self.bodies()) >= len(expected):
                 break
@@ -106,12 +105,12 @@ def message(topic, body, tag='TagA'):
 
 def finish():
     print('%d passed, %d failed' % (passed, failed), flush=True)
-    # Without the destructors of the C++ library.
+    # Exit without running the destructors of the C++ library.
     os._exit(min(failed, 1))
 
 
 def with_account(secret, accepted):
-    """Sends with an account to a broker that wants to know who asks."""
+    """Sends with credentials to a broker that has access control enabled."""
     shop = Producer('shop' + secret)
     shop.set_namesrv_addr(namesrv)
     shop.set_session_credentials('the-shop', secret, '')
@@ -119,7 +118,7 @@ def with_account(secret, accepted):
     try:
         came = shop.send_sync(message('Orders', 'bought')).status
     except RocketMQException as error:
-        # The C++ client hides the refusal: it tries each queue, and then complains of a missing route.
+        # The C++ client hides the rejection: it tries each queue and then reports a missing route.
         came = error
     assert (came == SendStatus.OK) == accepted, came
 
@@ -228,7 +227,7 @@ def broadcast():
     where = topic + '_broadcast'
     send_all(where, 'probe', 1)
     members = [Listener('broadcast', where, message_model=MessageModel.BROADCASTING) for _ in range(2)]
-    # A new member begins at the end of each queue.
+    # A new consumer starts at the end of each queue, so send probes until both are receiving.
     for _ in range(300):
         if all(member.got for member in members):
             break
@@ -253,18 +252,18 @@ def delayed():
     with Listener('levels', where) as listener:
         listener.wait(list(due))
         for body, _, at in listener.got:
-            # The server's clock counts whole milliseconds.
-            assert at > due[body] - 0.001, '%s came %f s early' % (body, due[body] - at)
+            # The server's clock has millisecond resolution.
+            assert at > due[body] - 0.001, '%s arrived %f s early' % (body, due[body] - at)
 
 
 def fails(group, attempts, failures):
-    """Sends a message that fails this many times, and returns what came in this many attempts.
+    """Sends a message whose listener fails `failures` times, and returns its `attempts` deliveries.
 
-    It is one message: of several that come at once, the C++ client shows the listener none behind one that fails,
-    and all of them fail."""
+    Only one message is sent. When a message in a batch fails, the C++ client fails the whole batch without
+    passing the remaining messages to the listener."""
     where = topic + '_' + group
     send_all(where, 'first', 1)
-    # The group's first heartbeat creates its retry topic, and its next member knows that from the start.
+    # The group's first heartbeat creates its retry topic, so the next consumer finds that topic at startup.
     with Listener(group, where) as listener:
         listener.wait(['first-0'])
     send_all(where, group, 1)
@@ -277,12 +276,12 @@ def fails_twice():
     got = fails('again', 3, 2)
     assert [times for _, times, _ in got] == [0, 1, 2], got
     for pause, (_, _, before), (_, _, after) in zip(retries, got, got[1:]):
-        # The server's clock counts whole milliseconds.
+        # The server's clock has millisecond resolution.
         assert after - before > pause - 0.001, got
 
 
 def always_fails():
-    """After 16 retries, as the group has it: this client cannot choose another number."""
+    """The message is dead-lettered after the group's default of 16 retries, which this client cannot change."""
     fails('dead', 17, 17)
     with Listener('reader-of-dead', '%DLQ%dead' + run) as listener:
         listener.wait(['dead-0'])
@@ -292,7 +291,7 @@ for name, body in [
     ('sync send of 500', sync),
     ('async send of 100', asynchronous),
     ('oneway send of 50', oneway),
-    # RocketMQ's brokers store it as one message.
+    # RocketMQ stores this client's batch as a single message.
     *([] if os.environ.get('SERVER') else [('batch of 20', batch)]),
     ('push consumer', consume),
     ('push consumer of one tag', consume_tag),
@@ -300,10 +299,10 @@ for name, body in [
     check(name, body)
 with ThreadPoolExecutor(16) as all_at_once:
     for name, body in [
-        ('progress is kept', progress),
+        ('offsets are committed', progress),
         ('orderly sends, orderly consumer', orderly),
         ('pull consumer, a compressed message', pull),
-        ('broadcast to two members', broadcast),
+        ('broadcast to two consumers', broadcast),
         ('delayed sends by level', delayed),
         ('a listener that fails twice', fails_twice),
         ('a listener that always fails: a dead letter', always_fails),

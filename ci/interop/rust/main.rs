@@ -1,7 +1,7 @@
-//! The Rust client against a running cluster, hotfire's or RocketMQ's: sends in every way, consumes in
-//! every way, and checks what arrived. `ci/interop/run rust` starts one and calls this with its name
-//! server.
-#![expect(clippy::disallowed_methods, reason = "a program of its own, on a real cluster")]
+//! Tests the Rust client's send and consume modes against a running hotfire or RocketMQ cluster.
+//!
+//! `ci/interop/run rust` starts a cluster and passes its name server address to this program.
+#![expect(clippy::disallowed_methods, reason = "this program runs against a real cluster")]
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,10 +19,10 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Check = Result<(), Failure>;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// How long anything may take to arrive.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The maximum time to wait for a message.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One client, and names that no other run uses.
+/// A client and a number that makes this run's topic and group names unique.
 #[derive(Clone)]
 struct Run {
     namesrv: String,
@@ -49,7 +49,7 @@ impl Run {
     }
 }
 
-/// The bodies that came, in their order.
+/// The received bodies, in delivery order.
 #[derive(Clone, Default)]
 struct Bodies(Arc<Mutex<Vec<String>>>);
 
@@ -62,9 +62,9 @@ impl Bodies {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(text(message));
     }
 
-    /// Waits for as many, and then for more that should not come.
-    async fn come(&self, count: usize) -> Vec<String> {
-        let deadline = Instant::now() + PATIENCE;
+    /// Waits for `count` bodies, and then briefly for unexpected ones.
+    async fn wait_for(&self, count: usize) -> Vec<String> {
+        let deadline = Instant::now() + TIMEOUT;
         while self.all().len() < count && Instant::now() < deadline {
             pause(SECOND / 50).await;
         }
@@ -80,9 +80,9 @@ impl MessageListener for Bodies {
     }
 }
 
-/// A Java broker that has just started on a busy machine refuses some sends for a while.
-fn patient() -> ProducerConfig {
-    ProducerConfig { retries_max: 100, send_timeout: PATIENCE, ..ProducerConfig::default() }
+/// Retries for longer, because a Java broker that has just started may reject sends under load.
+fn retrying() -> ProducerConfig {
+    ProducerConfig { retries_max: 100, send_timeout: TIMEOUT, ..ProducerConfig::default() }
 }
 
 fn text(message: &MessageExt) -> String {
@@ -90,7 +90,11 @@ fn text(message: &MessageExt) -> String {
 }
 
 fn same<T: PartialEq + std::fmt::Debug>(found: T, expected: T) -> Check {
-    if found == expected { Ok(()) } else { Err(format!("{found:?} and not {expected:?}").into()) }
+    if found == expected {
+        Ok(())
+    } else {
+        Err(format!("found {found:?}, expected {expected:?}").into())
+    }
 }
 
 fn sorted(mut bodies: Vec<String>) -> Vec<String> {
@@ -103,7 +107,7 @@ async fn pause(time: Duration) {
 }
 
 async fn batches_and_filters(run: Run) -> Check {
-    let config = ProducerConfig { batch_size_max: 1_000, ..patient() };
+    let config = ProducerConfig { batch_size_max: 1_000, ..retrying() };
     let producer = Producer::start(&run.client, &run.name("batches"), config)?;
     let message = |number: u32| {
         let tag = if number.is_multiple_of(2) { "even" } else { "odd" };
@@ -126,7 +130,7 @@ async fn batches_and_filters(run: Run) -> Check {
         let (bodies, config) = (Bodies::default(), run.group(&format!("filter{number}")));
         let listener = Arc::new(bodies.clone());
         let consumer = PushConsumer::start(&run.client, config, vec![subscription], listener)?;
-        same(sorted(bodies.come(expected.len()).await), expected)?;
+        same(sorted(bodies.wait_for(expected.len()).await), expected)?;
         consumer.shutdown().await;
     }
     producer.shutdown().await;
@@ -141,7 +145,7 @@ async fn order_and_dead_letters(run: Run) -> Check {
     }
     let bodies = Bodies::default();
     let noted = bodies.clone();
-    // a3 fails always, b5 once.
+    // a3 always fails, and b5 fails once.
     let listener = move |delivery: Delivery| {
         let noted = noted.clone();
         async move {
@@ -161,7 +165,7 @@ async fn order_and_dead_letters(run: Run) -> Check {
         ..run.group("order")
     };
     let consumer = PushConsumer::start(&run.client, config, run.all("Order"), Arc::new(listener))?;
-    let came = bodies.come(17).await;
+    let came = bodies.wait_for(17).await;
     let of = |key| came.iter().filter(|body| body.starts_with(key)).cloned().collect::<Vec<_>>();
     same(of('a'), [0, 1, 2, 4, 5, 6, 7, 8].map(|number| format!("a{number}")).to_vec())?;
     same(of('b'), (0..9).map(|number| format!("b{number}")).collect())?;
@@ -170,7 +174,7 @@ async fn order_and_dead_letters(run: Run) -> Check {
     let topic = vec![Subscription::all(topic::dead_letter(&run.name("order")))];
     let config = run.group("undertaker");
     let consumer = PushConsumer::start(&run.client, config, topic, Arc::new(dead.clone()))?;
-    same(dead.come(1).await, vec!["a3".to_owned()])?;
+    same(dead.wait_for(1).await, vec!["a3".to_owned()])?;
     consumer.shutdown().await;
     Ok(())
 }
@@ -179,14 +183,14 @@ async fn keys_and_traces(run: Run) -> Check {
     let trace_topic = Some(topic::TRACE.to_owned());
     let config = ClientConfig { trace_topic, ..run.namesrv.as_str().into() };
     let client = Client::connect(config)?;
-    let producer = Producer::start(&client, &run.name("traced"), patient())?;
+    let producer = Producer::start(&client, &run.name("traced"), retrying())?;
     let key = run.name("key");
     let message = run.message("Keys", "found").with_keys(format!("{key} other"));
     let id = producer.send(message).await?.message_id;
     let bodies = Bodies::default();
     let listener = Arc::new(bodies.clone());
     let consumer = PushConsumer::start(&client, run.group("tracing"), run.all("Keys"), listener)?;
-    same(bodies.come(1).await, vec!["found".to_owned()])?;
+    same(bodies.wait_for(1).await, vec!["found".to_owned()])?;
     consumer.shutdown().await;
     producer.shutdown().await;
     client.shutdown().await;
@@ -198,10 +202,10 @@ async fn keys_and_traces(run: Run) -> Check {
         begin_ms: 0,
         end_ms: i64::MAX as u64,
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let found = run.client.query_message(&query(run.name("Keys"), &key)).await?;
-        // The topic may be made by this very trace.
+        // The query can fail until the first trace has created the topic.
         let traces = run.client.query_message(&query(topic::TRACE.to_owned(), &id)).await;
         let traces = traces.unwrap_or_default();
         let traces: String = traces.iter().map(text).collect();
@@ -221,21 +225,23 @@ async fn keys_and_traces(run: Run) -> Check {
 
 async fn delay(run: Run) -> Check {
     let sent = Instant::now();
-    // The second level is 2 s here.
+    // `ci/interop/run` sets delay level 2 to 2 s.
     run.producer.send(run.message("Delay", "late").with_delay_level(2)).await?;
     let bodies = Bodies::default();
     let listener = Arc::new(bodies.clone());
     let (config, topics) = (run.group("delay"), run.all("Delay"));
     let consumer = PushConsumer::start(&run.client, config, topics, listener)?;
-    same(bodies.come(1).await, vec!["late".to_owned()])?;
+    same(bodies.wait_for(1).await, vec!["late".to_owned()])?;
     consumer.shutdown().await;
     match sent.elapsed() {
-        early if early < 2 * SECOND => Err(format!("it came after {early:?}").into()),
+        early if early < 2 * SECOND => {
+            Err(format!("the message arrived after only {early:?}").into())
+        }
         _ => Ok(()),
     }
 }
 
-/// Bodies say what becomes of their transactions.
+/// A transaction listener that takes each outcome from the message body.
 struct Local;
 
 impl TransactionListener for Local {
@@ -254,7 +260,7 @@ impl TransactionListener for Local {
 }
 
 async fn transactions(run: Run) -> Check {
-    let (group, config) = (run.name("transactions"), patient());
+    let (group, config) = (run.name("transactions"), retrying());
     let producer = TransactionProducer::start(&run.client, &group, config, Arc::new(Local))?;
     for body in ["commit", "roll back", "to be asked"] {
         producer.send(run.message("Transaction", body)).await?;
@@ -263,7 +269,7 @@ async fn transactions(run: Run) -> Check {
     let listener = Arc::new(bodies.clone());
     let (config, topics) = (run.group("decided"), run.all("Transaction"));
     let consumer = PushConsumer::start(&run.client, config, topics, listener)?;
-    same(sorted(bodies.come(2).await), vec!["commit".to_owned(), "to be asked".to_owned()])?;
+    same(sorted(bodies.wait_for(2).await), vec!["commit".to_owned(), "to be asked".to_owned()])?;
     consumer.shutdown().await;
     producer.shutdown().await;
     Ok(())
@@ -283,11 +289,11 @@ async fn broadcast(run: Run) -> Check {
             members.push((client, consumer, bodies));
         }
         for (client, consumer, bodies) in members {
-            same(bodies.come(1).await, vec![round.to_owned()])?;
+            same(bodies.wait_for(1).await, vec![round.to_owned()])?;
             consumer.shutdown().await;
             client.shutdown().await;
         }
-        // In the second round each goes on behind the first message.
+        // In the second round, each consumer resumes after the first message.
         run.producer.send(run.message("Broadcast", "second")).await?;
     }
     Ok(())
@@ -296,7 +302,7 @@ async fn broadcast(run: Run) -> Check {
 async fn compression(run: Run) -> Check {
     let long = "and so on, ".repeat(1_000);
     for compression in [Compression::Zlib, Compression::Lz4, Compression::Zstd] {
-        let config = ProducerConfig { compression: Some(compression), ..patient() };
+        let config = ProducerConfig { compression: Some(compression), ..retrying() };
         let producer = Producer::start(&run.client, &run.name("compress"), config)?;
         producer.send(run.message("Long", long.as_str())).await?;
         producer.shutdown().await;
@@ -304,7 +310,7 @@ async fn compression(run: Run) -> Check {
     let (config, topics) = (run.group("long"), run.all("Long"));
     let consumer = LitePullConsumer::start(&run.client, config, topics)?;
     for _ in 0..3 {
-        let delivery = consumer.poll(PATIENCE).await.ok_or("nothing came")?;
+        let delivery = consumer.poll(TIMEOUT).await.ok_or("received no message")?;
         same(text(&delivery.messages[0]), long.clone())?;
     }
     consumer.shutdown().await;
@@ -326,7 +332,7 @@ async fn streams_and_commits(run: Run) -> Check {
     let (config, topics) = (run.group("stream"), run.all("Stream"));
     let consumer = LitePullConsumer::start(&run.client, config, topics)?;
     for number in 3..6 {
-        let delivery = consumer.poll(PATIENCE).await.ok_or("nothing came")?;
+        let delivery = consumer.poll(TIMEOUT).await.ok_or("received no message")?;
         same(text(&delivery.messages[0]), number.to_string())?;
     }
     consumer.shutdown().await;
@@ -359,12 +365,12 @@ async fn requests(run: Run) -> Check {
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
-    let namesrv = std::env::args().nth(1).ok_or("interop NAMESRV")?;
+    let namesrv = std::env::args().nth(1).ok_or("usage: interop NAMESRV")?;
     let client = Client::connect(namesrv.as_str())?;
     let number = std::process::id();
-    let producer = Producer::start(&client, "InteropRust", patient())?;
+    let producer = Producer::start(&client, "InteropRust", retrying())?;
     let run = Run { namesrv, client, producer, number };
-    // They wait most of the time, so that they run at once.
+    // The checks mostly wait, so they run concurrently.
     let checks: [(&str, Boxed<'static, Check>); 9] = [
         ("batches; filters by tag and SQL", Box::pin(batches_and_filters(run.clone()))),
         ("order, failures and dead letters", Box::pin(order_and_dead_letters(run.clone()))),
@@ -373,7 +379,7 @@ async fn main() -> Result<(), Failure> {
         ("transactions", Box::pin(transactions(run.clone()))),
         ("a broadcast, twice", Box::pin(broadcast(run.clone()))),
         ("compressed bodies", Box::pin(compression(run.clone()))),
-        ("a stream; a consumer that asks", Box::pin(streams_and_commits(run.clone()))),
+        ("a stream; a pull consumer", Box::pin(streams_and_commits(run.clone()))),
         ("requests and replies", Box::pin(requests(run.clone()))),
     ];
     let started = Instant::now();

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The official broker and name server, and a client that drives them and hotfire over one store directory. -->
+<!-- RocketMQ's broker and name server, and a test driver that alternates RocketMQ and hotfire on one store. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>hotfire</groupId>

@@ -17,8 +17,8 @@ import org.apache.rocketmq.remoting.protocol.subscription.SubscriptionGroupConfi
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
 /**
- * The requests of RocketMQ's dashboard, page by page and in the order in which its pages make them, over
- * the VIP channel, as it does by default. Argument: the name server. Ends with 1 if any was refused.
+ * Replays the requests of RocketMQ's dashboard page by page: Dashboard NAMESRV. Like the dashboard, it uses
+ * the VIP channel. Exits with 1 if any request fails.
  */
 public class Dashboard {
     interface Call { Object of() throws Exception; }
@@ -26,8 +26,8 @@ public class Dashboard {
     static final String TOPIC = "DashboardTopic", GROUP = "DashboardGroup", CLUSTER = "DefaultCluster";
     static int failed;
 
-    /** Makes a call and says how it ended; null when it was refused, or there is nothing. */
-    static Object ask(String page, String what, Call call) {
+    /** Makes a call and prints its outcome. Returns the result, or null if the call failed. */
+    static Object request(String page, String what, Call call) {
         try {
             Object answer = call.of();
             System.out.printf("ok      %-9s %s%n", page, what);
@@ -54,30 +54,30 @@ public class Dashboard {
         admin.setVipChannelEnabled(true);
         admin.start();
 
-        ClusterInfo cluster = (ClusterInfo) ask("Cluster", "list", admin::examineBrokerClusterInfo);
+        ClusterInfo cluster = (ClusterInfo) request("Cluster", "list", admin::examineBrokerClusterInfo);
         String broker = cluster.getBrokerAddrTable().values().iterator().next().selectBrokerAddr();
-        Object figures = ask("Cluster", "figures", () -> admin.fetchBrokerRuntimeStats(broker).getTable());
+        Object figures = request("Cluster", "statistics", () -> admin.fetchBrokerRuntimeStats(broker).getTable());
         for (String name : new String[] {"getTotalTps", "putTps", "getTransferredTps", "msgPutTotalTodayNow", "runtime"}) {
-            check("home", "the figure " + name, figures != null && ((Map<?, ?>) figures).containsKey(name));
+            check("home", "the statistic " + name, figures != null && ((Map<?, ?>) figures).containsKey(name));
         }
-        ask("Cluster", "configuration", () -> admin.getBrokerConfig(broker));
+        request("Cluster", "configuration", () -> admin.getBrokerConfig(broker));
 
-        ask("Topic", "create", () -> { admin.createAndUpdateTopicConfig(broker, new TopicConfig(TOPIC, 4, 4, 6)); return 1; });
-        ask("Topic", "list", admin::fetchAllTopicList);
-        ask("Topic", "system topics", () -> admin.getDefaultMQAdminExtImpl().getMqClientInstance().getMQClientAPIImpl()
+        request("Topic", "create", () -> { admin.createAndUpdateTopicConfig(broker, new TopicConfig(TOPIC, 4, 4, 6)); return 1; });
+        request("Topic", "list", admin::fetchAllTopicList);
+        request("Topic", "system topics", () -> admin.getDefaultMQAdminExtImpl().getMqClientInstance().getMQClientAPIImpl()
             .getSystemTopicList(10_000));
-        Object config = ask("Topic", "settings", () -> admin.examineTopicConfig(broker, TOPIC));
+        Object config = request("Topic", "settings", () -> admin.examineTopicConfig(broker, TOPIC));
         check("Topic", "4 queues", config != null && ((TopicConfig) config).getWriteQueueNums() == 4);
-        ask("Topic", "route", () -> admin.examineTopicRouteInfo(TOPIC));
+        request("Topic", "route", () -> admin.examineTopicRouteInfo(TOPIC));
 
         DefaultMQProducer producer = new DefaultMQProducer("DashboardProducer");
         producer.setNamesrvAddr(namesrv);
         producer.setInstanceName("producer");
         producer.setVipChannelEnabled(true);
         producer.start();
-        SendResult sent = (SendResult) ask("Topic", "send a message",
+        SendResult sent = (SendResult) request("Topic", "send a message",
             () -> producer.send(new Message(TOPIC, "TagA", "key", "body".getBytes())));
-        // One for each queue at least: a group is reset where it has progress in all of them.
+        // Send to every queue, because resetting a group requires a committed offset in each queue.
         for (int i = 0; i < 8; i++) {
             producer.send(new Message(TOPIC, "TagA", "more", "body".getBytes()));
         }
@@ -91,38 +91,38 @@ public class Dashboard {
         Thread.sleep(8_000);
         String client = consumer.getDefaultMQPushConsumerImpl().getmQClientFactory().getClientId();
 
-        ask("Topic", "status", () -> admin.examineTopicStats(TOPIC));
-        ask("Topic", "consumers", () -> admin.queryTopicConsumeByWho(TOPIC));
-        ask("home", "messages of a topic", () -> admin.viewBrokerStatsData(broker, "TOPIC_PUT_NUMS", TOPIC));
+        request("Topic", "status", () -> admin.examineTopicStats(TOPIC));
+        request("Topic", "consumers", () -> admin.queryTopicConsumeByWho(TOPIC));
+        request("home", "messages of a topic", () -> admin.viewBrokerStatsData(broker, "TOPIC_PUT_NUMS", TOPIC));
 
-        ask("Consumer", "groups", () -> admin.getAllSubscriptionGroup(broker, 10_000));
-        ask("Consumer", "progress", () -> admin.examineConsumeStats(GROUP));
-        ask("Consumer", "progress in a topic", () -> admin.examineConsumeStats(GROUP, TOPIC));
-        Object members = ask("Consumer", "clients", () -> admin.examineConsumerConnectionInfo(GROUP).getConnectionSet());
+        request("Consumer", "groups", () -> admin.getAllSubscriptionGroup(broker, 10_000));
+        request("Consumer", "offsets", () -> admin.examineConsumeStats(GROUP));
+        request("Consumer", "offsets in a topic", () -> admin.examineConsumeStats(GROUP, TOPIC));
+        Object members = request("Consumer", "clients", () -> admin.examineConsumerConnectionInfo(GROUP).getConnectionSet());
         check("Consumer", "one client", members != null && ((Set<?>) members).size() == 1);
-        ask("Consumer", "settings", () -> admin.examineSubscriptionGroupConfig(broker, GROUP));
-        Object info = ask("Consumer", "a client's state", () -> admin.getConsumerRunningInfo(GROUP, client, false));
+        request("Consumer", "settings", () -> admin.examineSubscriptionGroupConfig(broker, GROUP));
+        Object info = request("Consumer", "a client's state", () -> admin.getConsumerRunningInfo(GROUP, client, false));
         check("Consumer", "a state", info != null);
         consumer.getDefaultMQPushConsumerImpl().persistConsumerOffset();
         Thread.sleep(500);
-        ask("Consumer", "reset", () -> admin.resetOffsetByTimestamp(TOPIC, GROUP, 0, true));
-        ask("Consumer", "create", () -> {
+        request("Consumer", "reset", () -> admin.resetOffsetByTimestamp(TOPIC, GROUP, 0, true));
+        request("Consumer", "create", () -> {
             SubscriptionGroupConfig group = new SubscriptionGroupConfig();
             group.setGroupName("DashboardOther");
             admin.createAndUpdateSubscriptionGroupConfig(broker, group);
             return 1;
         });
-        ask("Consumer", "delete", () -> { admin.deleteSubscriptionGroup(broker, "DashboardOther", true); return 1; });
+        request("Consumer", "delete", () -> { admin.deleteSubscriptionGroup(broker, "DashboardOther", true); return 1; });
 
-        ask("Producer", "clients", () -> admin.examineProducerConnectionInfo("DashboardProducer", TOPIC));
+        request("Producer", "clients", () -> admin.examineProducerConnectionInfo("DashboardProducer", TOPIC));
 
-        MessageExt message = (MessageExt) ask("Message", "by id", () -> admin.viewMessage(TOPIC, sent.getMsgId()));
-        ask("Message", "by key", () -> admin.queryMessage(TOPIC, "key", 64, 0, System.currentTimeMillis() + 60_000));
-        ask("Message", "who has it", () -> admin.messageTrackDetail(message));
-        ask("Message", "consume it again", () -> admin.consumeMessageDirectly(GROUP, client, TOPIC, sent.getMsgId()));
+        MessageExt message = (MessageExt) request("Message", "by id", () -> admin.viewMessage(TOPIC, sent.getMsgId()));
+        request("Message", "by key", () -> admin.queryMessage(TOPIC, "key", 64, 0, System.currentTimeMillis() + 60_000));
+        request("Message", "consumption status", () -> admin.messageTrackDetail(message));
+        request("Message", "consume it again", () -> admin.consumeMessageDirectly(GROUP, client, TOPIC, sent.getMsgId()));
 
-        ask("Ops", "name server's configuration", () -> admin.getNameServerConfig(Collections.singletonList(namesrv)));
-        ask("Ops", "change a setting", () -> {
+        request("Ops", "name server's configuration", () -> admin.getNameServerConfig(Collections.singletonList(namesrv)));
+        request("Ops", "change a setting", () -> {
             Properties properties = new Properties();
             properties.setProperty("traceOn", "true");
             admin.updateBrokerConfig(broker, properties);
@@ -131,13 +131,13 @@ public class Dashboard {
 
         consumer.shutdown();
         producer.shutdown();
-        ask("Topic", "delete", () -> {
+        request("Topic", "delete", () -> {
             admin.deleteTopicInBroker(new HashSet<>(Collections.singleton(broker)), TOPIC);
             admin.deleteTopicInNameServer(new HashSet<>(Collections.singleton(namesrv)), TOPIC);
             return 1;
         });
         admin.shutdown();
-        System.out.println(failed == 0 ? "dashboard: every page has its answers" : "dashboard: " + failed + " failed");
+        System.out.println(failed == 0 ? "dashboard: all requests succeeded" : "dashboard: " + failed + " failed");
         System.exit(failed == 0 ? 0 : 1);
     }
 }

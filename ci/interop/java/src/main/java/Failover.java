@@ -18,9 +18,11 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 
 /**
- * What an unmodified client notices while its broker's leader is lost: Failover NAMESRV TOPIC NAME. Sends a message
- * every 10 ms and consumes them. For each line on the standard input it prints the longest time without a successful
- * send since the line before, in ms, and how many sends failed; at the end, whether all that was acknowledged came.
+ * Measures a leader failover as an unmodified client sees it: Failover NAMESRV TOPIC NAME.
+ *
+ * Sends a message every 10 ms and consumes the topic. For each line on stdin, it prints the longest time in ms without
+ * a successful send and the number of failed sends since the previous line. When stdin is closed, it prints how many
+ * acknowledged messages were lost or stored twice.
  */
 public class Failover {
     static final AtomicLong last = new AtomicLong(System.nanoTime());
@@ -33,13 +35,13 @@ public class Failover {
 
     public static void main(String[] args) throws Exception {
         Set<String> acknowledged = ConcurrentHashMap.newKeySet();
-        Map<String, Set<String>> places = new ConcurrentHashMap<>();
+        Map<String, Set<String>> offsets = new ConcurrentHashMap<>();
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("failover" + args[2]);
         consumer.setNamesrvAddr(args[0]);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(args[1], "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
-            messages.forEach(message -> places
+            messages.forEach(message -> offsets
                 .computeIfAbsent(new String(message.getBody(), StandardCharsets.UTF_8), body -> ConcurrentHashMap.newKeySet())
                 .add(message.getQueueId() + ":" + message.getQueueOffset()));
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
@@ -47,7 +49,7 @@ public class Failover {
         DefaultMQProducer producer = new DefaultMQProducer("failover" + args[2]);
         producer.setNamesrvAddr(args[0]);
         producer.start();
-        // Each send has a thread of its own, as in an application: one that waits holds up no other.
+        // Each send runs in its own thread, as in an application, so a blocked send delays no other.
         ExecutorService senders = Executors.newCachedThreadPool();
         ScheduledExecutorService clock = Executors.newSingleThreadScheduledExecutor();
         AtomicLong numbers = new AtomicLong();
@@ -72,7 +74,7 @@ public class Failover {
         BufferedReader marks = new BufferedReader(new InputStreamReader(System.in));
         while (marks.readLine() != null) {
             if (!consumes) {
-                // The topic is there by now.
+                // The topic exists by now.
                 consumer.start();
                 consumes = true;
             }
@@ -83,11 +85,11 @@ public class Failover {
         clock.awaitTermination(10, TimeUnit.SECONDS);
         senders.shutdown();
         senders.awaitTermination(30, TimeUnit.SECONDS);
-        for (int tries = 0; tries < 90 && !places.keySet().containsAll(acknowledged); tries++) {
+        for (int tries = 0; tries < 90 && !offsets.keySet().containsAll(acknowledged); tries++) {
             Thread.sleep(1_000);
         }
-        long lost = acknowledged.stream().filter(body -> !places.containsKey(body)).count();
-        long twice = places.values().stream().filter(at -> at.size() > 1).count();
+        long lost = acknowledged.stream().filter(body -> !offsets.containsKey(body)).count();
+        long twice = offsets.values().stream().filter(at -> at.size() > 1).count();
         System.out.println(acknowledged.size() + " acknowledged, " + lost + " of them not consumed, " + twice + " stored twice");
         System.exit(lost == 0 && !acknowledged.isEmpty() ? 0 : 1);
     }

@@ -32,10 +32,10 @@ import org.apache.rocketmq.common.message.MessageClientExt;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
-/** Sends and consumes every way the first broker knows, and checks what arrived. */
+/** Tests the Java client's send and consume modes against a running broker. */
 public class Interop {
     static final int WAIT_SECONDS = 90;
-    /** Clients of 5.x can do more, most of which RocketMQ 4 does not know. */
+    /** True for a 5.x client, which has features that a RocketMQ 4 broker does not support. */
     static final boolean IS_5 = Arrays.stream(Message.class.getMethods())
         .anyMatch(method -> method.getName().equals("setDelayTimeMs"));
     static final boolean SERVER_IS_4 = Boolean.getBoolean("interop.server-is-4");
@@ -63,7 +63,7 @@ public class Interop {
         }
     }
 
-    /** Some checks run beside each other. */
+    /** Synchronized because some checks run concurrently. */
     private static synchronized void count(boolean holds) {
         passed += holds ? 1 : 0;
         failed += holds ? 0 : 1;
@@ -117,9 +117,9 @@ public class Interop {
                 SendResult result = producer.send(message("sync", i));
                 note(result, "sync-" + i);
                 Long before = last.put(result.getMessageQueue(), result.getQueueOffset());
-                must(before == null || before < result.getQueueOffset(), "queue offsets do not rise");
+                must(before == null || before < result.getQueueOffset(), "queue offsets do not increase");
             }
-            must(last.size() > 1, "one queue took all");
+            must(last.size() > 1, "all messages went to one queue");
         });
         check("async send of 200", () -> {
             CountDownLatch answered = new CountDownLatch(200);
@@ -235,7 +235,7 @@ public class Interop {
             consumer.start();
             Thread.sleep(3000);
             consumer.shutdown();
-            must(received.isEmpty(), received.size() + " messages came twice");
+            must(received.isEmpty(), received.size() + " messages were redelivered");
         });
         check("push consumer of one tag", () -> {
             Set<String> wanted = new TreeSet<>();
@@ -281,7 +281,7 @@ public class Interop {
             sameAsSent(both, sent);
             one.retainAll(late);
             two.retainAll(late);
-            must(!one.isEmpty() && !two.isEmpty(), "one of the two got nothing of the late ones");
+            must(!one.isEmpty() && !two.isEmpty(), "one consumer received none of the new messages");
         });
         check("orderly consumer (queue locks)", () -> {
             Map<Integer, Long> last = new ConcurrentHashMap<>();
@@ -359,7 +359,7 @@ public class Interop {
             consumer.shutdown();
         });
         if (IS_5 && SERVER_IS_4) {
-            return; // the lite pull consumer of 5.x has a request code of its own
+            return; // the lite pull consumer of 5.x uses a request code that RocketMQ 4 lacks
         }
         check("lite pull consumer", () -> {
             DefaultLitePullConsumer consumer = new DefaultLitePullConsumer("lite" + run);
@@ -388,7 +388,7 @@ public class Interop {
         return producer;
     }
 
-    /** Creates a topic, for clients that cannot. */
+    /** Creates a topic, on behalf of clients that cannot create topics. */
     static void create(String name) throws Exception {
         run = "";
         DefaultMQProducer producer = producer("creator");
@@ -413,7 +413,7 @@ public class Interop {
             }
             System.exit(0);
         }
-        // A new topic is shared out at the next rebalance, 20 s apart by default.
+        // The queues of a new topic are assigned at the next rebalance, which runs every 20 s by default.
         System.setProperty("rocketmq.client.rebalance.waitInterval", "1000");
         run = "_" + Long.toString(System.currentTimeMillis(), 36);
         topic = "Interop" + run;

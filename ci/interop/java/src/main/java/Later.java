@@ -25,16 +25,16 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /**
- * What comes later: delayed messages, those whose listener failed, and dead letters.
+ * Tests delayed messages, retries and dead letters.
  *
- * The server must have the short levels of ci/interop/run. All checks wait most of their time, so they
- * run beside each other. "Not early" is exact: a message is due so long after its send began at least.
+ * The server needs the short delay levels of ci/interop/run. The checks mostly wait, so they run concurrently.
+ * Early delivery is detected exactly, because each delay is measured from before its send began.
  */
 final class Later {
-    /** The level of the first retry is 3, that of the second 4. */
+    /** The first retry uses delay level 3, and the second uses level 4. */
     static final int FIRST_RETRY_MS = 1000;
     static final int SECOND_RETRY_MS = 2000;
-    /** How long one waits for what must not come again. */
+    /** How long to wait for unexpected redeliveries. */
     static final int LINGER_MS = 1500;
     private static final long ELEVEN_YEARS_S = 11L * 366 * 86400;
 
@@ -52,12 +52,12 @@ final class Later {
 
         Delivery(MessageExt message) {
             this.message = message;
-            // The client counts up the same object when it keeps the message itself.
+            // Copy the count, because the client increments it on the same object when it retries locally.
             times = message.getReconsumeTimes();
         }
     }
 
-    /** What a group's listener got, by body, in order. */
+    /** The deliveries that a listener received, by body and in order. */
     static final class Deliveries {
         private final Map<String, List<Delivery>> byBody = new TreeMap<>();
         private final List<String> order = new ArrayList<>();
@@ -84,9 +84,9 @@ final class Later {
             for (int i = 0; i < Interop.WAIT_SECONDS * 10 && count() < expected; i++) {
                 Thread.sleep(100);
             }
-            Interop.must(count() >= expected, count() + " of " + expected + " came: " + order());
+            Interop.must(count() >= expected, count() + " of " + expected + " received: " + order());
             Thread.sleep(LINGER_MS);
-            Interop.must(count() == expected, count() - expected + " more than " + expected + " came: " + order());
+            Interop.must(count() == expected, count() - expected + " more than " + expected + " received: " + order());
         }
     }
 
@@ -95,12 +95,12 @@ final class Later {
         checks.put("delayed sends by level", this::byLevel);
         checks.put("a listener that fails twice", this::failsTwice);
         checks.put("a listener that always fails: dead letters", this::alwaysFails);
-        checks.put("delayLevelWhenNextConsume -1: dead at once", this::deadAtOnce);
+        checks.put("delayLevelWhenNextConsume -1: dead letter", this::deadAtOnce);
         checks.put("an orderly listener that suspends", this::orderly);
         if (Interop.IS_5 && !Interop.SERVER_IS_4) {
             checks.put("delayed sends by time", this::byTime);
             checks.put("a recalled message", this::recalled);
-            checks.put("a time beyond the limit is refused", this::refused);
+            checks.put("a time beyond the limit is rejected", this::refused);
         }
         List<Thread> threads = new ArrayList<>();
         checks.forEach((name, check) -> threads.add(new Thread(() -> Interop.check(name, check))));
@@ -113,7 +113,7 @@ final class Later {
     private void byLevel() throws Exception {
         String topic = topic("levels");
         Map<String, Long> due = new HashMap<>();
-        // 18 levels there are: 99 counts as the highest.
+        // There are 18 levels, so 99 is treated as the highest.
         int[][] levels = {{99, 3000}, {18, 3000}, {2, 2000}, {1, 1000}};
         for (int[] level : levels) {
             for (int i = 0; i < 5; i++) {
@@ -123,10 +123,10 @@ final class Later {
                 send(message);
             }
         }
-        mustComeWhenDue(topic, due);
+        mustArriveWhenDue(topic, due);
     }
 
-    /** As 5.x clients ask for it, whose methods 4.9 does not have. */
+    /** Tests the arbitrary delays of 5.x clients. It uses reflection because 4.9 lacks these methods. */
     private void byTime() throws Exception {
         String topic = topic("times");
         Map<String, Long> due = new HashMap<>();
@@ -141,7 +141,7 @@ final class Later {
             due.put("past-" + i, now);
             send(timed(message(topic, "past-" + i), "setDeliverTimeMs", now - 5000));
         }
-        mustComeWhenDue(topic, due);
+        mustArriveWhenDue(topic, due);
     }
 
     private void recalled() throws Exception {
@@ -149,7 +149,7 @@ final class Later {
         SendResult sent = send(timed(message(topic, "recalled"), "setDelayTimeMs", 3000));
         send(timed(message(topic, "behind it"), "setDelayTimeMs", 4000));
         String handle = (String) SendResult.class.getMethod("getRecallHandle").invoke(sent);
-        Interop.must(handle != null && !handle.isEmpty(), "the answer has no handle to recall it");
+        Interop.must(handle != null && !handle.isEmpty(), "the response has no recall handle");
         Object id = DefaultMQProducer.class.getMethod("recallMessage", String.class, String.class)
             .invoke(producer, topic, handle);
         Interop.must(sent.getMsgId().equals(id), "recalled " + id + " instead of " + sent.getMsgId());
@@ -157,7 +157,7 @@ final class Later {
         DefaultMQPushConsumer consumer = succeeding(topic, deliveries);
         deliveries.await(1);
         consumer.shutdown();
-        Interop.must(deliveries.order().get(0).startsWith("behind it"), "came: " + deliveries.order());
+        Interop.must(deliveries.order().get(0).startsWith("behind it"), "received: " + deliveries.order());
     }
 
     private void refused() throws Exception {
@@ -170,17 +170,17 @@ final class Later {
         }
     }
 
-    /** Each comes once, not before it is due, and looks like an ordinary message of its topic. */
-    private void mustComeWhenDue(String topic, Map<String, Long> due) throws Exception {
+    /** Asserts that each message arrives once, unchanged, and not before it is due. */
+    private void mustArriveWhenDue(String topic, Map<String, Long> due) throws Exception {
         Deliveries deliveries = new Deliveries();
         DefaultMQPushConsumer consumer = succeeding(topic, deliveries);
         deliveries.await(due.size());
         consumer.shutdown();
         for (Map.Entry<String, Long> one : due.entrySet()) {
             List<Delivery> got = deliveries.of(one.getKey());
-            Interop.must(got.size() == 1, one.getKey() + " came " + got.size() + " times");
+            Interop.must(got.size() == 1, one.getKey() + " arrived " + got.size() + " times");
             long early = one.getValue() - got.get(0).at;
-            Interop.must(early <= 0, one.getKey() + " came " + early + " ms early");
+            Interop.must(early <= 0, one.getKey() + " arrived " + early + " ms early");
             mustBeTheSame(got.get(0).message, topic, one.getKey());
         }
     }
@@ -202,7 +202,7 @@ final class Later {
         for (int i = 0; i < 5; i++) {
             List<Delivery> got = deliveries.of("again-" + i);
             mustHaveTimes(got, 0, 1, 2);
-            mustBeTheLadder(got);
+            mustBackOff(got);
             for (Delivery one : got) {
                 mustBeTheSame(one.message, topic, "again-" + i);
             }
@@ -218,19 +218,19 @@ final class Later {
         Deliveries deliveries = new Deliveries();
         DefaultMQPushConsumer consumer = member("dead", topic, 2, (messages, context) -> {
             deliveries.add(messages.get(0));
-            throw new IllegalStateException("as it is meant to");
+            throw new IllegalStateException("intentional failure");
         });
         Map<String, MessageExt> dead = deadLetters("dead", 3);
         deliveries.await(9);
         consumer.shutdown();
         for (Map.Entry<String, SendResult> one : sent.entrySet()) {
             mustHaveTimes(deliveries.of(one.getKey()), 0, 1, 2);
-            mustBeTheLadder(deliveries.of(one.getKey()));
+            mustBackOff(deliveries.of(one.getKey()));
             MessageExt letter = dead.get(one.getKey());
             mustBeDead(letter, topic, one.getKey());
             String origin = letter.getProperty("ORIGIN_MESSAGE_ID");
             Interop.must(one.getValue().getOffsetMsgId().equals(origin), "its origin is " + origin);
-            Interop.must(letter.getReconsumeTimes() == 3, "it says " + letter.getReconsumeTimes() + " attempts");
+            Interop.must(letter.getReconsumeTimes() == 3, "the dead letter records " + letter.getReconsumeTimes() + " attempts");
         }
     }
 
@@ -248,7 +248,7 @@ final class Later {
         consumer.shutdown();
     }
 
-    /** One succeeds at the third attempt, another never does: the queue waits for both, in order. */
+    /** One message succeeds on its third attempt and another never does. The queue must wait for both. */
     private void orderly() throws Exception {
         String topic = topic("orderly");
         List<String> expected = new ArrayList<>();
@@ -273,7 +273,7 @@ final class Later {
         deliveries.await(expected.size());
         mustBeDead(deadLetters("orderly", 1).get("orderly-5"), topic, "orderly-5");
         consumer.shutdown();
-        Interop.must(deliveries.order().equals(expected), "came: " + deliveries.order());
+        Interop.must(deliveries.order().equals(expected), "received: " + deliveries.order());
     }
 
     private static void mustHaveTimes(List<Delivery> got, Integer... expected) {
@@ -282,11 +282,11 @@ final class Later {
         Interop.must(times.equals(Arrays.asList(expected)), "reconsumeTimes: " + times);
     }
 
-    /** The first retry is one of level 3, the second one of level 4. */
-    private static void mustBeTheLadder(List<Delivery> got) {
+    /** Asserts that the two retries waited for delay levels 3 and 4. */
+    private static void mustBackOff(List<Delivery> got) {
         long first = got.get(1).at - got.get(0).at, second = got.get(2).at - got.get(1).at;
         Interop.must(first >= FIRST_RETRY_MS && second >= SECOND_RETRY_MS,
-            "the retries came after " + first + " and " + second + " ms");
+            "the retries arrived after " + first + " and " + second + " ms");
     }
 
     private static void mustBeTheSame(MessageExt message, String topic, String body) {
@@ -303,11 +303,11 @@ final class Later {
 
     private static void mustBeDead(MessageExt letter, String topic, String body) {
         Interop.must(letter != null, "no dead letter has the body " + body);
-        Interop.must(topic.equals(letter.getProperty("RETRY_TOPIC")), "it comes from " + letter.getProperty("RETRY_TOPIC"));
+        Interop.must(topic.equals(letter.getProperty("RETRY_TOPIC")), "RETRY_TOPIC is " + letter.getProperty("RETRY_TOPIC"));
         mustHaveItsProperties(letter, body);
     }
 
-    /** The dead letters of a group, by body: COUNT of them. */
+    /** Waits until the group has exactly `count` dead letters, and returns them by body. */
     private static Map<String, MessageExt> deadLetters(String group, int count) throws Exception {
         DefaultMQPullConsumer reader = new DefaultMQPullConsumer("reader-of-" + group + Interop.run);
         reader.setNamesrvAddr(Interop.namesrv);
@@ -319,7 +319,7 @@ final class Later {
             Collection<MessageQueue> queues;
             try {
                 queues = reader.fetchSubscribeMessageQueues("%DLQ%" + group + Interop.run);
-            } catch (MQClientException notYet) { // the topic is made with the first dead letter
+            } catch (MQClientException notYet) { // the first dead letter creates the topic
                 continue;
             }
             Interop.must(queues.size() == 1, "queues of dead letters: " + queues);
@@ -353,20 +353,20 @@ final class Later {
     }
 
     private DefaultMQPushConsumer consumer(String group, String topic, int attempts) throws Exception {
-        mustBeKnown(producer, topic);
+        awaitRoute(producer, topic);
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group + Interop.run);
         consumer.setNamesrvAddr(Interop.namesrv);
         consumer.setInstanceName(group + System.nanoTime());
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setMaxReconsumeTimes(attempts);
-        // The first heartbeat of a group creates its retry topic; a client learns of it half a minute later.
+        // The first heartbeat creates the group's retry topic, which the client would otherwise find 30 s later.
         consumer.setPollNameServerInterval(500);
         consumer.subscribe(topic, "*");
         return consumer;
     }
 
-    /** A client that starts before its topic is registered knows no broker, and sends no heartbeat for 30 s. */
-    static void mustBeKnown(DefaultMQProducer producer, String topic) throws Exception {
+    /** Waits for a route. A client that starts without one knows no broker and sends no heartbeat for 30 s. */
+    static void awaitRoute(DefaultMQProducer producer, String topic) throws Exception {
         for (int tries = 0; ; tries++) {
             try {
                 producer.fetchPublishMessageQueues(topic);

@@ -8,7 +8,7 @@ import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 
-/** A message there and back, as the properties of TLS say: Secure NAMESRV. Exits with 1 when it is not served. */
+/** Sends and consumes one message with the JVM's TLS properties: Secure NAMESRV. Exits with 1 on failure. */
 public class Secure {
     public static void main(String[] args) throws Exception {
         String topic = "Secure" + System.nanoTime();
@@ -28,7 +28,7 @@ public class Secure {
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });
             consumer.start();
-            Interop.must(came.await(Interop.WAIT_SECONDS, TimeUnit.SECONDS), "nothing came");
+            Interop.must(came.await(Interop.WAIT_SECONDS, TimeUnit.SECONDS), "received no message");
             System.exit(0);
         } catch (Exception error) {
             System.err.println(error + ", " + error.getCause());

@@ -24,11 +24,10 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Transactional messages: decided by their producer, by its answer to a check, and by that of another
- * member of its group after it was killed.
+ * Tests transactions that are resolved directly, by a check, and by another producer after a crash.
  *
- * The topic has one queue, so that a message shows that nothing else came before it. A body says what
- * its local transaction comes to, and whether that is known at first.
+ * The topic has one queue, so receiving a message proves that no unexpected message preceded it. Each body
+ * encodes the outcome of its local transaction, and whether that outcome is initially unknown.
  */
 final class Transactions {
     private static final int COUNT = 5;
@@ -37,20 +36,20 @@ final class Transactions {
     private final String group = "transactions" + Interop.run;
     private final String topic = "Transactions" + Interop.run;
     private final BlockingQueue<MessageExt> came = new LinkedBlockingQueue<>();
-    private final Book book = new Book();
+    private final BodyListener outcomes = new BodyListener();
     private TransactionMQProducer producer;
 
     void run() throws Exception {
-        producer = member(group, book);
+        producer = member(group, outcomes);
         DefaultMQPushConsumer consumer = null;
         try {
             Interop.check("transactions: commit, roll back", this::decided);
-            Later.mustBeKnown(producer, topic);
+            Later.awaitRoute(producer, topic);
             consumer = consumer();
-            Interop.check("transactions: what is committed comes", () -> mustCome("commit"));
-            Interop.check("transactions: unknown, then decided by a check", this::checked);
-            Interop.check("transactions: its producer is killed, another answers", this::orphaned);
-            Interop.check("transactions: nothing else comes", this::nothingElse);
+            Interop.check("transactions: committed messages arrive", () -> mustReceive("commit"));
+            Interop.check("transactions: unknown, then resolved by a check", this::checked);
+            Interop.check("transactions: another producer takes over", this::orphaned);
+            Interop.check("transactions: no other message arrives", this::nothingElse);
         } finally {
             producer.shutdown();
             if (consumer != null) {
@@ -71,34 +70,34 @@ final class Transactions {
             send("unknown, roll back-" + i);
             send("unknown, commit-" + i);
         }
-        mustCome("unknown, commit");
+        mustReceive("unknown, commit");
         for (int i = 0; i < COUNT; i++) {
-            // The first answer was that it is not known yet.
-            Interop.must(book.asked("unknown, commit-" + i) >= 2, "nobody asked again");
+            // The first check returned UNKNOW, so the broker must have checked again.
+            Interop.must(outcomes.asked("unknown, commit-" + i) >= 2, "the broker did not repeat the check");
         }
     }
 
-    /** Another process stores half messages and dies before it decides. */
+    /** A second process sends a half message and is killed before it can commit. */
     private void orphaned() throws Exception {
         String java = System.getProperty("java.home") + "/bin/java";
-        Process doomed = new ProcessBuilder(java, "-cp", System.getProperty("java.class.path"),
+        Process crashing = new ProcessBuilder(java, "-cp", System.getProperty("java.class.path"),
             "-Drocketmq.client.logLevel=ERROR",
             "-Drocketmq.client.logRoot=" + System.getProperty("rocketmq.client.logRoot", "logs"),
             "Transactions", Interop.namesrv, group, topic).redirectError(ProcessBuilder.Redirect.INHERIT).start();
         try {
-            BufferedReader words = new BufferedReader(new InputStreamReader(doomed.getInputStream()));
+            BufferedReader words = new BufferedReader(new InputStreamReader(crashing.getInputStream()));
             String word = words.readLine();
-            Interop.must(STORED.equals(word), "the other producer said " + word);
+            Interop.must(STORED.equals(word), "the other producer printed " + word);
         } finally {
-            doomed.destroyForcibly().waitFor();
+            crashing.destroyForcibly().waitFor();
         }
-        Interop.must(next().equals("commit, orphaned"), "something else came");
+        Interop.must(next().equals("commit, orphaned"), "received an unexpected message");
     }
 
-    /** The producer that is killed: it waits in its local transaction. */
+    /** Runs the producer that gets killed. It blocks in its local transaction. */
     public static void main(String[] args) throws Exception {
         Interop.namesrv = args[0];
-        TransactionMQProducer doomed = member(args[1], new Book() {
+        TransactionMQProducer crashing = member(args[1], new BodyListener() {
             @Override public LocalTransactionState executeLocalTransaction(Message message, Object none) {
                 System.out.println(STORED);
                 try {
@@ -109,17 +108,17 @@ final class Transactions {
                 return LocalTransactionState.UNKNOW;
             }
         });
-        doomed.sendMessageInTransaction(message(args[2], "commit, orphaned"), null);
+        crashing.sendMessageInTransaction(message(args[2], "commit, orphaned"), null);
     }
 
     private void nothingElse() throws Exception {
         send("commit, the last");
         String last = next();
-        Interop.must(last.equals("commit, the last"), last + " came");
+        Interop.must(last.equals("commit, the last"), "received the unexpected message " + last);
     }
 
-    /** COUNT messages of this kind come, each once, as they were sent. */
-    private void mustCome(String kind) throws Exception {
+    /** Asserts that COUNT messages of this kind arrive, each once and unchanged. */
+    private void mustReceive(String kind) throws Exception {
         Set<String> expected = new TreeSet<>();
         List<String> bodies = new ArrayList<>();
         for (int i = 0; i < COUNT; i++) {
@@ -127,12 +126,12 @@ final class Transactions {
             bodies.add(next());
         }
         Collections.sort(bodies);
-        Interop.must(bodies.equals(new ArrayList<>(expected)), "came: " + bodies);
+        Interop.must(bodies.equals(new ArrayList<>(expected)), "received: " + bodies);
     }
 
     private String next() throws Exception {
         MessageExt message = came.poll(Interop.WAIT_SECONDS, TimeUnit.SECONDS);
-        Interop.must(message != null, "nothing came; asked about: " + book.asked);
+        Interop.must(message != null, "received no message; transaction checks: " + outcomes.asked);
         mustBeTheSame(message);
         return text(message);
     }
@@ -143,7 +142,7 @@ final class Transactions {
         Interop.must(("key-" + body).equals(message.getKeys()), "the keys of " + body + " are " + message.getKeys());
         Interop.must("TagA".equals(message.getTags()), "the tag of " + body + " is " + message.getTags());
         Interop.must("r\u00f6d".equals(message.getUserProperty("colour")), "properties: " + message.getProperties());
-        String id = book.ids.get(body);
+        String id = outcomes.ids.get(body);
         Interop.must(id == null || id.equals(message.getTransactionId()),
             "the transaction of " + body + " is " + message.getTransactionId() + " instead of " + id);
     }
@@ -152,7 +151,7 @@ final class Transactions {
         TransactionSendResult result = producer.sendMessageInTransaction(message(topic, body), null);
         Interop.must(result.getSendStatus() == SendStatus.SEND_OK, body + " got " + result);
         String id = result.getTransactionId();
-        Interop.must(Interop.SERVER_IS_4 || book.ids.get(body).equals(id), "the transaction of " + body + " is " + id);
+        Interop.must(Interop.SERVER_IS_4 || outcomes.ids.get(body).equals(id), "the transaction of " + body + " is " + id);
         return result.getLocalTransactionState();
     }
 
@@ -178,7 +177,7 @@ final class Transactions {
         producer.setInstanceName(group + System.nanoTime());
         producer.setSendMsgTimeout(10000);
         producer.setDefaultTopicQueueNums(1);
-        // A broker asks whom it knows by a heartbeat.
+        // The broker sends checks only to producers that have sent a heartbeat.
         producer.setHeartbeatBrokerInterval(1000);
         producer.setTransactionListener(listener);
         producer.start();
@@ -195,9 +194,9 @@ final class Transactions {
         return new String(message.getBody(), StandardCharsets.UTF_8);
     }
 
-    /** What local transactions came to, as the bodies say it. */
-    private static class Book implements TransactionListener {
-        /** The transaction's id by body, as it was when it ran. */
+    /** A transaction listener that takes each outcome from the message body. */
+    private static class BodyListener implements TransactionListener {
+        /** The id of each local transaction, by message body. */
         final Map<String, String> ids = new ConcurrentHashMap<>();
         final Map<String, Integer> asked = new ConcurrentHashMap<>();
 
@@ -214,7 +213,7 @@ final class Transactions {
             String body = text(message);
             String id = ids.get(body);
             if (id != null && !id.equals(message.getTransactionId())) {
-                System.out.println("asked about " + body + " as " + message.getTransactionId() + " instead of " + id);
+                System.out.println("the check for " + body + " has transaction id " + message.getTransactionId() + " instead of " + id);
                 return LocalTransactionState.ROLLBACK_MESSAGE;
             }
             int times = asked.merge(body, 1, Integer::sum);

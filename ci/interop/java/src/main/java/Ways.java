@@ -22,15 +22,15 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
-/** What fewer people use: conditions, broadcasts, traces, requests, popping. All at once: they mostly wait. */
+/** Tests SQL filters, broadcasts, traces, request-reply and pop consumption concurrently. */
 class Ways {
     static void run() throws Exception {
         List<Thread> running = Arrays.asList(
-            start("a condition in SQL", Ways::condition),
-            start("a broadcast to two", Ways::broadcast),
+            start("a SQL92 filter", Ways::condition),
+            start("a broadcast to two consumers", Ways::broadcast),
             start("a message trace", Ways::trace),
             start("request and reply", Ways::request),
-            start("messages popped by two (5.x)", Ways::pop));
+            start("two pop consumers (5.x)", Ways::pop));
         for (Thread thread : running) {
             thread.join();
         }
@@ -65,7 +65,7 @@ class Ways {
         for (int i = 0; i < 2; i++) {
             received[i] = ConcurrentHashMap.newKeySet();
             consumers[i] = Interop.push("broadcast", "*");
-            toEverybody(consumers[i]);
+            enableBroadcast(consumers[i]);
             consumers[i].registerMessageListener(Interop.into(received[i]));
             consumers[i].start();
         }
@@ -76,9 +76,9 @@ class Ways {
         }
     }
 
-    /** The model's class moved between 4.9 and 5.x. */
+    /** Uses reflection, because MessageModel moved to another package between 4.9 and 5.x. */
     @SuppressWarnings({"unchecked", "rawtypes"})
-    private static void toEverybody(DefaultMQPushConsumer consumer) throws Exception {
+    private static void enableBroadcast(DefaultMQPushConsumer consumer) throws Exception {
         for (Method method : DefaultMQPushConsumer.class.getMethods()) {
             if (method.getName().equals("setMessageModel")) {
                 Class model = method.getParameterTypes()[0];
@@ -135,7 +135,7 @@ class Ways {
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         consumer.start();
-        // With a callback: request() itself gives up at once in 5.3.3, whatever the broker.
+        // Use a callback, because the blocking request() of 5.3.3 fails immediately with any broker.
         CompletableFuture<String> reply = new CompletableFuture<>();
         Message question = new Message(topic, "T", "you".getBytes(StandardCharsets.UTF_8));
         producer.request(question, new RequestCallback() {
@@ -155,7 +155,7 @@ class Ways {
         producer.shutdown();
     }
 
-    /** The broker shares the messages out, one by one; nothing comes again once it is acknowledged. */
+    /** The broker distributes individual messages, and must not redeliver an acknowledged message. */
     private static void pop() throws Exception {
         if (!Interop.IS_5 || Interop.SERVER_IS_4) {
             return;
@@ -166,7 +166,7 @@ class Ways {
         Object api = factory.getClass().getMethod("getMQClientAPIImpl").invoke(factory);
         Class<?> mode = Class.forName("org.apache.rocketmq.common.message.MessageRequestMode");
         Method set = api.getClass().getMethod("setMessageRequestMode", String.class, String.class, String.class, mode, int.class, long.class);
-        // So that it knows the brokers' addresses.
+        // Load the route, so that the client knows the brokers' addresses.
         factory.getClass().getMethod("updateTopicRouteInfoFromNameServer", String.class).invoke(factory, Interop.topic);
         Set<String> brokers = new TreeSet<>();
         for (MessageQueue queue : producer.fetchPublishMessageQueues(Interop.topic)) {
@@ -191,6 +191,6 @@ class Ways {
         }
         producer.shutdown();
         Interop.sameAsSent(received, Interop.sent);
-        Interop.must(received.size() == Interop.sent.size(), received.size() - Interop.sent.size() + " came twice");
+        Interop.must(received.size() == Interop.sent.size(), received.size() - Interop.sent.size() + " were delivered twice");
     }
 }

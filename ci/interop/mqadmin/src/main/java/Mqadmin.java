@@ -18,9 +18,9 @@ import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.tools.command.MQAdminStartup;
 
 /**
- * Every command of mqadmin that is not about ACL, one after the other, against one cluster.
- * Arguments: name server, broker, a directory. Writes NAME.txt there for each, with ids, times and
- * addresses masked and the lines in order, so that two clusters can be compared.
+ * Runs every mqadmin command except the ACL commands against one cluster: Mqadmin NAMESRV BROKER DIR.
+ * Writes each command's output to DIR/NAME.txt. Ids, times and addresses are masked and the lines are
+ * sorted, so that the outputs of two clusters can be compared.
  */
 public class Mqadmin {
     static final String TOPIC = "MqadminTopic";
@@ -93,7 +93,7 @@ public class Mqadmin {
         "deleteSubGroup -c DefaultCluster -g MqadminOtherGroup -r true",
         "deleteTopic -c DefaultCluster -t MqadminOther",
         "topicStatus -t MqadminOther",
-        // These two go on until they are stopped.
+        // These two commands run until they are interrupted.
         "startMonitoring",
         "clusterRT -a 2 -s 10 -i 2",
     };
@@ -103,7 +103,7 @@ public class Mqadmin {
         Path out = Paths.get(args[2]);
         Files.createDirectories(out);
         System.setProperty("rocketmq.namesrv.addr", namesrv);
-        // Some commands end the process when they are done.
+        // Intercept System.exit, which some commands call when they finish.
         System.setSecurityManager(new SecurityManager() {
             public void checkExit(int status) { throw new SecurityException("exit " + status); }
             public void checkPermission(java.security.Permission permission) { }
@@ -126,7 +126,7 @@ public class Mqadmin {
         consumer.subscribe(TOPIC, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> ConsumeConcurrentlyStatus.CONSUME_SUCCESS);
         consumer.start();
-        // Until its offsets are committed and the broker has counted.
+        // Wait until the offsets are committed and the broker has updated its statistics.
         Thread.sleep(12_000);
         String client = consumer.getDefaultMQPushConsumerImpl().getmQClientFactory().getClientId();
         for (int at = 0; at < COMMANDS.length; at++) {
@@ -160,7 +160,7 @@ public class Mqadmin {
         Runtime.getRuntime().halt(0);
     }
 
-    /** What the command says, on either output. */
+    /** Runs a command and returns its combined stdout and stderr. */
     static String run(String[] words, int seconds) throws Exception {
         PrintStream out = System.out, err = System.err;
         ByteArrayOutputStream said = new ByteArrayOutputStream();
@@ -184,10 +184,10 @@ public class Mqadmin {
         command.join(1000);
         System.setOut(out);
         System.setErr(err);
-        return said.toString("UTF-8") + (ended ? "" : "\n(went on)\n");
+        return said.toString("UTF-8") + (ended ? "" : "\n(still running)\n");
     }
 
-    /** The text without what differs from run to run; lines in order, because Java's tables have none. */
+    /** Masks values that vary between runs, and sorts the lines because Java's hash maps are unordered. */
     static String masked(String text, String namesrv, String broker, String directory) {
         text = text.replace(namesrv, "NAMESRV").replace(broker, "BROKER").replace(directory, "DIR")
             .replaceAll("\\b[0-9A-F]{32,}\\b", "ID")

@@ -11,21 +11,21 @@ import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import java.util.zip.CRC32;
 
-/** The files of a stopped store, read byte by byte with neither broker's code (internals.md §1). */
+/** Parses the files of a stopped store independently of both brokers (docs/rocketmq/internals.md §1). */
 final class Files49 {
     private static final int MAGIC = 0xDAA320A7;
     private static final int BLANK = 0xCBD43194;
     private static final long[] LEVELS = {1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540,
         600, 1200, 1800, 3600, 7200};
 
-    /** A record, and what its ConsumeQueue entry must be. */
+    /** The ConsumeQueue entry that a record must have. */
     record Entry(long offset, int size, long tagsCode) { }
 
     final Map<String, Entry> records = new HashMap<>();
     int entries = 0;
     int segments = 0;
 
-    /** Reads the whole log, then holds every queue entry against it. */
+    /** Reads the whole log, and then verifies every queue entry against it. */
     static Files49 check(Path store) throws IOException {
         Files49 files = new Files49();
         for (Path segment : sorted(store.resolve("commitlog"))) {
@@ -66,21 +66,21 @@ final class Files49 {
     private static void mustBeZero(ByteBuffer bytes, Path path) {
         while (bytes.remaining() >= 8) {
             int at = bytes.position();
-            Image.must(bytes.getLong() == 0, path + ": old bytes at " + at + " behind the end");
+            Image.must(bytes.getLong() == 0, path + ": stale bytes at " + at + " after the end of the log");
         }
     }
 
     private void record(ByteBuffer record, long offset) {
-        Image.must(record.getLong(28) == offset, "the record at " + offset + " says " + record.getLong(28));
+        Image.must(record.getLong(28) == offset, "the record at " + offset + " stores the offset " + record.getLong(28));
         int body = record.getInt(84);
         CRC32 crc = new CRC32();
         crc.update(record.slice(88, body));
-        Image.must((crc.getValue() & 0x7FFFFFFF) == record.getInt(8), "the body at " + offset);
+        Image.must((crc.getValue() & 0x7FFFFFFF) == record.getInt(8), "wrong body checksum at " + offset);
         int at = 88 + body;
         String topic = text(record, at + 1, record.get(at) & 0xFF);
         at += 1 + (record.get(at) & 0xFF);
         String properties = text(record, at + 2, record.getShort(at));
-        Image.must(at + 2 + record.getShort(at) == record.limit(), "lengths of the record at " + offset);
+        Image.must(at + 2 + record.getShort(at) == record.limit(), "inconsistent lengths in the record at " + offset);
         int transaction = record.getInt(36) & 0xC;
         if (transaction == 4 || transaction == 12) {
             return;
@@ -88,7 +88,7 @@ final class Files49 {
         String key = topic + "/" + record.getInt(12) + "/" + record.getLong(20);
         long tags = tagsCode(topic, properties, record.getLong(56));
         Entry before = records.put(key, new Entry(offset, record.limit(), tags));
-        Image.must(before == null, key + " stands twice in the log");
+        Image.must(before == null, key + " occurs twice in the log");
     }
 
     private static long tagsCode(String topic, String properties, long stored) {
@@ -110,7 +110,7 @@ final class Files49 {
                 if (entry.size() == 0) {
                     break;
                 }
-                Image.must(next < 0 || at == next, name + " goes on at " + at + " instead of " + next);
+                Image.must(next < 0 || at == next, name + " continues at " + at + " instead of " + next);
                 next = at + 1;
                 if (entry.size() == Integer.MAX_VALUE && entry.offset() == 0) {
                     continue;

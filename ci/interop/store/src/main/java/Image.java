@@ -9,15 +9,15 @@ import org.apache.rocketmq.common.UtilAll;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
-/** What a broker shows of its queues: the bounds of each, and all its messages. */
+/** A snapshot of a broker's queues as a client reads them: their offset bounds and all their messages. */
 final class Image {
-    /** One queue. The messages are those of the offsets from MIN on. */
+    /** The bounds of one queue, and its messages starting at offset `min`. */
     record Queue(long min, long max, List<String> messages) { }
 
     private static final int EMPTY_PULLS_MAX = 100;
     final Map<String, Queue> queues = new TreeMap<>();
 
-    /** Everything that a client can read of these queues, pulled one after another. */
+    /** Pulls every message from these queues. */
     static Image of(DefaultMQPullConsumer client, Iterable<MessageQueue> queues) throws Exception {
         Image image = new Image();
         for (MessageQueue queue : queues) {
@@ -34,7 +34,7 @@ final class Image {
         return new Queue(min, max, messages);
     }
 
-    /** The messages of a queue from MIN to MAX. */
+    /** Pulls the messages of a queue from offset `min` up to `max`. */
     static List<MessageExt> pull(DefaultMQPullConsumer client, MessageQueue queue, long min, long max)
         throws Exception {
         List<MessageExt> messages = new ArrayList<>();
@@ -56,10 +56,10 @@ final class Image {
         return messages;
     }
 
-    /** Everything that is stored of a message, as text. */
+    /** Formats all stored fields of a message. */
     static String print(MessageExt message) {
         Map<String, String> properties = new TreeMap<>(message.getProperties());
-        // The client puts these two in by itself.
+        // The client adds these two properties itself.
         properties.remove("MIN_OFFSET");
         properties.remove("MAX_OFFSET");
         return message.getQueueOffset() + " log " + message.getCommitLogOffset()
@@ -75,7 +75,7 @@ final class Image {
         return queues.values().stream().mapToInt(queue -> queue.messages().size()).sum();
     }
 
-    /** Must be equal to what another broker shows of the same directory; queues of GROWING may have more. */
+    /** Asserts that `other` is identical, except that the topic `growing` may have more messages. */
     void mustEqual(Image other, String growing) {
         for (Map.Entry<String, Queue> entry : queues.entrySet()) {
             Queue mine = entry.getValue();

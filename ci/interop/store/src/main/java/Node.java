@@ -1,14 +1,11 @@
 import java.io.IOException;
-import java.net.InetSocketAddress;
-import java.net.ServerSocket;
-import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 
-/** A server in a process of its own: RocketMQ's name server, its broker, or hotfire's broker. */
+/** A server process: RocketMQ's name server, RocketMQ's broker or hotfire's broker. */
 final class Node {
     static final int START_SECONDS_MAX = 60;
     static final int STOP_SECONDS_MAX = 60;
@@ -33,23 +30,23 @@ final class Node {
         this.log = log;
     }
 
-    /** RocketMQ's name server on the port that CONF names. */
+    /** Starts RocketMQ's name server. */
     static Node namesrv(Path home, Path conf) throws Exception {
         return start("namesrv", java(JARS, home, "namesrv.NamesrvStartup", conf), home);
     }
 
-    /** RocketMQ's broker as CONF has it. */
+    /** Starts RocketMQ 4's broker. */
     static Node rocketmq(Path home, Path conf) throws Exception {
         return start("rocketmq", java(JARS, home, "broker.BrokerStartup", conf), home);
     }
 
-    /** That of RocketMQ 5. */
+    /** Starts RocketMQ 5's broker. */
     static Node rocketmq5(Path home, Path conf) throws Exception {
         String jars = System.getProperty("interop.rocketmq5") + "/*";
         return start("rocketmq5", java(jars, home, "broker.BrokerStartup", conf), home);
     }
 
-    /** hotfire's broker as the same CONF has it. */
+    /** Starts hotfire's broker, which reads the same configuration format. */
     static Node hotfire(String binary, Path home, Path conf) throws Exception {
         return start("hotfire", List.of(binary, "broker", "-c", conf.toString()), home);
     }
@@ -63,7 +60,7 @@ final class Node {
         }
         command.add("--add-exports=java.base/sun.nio.ch=ALL-UNNAMED");
         command.add("--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED");
-        // A disk that is fuller than RocketMQ likes is no subject of these tests.
+        // Tolerate a nearly full disk, which is irrelevant to these tests.
         command.add("-Drocketmq.broker.diskSpaceWarningLevelRatio=0.99");
         command.add("-Drocketmq.broker.diskSpaceCleanForciblyRatio=0.99");
         command.add("-Duser.home=" + home);
@@ -83,61 +80,52 @@ final class Node {
         return new Node(name, process, log);
     }
 
-    /** Waits until it takes connections. */
+    /** Waits until the server accepts connections. */
     void listens(int port) throws Exception {
-        for (int tries = 0; tries < START_SECONDS_MAX * 10; tries++) {
-            if (!process.isAlive()) {
-                break;
-            }
-            try (Socket socket = new Socket()) {
-                socket.connect(new InetSocketAddress("127.0.0.1", port), 100);
-                return;
-            } catch (IOException notYet) {
-                Thread.sleep(100);
-            }
+        Process waiting = xtask("await-port", String.valueOf(port), String.valueOf(process.pid()));
+        if (waiting.waitFor() != 0) {
+            throw new AssertionError(name + " does not listen on " + port + ":\n" + logTail());
         }
-        throw new AssertionError(name + " does not listen on " + port + ":\n" + words());
     }
 
-    /** Whether it ends by itself within the time; that is what a refused directory does. */
+    /** Returns true if the server exits by itself, as it must when it cannot open its store. */
     boolean ends() throws Exception {
         return process.waitFor(START_SECONDS_MAX, TimeUnit.SECONDS);
     }
 
-    /** Stops it cleanly, with SIGTERM. */
+    /** Shuts the server down gracefully with SIGTERM. */
     void stop() throws Exception {
         process.destroy();
         if (!process.waitFor(STOP_SECONDS_MAX, TimeUnit.SECONDS)) {
-            throw new AssertionError(name + " does not stop:\n" + words());
+            throw new AssertionError(name + " does not stop:\n" + logTail());
         }
     }
 
-    /** Ends it with SIGKILL. */
+    /** Kills the server with SIGKILL. */
     void kill() throws Exception {
         process.destroyForcibly().waitFor();
     }
 
-    /** Its last words. */
-    String words() throws IOException {
-        List<String> lines = everything();
+    /** Returns the end of the server's log. */
+    String logTail() throws IOException {
+        List<String> lines = logLines();
         return String.join("\n", lines.subList(Math.max(0, lines.size() - 15), lines.size()));
     }
 
-    /** All that it said. */
-    List<String> everything() throws IOException {
+    /** Returns the server's whole log. */
+    List<String> logLines() throws IOException {
         return Files.readAllLines(log);
     }
 
-    /** A port with its neighbours: RocketMQ's broker takes P-2, P and P+1. */
+    /** Returns a free port whose neighbours are also free, because a broker uses P-2, P and P+1. */
     static int freePort() throws IOException {
-        for (;;) {
-            int port = 20000 + (int) (Math.random() * 12000);
-            try (ServerSocket fast = new ServerSocket(port - 2); ServerSocket main = new ServerSocket(port);
-                ServerSocket ha = new ServerSocket(port + 1)) {
-                return port;
-            } catch (IOException taken) {
-                continue;
-            }
-        }
+        return Integer.parseInt(new String(xtask("free-ports", "1").getInputStream().readAllBytes()).trim());
+    }
+
+    /** Starts a task of the process harness, whose path the calling script exports as XTASK. */
+    private static Process xtask(String... arguments) throws IOException {
+        List<String> command = new ArrayList<>(List.of(System.getenv("XTASK")));
+        command.addAll(List.of(arguments));
+        return new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.INHERIT).start();
     }
 }

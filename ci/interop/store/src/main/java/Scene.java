@@ -25,11 +25,11 @@ import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.remoting.netty.NettyClientConfig;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
-/** One store directory, its brokers one after another, and what is known of its contents. */
+/** One test scenario: a store directory, the broker that currently serves it, and its expected contents. */
 final class Scene {
     static final int QUEUES = 4;
     private static final int DELAY_LEVELS = 18;
-    /** How long one waits for what must not come again. */
+    /** How long to wait for unexpected redeliveries. */
     private static final int LINGER_MS = 1500;
 
     private final String hotfire;
@@ -70,7 +70,7 @@ final class Scene {
         traffic = new Traffic(namesrv, name);
     }
 
-    /** A directory that RocketMQ accepts as its home. */
+    /** Creates a directory that RocketMQ accepts as ROCKETMQ_HOME. */
     static Path home(Path directory) throws Exception {
         Files.createDirectories(directory.resolve("conf"));
         for (String file : List.of("logback_broker.xml", "logback_namesrv.xml")) {
@@ -79,7 +79,7 @@ final class Scene {
         return directory;
     }
 
-    /** Lets go of everything, whatever state it is in. */
+    /** Shuts the clients down and kills the broker. */
     void end() throws Exception {
         traffic.end();
         client.shutdown();
@@ -94,12 +94,12 @@ final class Scene {
         broker = start(kind);
         broker.listens(port);
         for (int tries = 0; !admin.examineBrokerClusterInfo().getBrokerAddrTable().containsKey(name); tries++) {
-            Image.must(tries < 300, kind + " does not register:\n" + broker.words());
+            Image.must(tries < 300, kind + " does not register:\n" + broker.logTail());
             Thread.sleep(100);
         }
         if (kind.equals("rocketmq5")) {
-            // A name server of 4.9 takes topics only with a new version, and may have heard of a few of them
-            // under this one. A change of this setting registers all of them under the next.
+            // A 4.9 name server updates topics only when their data version changes, and may have seen only some
+            // topics at the current version. Updating this setting registers all topics with a new version.
             Properties same = new Properties();
             same.setProperty("brokerPermission", "6");
             admin.updateBrokerConfig("127.0.0.1:" + port, same);
@@ -110,7 +110,7 @@ final class Scene {
         return switch (kind) {
             case "hotfire" -> Node.hotfire(hotfire, home, conf);
             case "rocketmq5" -> {
-                // It writes several decisions down together, by default after 3 s.
+                // RocketMQ 5 batches transaction outcomes, by default for 3 s.
                 Path own = home.resolve("broker5.conf");
                 Files.writeString(own, Files.readString(conf) + "transactionOpBatchInterval=100\n");
                 yield Node.rocketmq5(home, own);
@@ -119,20 +119,20 @@ final class Scene {
         };
     }
 
-    /** More settings for the brokers that start from now on. */
+    /** Adds settings for brokers that are started later. */
     void set(String... settings) throws Exception {
         Files.writeString(conf, String.join("\n", settings) + "\n", StandardOpenOption.APPEND);
     }
 
-    /** hotfire must not open the directory while the broker that runs has it. */
+    /** Asserts that hotfire refuses to open the store while the current broker has locked it. */
     void mustBeLocked() throws Exception {
-        // On a port of its own: an address that is taken is told before the store is opened.
+        // Use another port, because hotfire reports a port conflict before it opens the store.
         Path other = home.resolve("second.conf");
         String settings = Files.readString(conf).replace("listenPort=" + port, "listenPort=" + Node.freePort());
         Files.writeString(other, settings);
         Node second = Node.hotfire(hotfire, home, other);
         Image.must(second.ends(), "hotfire opened a directory that " + broker.name + " serves");
-        Image.must(second.words().contains("lock"), "hotfire said no word about the lock:\n" + second.words());
+        Image.must(second.logTail().contains("lock"), "hotfire's error does not mention the lock:\n" + second.logTail());
     }
 
     void stop() throws Exception {
@@ -141,8 +141,8 @@ final class Scene {
     }
 
     /**
-     * Kills the broker once it has written the groups' progress: RocketMQ does so 10 s after its start. It
-     * must have written that of the delay levels, too, or what it has delivered comes again.
+     * Kills the broker after it has persisted the consumer offsets, which RocketMQ first does 10 s after startup.
+     * RocketMQ must also have persisted the delay offsets, or delayed messages would be redelivered.
      */
     void kill() throws Exception {
         mustBeWritten("consumerOffset.json");
@@ -152,7 +152,7 @@ final class Scene {
         killNow();
     }
 
-    /** Kills the broker, whatever it has not written yet. */
+    /** Kills the broker without waiting for it to persist anything. */
     void killNow() throws Exception {
         broker.kill();
         Image.must(Files.exists(store.resolve("abort")), broker.name + " had no abort file");
@@ -184,11 +184,11 @@ final class Scene {
         throw new AssertionError("no route to the topics");
     }
 
-    /** Everything that the broker shows of the topics, or of RocketMQ's own ones, too. */
+    /** Takes a snapshot of the test topics, and optionally of RocketMQ's system topics. */
     Image image(boolean withSystem) throws Exception {
         List<MessageQueue> queues = new ArrayList<>();
         for (String topic : traffic.topics()) {
-            // The topics are known to whoever has the directory: this asks the name server.
+            // Query the name server, to verify that the current broker loaded the topics from the store.
             List<MessageQueue> found = new ArrayList<>(queuesOf(topic));
             Image.must(found.size() == QUEUES, topic + " has " + found.size() + " queues");
             queues.addAll(found);
@@ -198,13 +198,13 @@ final class Scene {
                 queues.add(new MessageQueue("SCHEDULE_TOPIC_XXXX", name, queue));
             }
             // RocketMQ does not know its transaction topics until it first checks them, after 60 s:
-            // halves are read from the files only.
+            // half messages are verified only in the files.
             queues.add(new MessageQueue("%RETRY%" + retryGroup(), name, 0));
         }
         return Image.of(client, queues);
     }
 
-    /** The broker shows what the last one showed. Delayed messages may have come due since. */
+    /** Asserts that the broker serves the snapshot `before`, plus any delayed messages that became due. */
     void mustShow(Image before, boolean withSystem) throws Exception {
         before.mustEqual(image(withSystem), traffic.delayed);
     }
@@ -217,12 +217,12 @@ final class Scene {
         sendBack(0, Traffic.LEVEL_1S);
     }
 
-    /** Hands one message back, to come again after the time of LEVEL; gives its keys. */
+    /** Sends one message back for a retry at the delay `level`, and returns its keys. */
     String sendBack(int offset, int level) throws Exception {
         return Traffic.sendBack(client, new MessageQueue(traffic.normal, name, 0), retryGroup(), offset, level);
     }
 
-    /** The topic of transactions soon has these messages, by their keys, and no others. */
+    /** Waits until the transaction topic contains exactly the messages with these keys. */
     void mustHold(List<String> committed) throws Exception {
         List<MessageQueue> queues = new ArrayList<>(queuesOf(traffic.transaction));
         List<String> found = keys(queues);
@@ -234,8 +234,8 @@ final class Scene {
         mustBe(found, committed);
     }
 
-    /** What was delayed, and what goes to the retry topic, comes soon, each message once. */
-    void mustCome(List<String> delayed, List<String> again) throws Exception {
+    /** Waits until each delayed message and each retry has been delivered exactly once. */
+    void mustDeliver(List<String> delayed, List<String> again) throws Exception {
         MessageQueue retries = new MessageQueue("%RETRY%" + retryGroup(), name, 0);
         List<MessageQueue> queues = new ArrayList<>(queuesOf(traffic.delayed));
         for (int tries = 0; ; tries++) {
@@ -263,10 +263,10 @@ final class Scene {
     private static void mustBe(List<String> found, List<String> expected) {
         List<String> sorted = found.stream().sorted().toList();
         List<String> wanted = expected.stream().sorted().toList();
-        Image.must(sorted.equals(wanted), "came: " + sorted + "\n  instead of " + wanted);
+        Image.must(sorted.equals(wanted), "received: " + sorted + "\n  instead of " + wanted);
     }
 
-    /** A group that selects by SQL92 comes and goes; only RocketMQ takes it so far. */
+    /** Briefly runs a consumer with a SQL92 filter, so that RocketMQ persists the filter. */
     void selectBySql() throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(name + "-sql");
         consumer.setNamesrvAddr(admin.getNamesrvAddr());
@@ -279,8 +279,8 @@ final class Scene {
         consumer.shutdown();
     }
 
-    /** What the files say of delay levels and filters. */
-    List<JSONObject> carried() throws Exception {
+    /** Reads the delay offsets and the consumer filters from the store. */
+    List<JSONObject> legacyTables() throws Exception {
         List<JSONObject> tables = new ArrayList<>();
         for (String file : List.of("delayOffset.json", "consumerFilter.json")) {
             tables.add(JSON.parseObject(Files.readString(store.resolve("config").resolve(file))));
@@ -288,33 +288,33 @@ final class Scene {
         return tables;
     }
 
-    /** RocketMQ left progress of the level of 1 s, and a filter. */
-    List<JSONObject> mustBeCarried() throws Exception {
-        List<JSONObject> tables = carried();
+    /** Asserts that RocketMQ persisted an offset for the 1 s delay level, and a filter. */
+    List<JSONObject> mustHaveLegacyTables() throws Exception {
+        List<JSONObject> tables = legacyTables();
         JSONObject progress = tables.get(0).getJSONObject("offsetTable");
-        Image.must(((Number) progress.get(1)).longValue() > 0, "no progress of level 1: " + tables.get(0));
+        Image.must(((Number) progress.get(1)).longValue() > 0, "no offset for level 1: " + tables.get(0));
         String filters = tables.get(1).toJSONString();
         Image.must(filters.contains("number > 5 AND KEYS IS NOT NULL"), "no filter: " + filters);
         return tables;
     }
 
-    /** hotfire tells a slave, and an admin, how far the delay levels are: not less far than RocketMQ was. */
-    void mustTellDelays(JSONObject left) throws Exception {
+    /** Asserts that the delay offsets that hotfire reports to slaves and admin tools are not below RocketMQ's. */
+    void mustReportDelayOffsets(JSONObject left) throws Exception {
         String address = "127.0.0.1:" + port;
         BrokerOuterAPI slave = new BrokerOuterAPI(new NettyClientConfig());
         slave.start();
         try {
-            mustHaveGoneOn(left, JSON.parseObject(slave.getAllDelayOffset(address)));
+            mustNotRegress(left, JSON.parseObject(slave.getAllDelayOffset(address)));
         } finally {
             slave.shutdown();
         }
         String level = admin.fetchBrokerRuntimeStats(address).getTable().get("scheduleMessageOffset_1");
         Object progress = left.getJSONObject("offsetTable").get(1);
-        Image.must((progress + "," + progress).equals(level), "brokerStatus says of level 1: " + level);
+        Image.must((progress + "," + progress).equals(level), "brokerStatus reports for level 1: " + level);
     }
 
-    /** No delay level is less far than it was: RocketMQ would deliver its messages again. */
-    static void mustHaveGoneOn(JSONObject was, JSONObject is) {
+    /** Asserts that no delay offset decreased, which would make RocketMQ redeliver messages. */
+    static void mustNotRegress(JSONObject was, JSONObject is) {
         was.getJSONObject("offsetTable").forEach((level, progress) -> {
             Object now = is.getJSONObject("offsetTable").get(level);
             Image.must(now != null && ((Number) now).longValue() >= ((Number) progress).longValue(),
@@ -322,7 +322,7 @@ final class Scene {
         });
     }
 
-    /** The queues of a topic. A broker that has just registered may tell of its topics a moment later. */
+    /** Returns a topic's queues. It retries, because a new broker may register its topics with a delay. */
     private Set<MessageQueue> queuesOf(String topic) throws Exception {
         for (int tries = 0; ; tries++) {
             try {
@@ -336,7 +336,7 @@ final class Scene {
         }
     }
 
-    /** How many messages stand in the queues of a topic. */
+    /** Returns the number of messages in a topic. */
     long count(String topic) throws Exception {
         long count = 0;
         for (MessageQueue queue : queuesOf(topic)) {
@@ -345,7 +345,7 @@ final class Scene {
         return count;
     }
 
-    /** Moves the progress of two groups on, to a half and to a third of every queue. */
+    /** Commits offsets for two groups, at one half and one third of every queue. */
     void commit() throws Exception {
         for (int part : List.of(2, 3)) {
             DefaultMQPullConsumer group = group(part);
@@ -360,13 +360,13 @@ final class Scene {
         committedAt = System.currentTimeMillis();
     }
 
-    void mustGoOn() throws Exception {
+    void mustKeepOffsets() throws Exception {
         for (int part : List.of(2, 3)) {
             DefaultMQPullConsumer group = group(part);
             for (MessageQueue queue : queuesOf(traffic.normal)) {
                 long offset = group.getOffsetStore().readOffset(queue, ReadOffsetType.READ_FROM_STORE);
                 long expected = committed.get(part + "/" + queue.getQueueId());
-                Image.must(offset == expected, queue + ": progress " + expected + " became " + offset);
+                Image.must(offset == expected, queue + ": offset " + expected + " became " + offset);
             }
             group.shutdown();
         }
@@ -380,7 +380,7 @@ final class Scene {
         return group;
     }
 
-    /** Every message is found by the id that its acknowledgement gave it. */
+    /** Asserts that each sampled message can be read by the id in its send response. */
     void view() throws Exception {
         for (Map.Entry<String, String> id : traffic.ids.entrySet()) {
             MessageExt found = client.viewMessage(id.getKey());
@@ -389,7 +389,7 @@ final class Scene {
         }
     }
 
-    /** Every key finds its message, or only the newest one does. */
+    /** Asserts that a query returns the right message for every key, or only for the newest key. */
     void query(boolean onlyNewest) throws Exception {
         Map<String, String> keys = onlyNewest ? traffic.keys.tailMap(traffic.keys.lastKey()) : traffic.keys;
         for (Map.Entry<String, String> key : keys.entrySet()) {

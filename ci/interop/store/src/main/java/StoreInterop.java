@@ -5,7 +5,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.stream.Stream;
 
-/** Store directories that RocketMQ and hotfire serve in turn: StoreInterop HOTFIRE SCRATCH [SCENE…]. */
+/** Alternates RocketMQ and hotfire on the same stores: StoreInterop HOTFIRE SCRATCH [SCENARIO...]. */
 public class StoreInterop {
     private static final long SMALL = 256 << 10;
     private static int passed = 0;
@@ -13,7 +13,7 @@ public class StoreInterop {
     private static String hotfire;
     private static Path scratch;
     private static String namesrv;
-    /** The scenes to run; none: all. */
+    /** The scenarios to run. If it is empty, all scenarios run. */
     private static List<String> wanted;
 
     interface Steps {
@@ -44,7 +44,7 @@ public class StoreInterop {
         System.exit(failed == 0 ? 0 : 1);
     }
 
-    /** A scene ends at its first failure: what follows would only say so again. */
+    /** Runs a scenario up to its first failure, because the later steps depend on the earlier ones. */
     private static void scene(String name, long segment, Steps steps) throws Exception {
         if (!wanted.isEmpty() && !wanted.contains(name)) {
             return;
@@ -53,7 +53,7 @@ public class StoreInterop {
         try {
             steps.of(scene);
         } catch (Throwable ended) {
-            System.out.println("        the scene " + name + " ends here");
+            System.out.println("        aborted the scenario " + name);
         } finally {
             scene.end();
         }
@@ -75,136 +75,136 @@ public class StoreInterop {
         }
     }
 
-    /** RocketMQ, hotfire, RocketMQ, hotfire, each stopped cleanly; then the head is cut off. */
+    /** Alternates the brokers with graceful shutdowns, and then deletes the first segment. */
     private static void clean(Scene scene) throws Exception {
         rocketmqWrites(scene, "clean");
         check("clean: a group selects by SQL92", scene::selectBySql);
         check("clean: RocketMQ stops", scene::stop);
         Image before = image;
         List<JSONObject> carried = new ArrayList<>();
-        check("clean: RocketMQ left progress of delay levels, and a filter",
-            () -> carried.addAll(scene.mustBeCarried()));
+        check("clean: RocketMQ persisted delay offsets and a filter",
+            () -> carried.addAll(scene.mustHaveLegacyTables()));
         files(scene, "clean: RocketMQ's files");
         if (System.getenv("KEEP") != null) {
             new ProcessBuilder("cp", "-a", "--sparse=always", scene.store.toString(),
                 scratch.resolve("written-by-rocketmq").toString()).inheritIO().start().waitFor();
         }
-        check("clean: hotfire opens them", () -> scene.serve("hotfire"));
-        check("clean: hotfire shows " + before.count() + " messages, all queues equal",
+        check("clean: hotfire opens the store", () -> scene.serve("hotfire"));
+        check("clean: hotfire serves " + before.count() + " messages, all queues equal",
             () -> scene.mustShow(before, true));
-        check("clean: hotfire tells how far the delay levels are", () -> scene.mustTellDelays(carried.get(0)));
-        goOn(scene, "clean: on hotfire");
+        check("clean: hotfire reports the delay offsets", () -> scene.mustReportDelayOffsets(carried.get(0)));
+        resume(scene, "clean: on hotfire");
         check("clean: hotfire stops", scene::stop);
-        check("clean: hotfire hands delay levels and filters on", () -> {
-            List<JSONObject> now = scene.carried();
-            Scene.mustHaveGoneOn(carried.get(0), now.get(0));
+        check("clean: hotfire preserves delay offsets and filters", () -> {
+            List<JSONObject> now = scene.legacyTables();
+            Scene.mustNotRegress(carried.get(0), now.get(0));
             Image.must(now.get(1).equals(carried.get(1)), now.get(1) + " instead of " + carried.get(1));
         });
         Image between = image;
         files(scene, "clean: the files of both");
-        check("clean: RocketMQ opens what hotfire went on with", () -> scene.serve("rocketmq"));
-        check("clean: RocketMQ shows " + between.count() + " messages, all queues equal",
+        check("clean: RocketMQ opens the store that hotfire extended", () -> scene.serve("rocketmq"));
+        check("clean: RocketMQ serves " + between.count() + " messages, all queues equal",
             () -> scene.mustShow(between, false));
-        check("clean: what was delayed comes after all, once", () -> {
+        check("clean: each delayed message is delivered once", () -> {
             for (int tries = 0; scene.count(scene.traffic.delayed) < 10; tries++) {
-                Image.must(tries < 200, "only " + scene.count(scene.traffic.delayed) + " of 10 came");
+                Image.must(tries < 200, "only " + scene.count(scene.traffic.delayed) + " of 10 were delivered");
                 Thread.sleep(100);
             }
             Thread.sleep(300);
-            Image.must(scene.count(scene.traffic.delayed) == 10, "some came twice");
+            Image.must(scene.count(scene.traffic.delayed) == 10, "some messages were delivered twice");
         });
-        goOn(scene, "clean: on RocketMQ again");
+        resume(scene, "clean: on RocketMQ again");
         check("clean: RocketMQ stops again", scene::stop);
         Image last = image;
-        check("clean: hotfire opens them again", () -> scene.serve("hotfire"));
-        check("clean: hotfire shows " + last.count() + " messages, all queues equal",
+        check("clean: hotfire opens the store again", () -> scene.serve("hotfire"));
+        check("clean: hotfire serves " + last.count() + " messages, all queues equal",
             () -> scene.mustShow(last, true));
-        goOn(scene, "clean: on hotfire again");
+        resume(scene, "clean: on hotfire again");
         check("clean: hotfire stops again", scene::stop);
         files(scene, "clean: the files of both, twice");
         headless(scene);
     }
 
-    /** Retention took the first segments: both brokers say the same bounds. */
+    /** Both brokers must report the same queue bounds after retention has deleted the first segment. */
     private static void headless(Scene scene) throws Exception {
         try (Stream<Path> segments = Files.list(scene.store.resolve("commitlog"))) {
             Files.delete(segments.sorted().findFirst().orElseThrow());
         }
         check("headless: RocketMQ opens a log whose first segment is gone", () -> scene.serve("rocketmq"));
-        check("headless: RocketMQ shows the rest", () -> image = scene.image(false));
+        check("headless: RocketMQ serves the rest", () -> image = scene.image(false));
         check("headless: RocketMQ stops", scene::stop);
-        check("headless: hotfire opens it", () -> scene.serve("hotfire"));
-        check("headless: hotfire shows " + image.count() + " messages, all bounds equal",
+        check("headless: hotfire opens the store", () -> scene.serve("hotfire"));
+        check("headless: hotfire serves " + image.count() + " messages, all bounds equal",
             () -> scene.mustShow(image, false));
-        goOn(scene, "headless: on hotfire");
+        resume(scene, "headless: on hotfire");
         check("headless: hotfire stops", scene::stop);
     }
 
-    /** The same with kill -9 of either. */
+    /** Alternates the brokers, and stops each with kill -9. */
     private static void killed(Scene scene) throws Exception {
         rocketmqWrites(scene, "killed");
         check("killed: RocketMQ is killed", scene::kill);
         Image before = image;
-        check("killed: hotfire opens what is left", () -> scene.serve("hotfire"));
-        check("killed: hotfire shows " + before.count() + " messages, all queues equal",
+        check("killed: hotfire recovers the store", () -> scene.serve("hotfire"));
+        check("killed: hotfire serves " + before.count() + " messages, all queues equal",
             () -> scene.mustShow(before, true));
-        goOn(scene, "killed: on hotfire");
-        check("killed: hotfire is killed, too", scene::kill);
+        resume(scene, "killed: on hotfire");
+        check("killed: hotfire is killed", scene::kill);
         Image between = image;
-        check("killed: RocketMQ opens what is left", () -> scene.serve("rocketmq"));
-        check("killed: RocketMQ shows " + between.count() + " messages, all queues equal",
+        check("killed: RocketMQ recovers the store", () -> scene.serve("rocketmq"));
+        check("killed: RocketMQ serves " + between.count() + " messages, all queues equal",
             () -> scene.mustShow(between, false));
-        goOn(scene, "killed: on RocketMQ after a kill");
+        resume(scene, "killed: on RocketMQ after a kill");
         check("killed: RocketMQ stops", scene::stop);
         files(scene, "killed: the files of both");
     }
 
-    /** hotfire begins. */
+    /** Alternates the brokers on a store that hotfire created. */
     private static void ours(Scene scene) throws Exception {
-        check("ours: hotfire starts on nothing", () -> scene.serve("hotfire"));
+        check("ours: hotfire starts with an empty store", () -> scene.serve("hotfire"));
         check("ours: topics", scene::createTopics);
         check("ours: sends, batches, several segments", () -> scene.traffic.common(600));
         check("ours: two groups commit", scene::commit);
-        check("ours: hotfire shows what it took", () -> image = scene.image(false));
+        check("ours: hotfire serves the messages that it accepted", () -> image = scene.image(false));
         check("ours: hotfire stops", scene::stop);
         Image before = image;
         files(scene, "ours: hotfire's files");
-        check("ours: RocketMQ opens them", () -> scene.serve("rocketmq"));
-        check("ours: RocketMQ shows " + before.count() + " messages, all queues equal",
+        check("ours: RocketMQ opens the store", () -> scene.serve("rocketmq"));
+        check("ours: RocketMQ serves " + before.count() + " messages, all queues equal",
             () -> scene.mustShow(before, false));
-        goOn(scene, "ours: on RocketMQ");
+        resume(scene, "ours: on RocketMQ");
         check("ours: RocketMQ is killed", scene::kill);
-        check("ours: hotfire opens what is left", () -> scene.serve("hotfire"));
+        check("ours: hotfire recovers the store", () -> scene.serve("hotfire"));
         Image between = image;
-        check("ours: hotfire shows " + between.count() + " messages, all queues equal",
+        check("ours: hotfire serves " + between.count() + " messages, all queues equal",
             () -> scene.mustShow(between, false));
-        goOn(scene, "ours: on hotfire again");
+        resume(scene, "ours: on hotfire again");
         check("ours: hotfire is killed", scene::kill);
         Image last = image;
-        check("ours: RocketMQ opens what is left", () -> scene.serve("rocketmq"));
-        check("ours: RocketMQ shows " + last.count() + " messages, all queues equal",
+        check("ours: RocketMQ recovers the store", () -> scene.serve("rocketmq"));
+        check("ours: RocketMQ serves " + last.count() + " messages, all queues equal",
             () -> scene.mustShow(last, false));
-        goOn(scene, "ours: on RocketMQ after a kill");
+        resume(scene, "ours: on RocketMQ after a kill");
         check("ours: RocketMQ stops", scene::stop);
         files(scene, "ours: the files of both");
     }
 
-    /** Messages wait while the brokers change. Either delivers what the other took, and nothing twice. */
+    /** Switches brokers while delayed messages and retries are pending. Each must be delivered once. */
     private static void waiting(Scene scene) throws Exception {
         List<String> delayed = new ArrayList<>();
         List<String> again = new ArrayList<>();
-        check("waiting: RocketMQ starts on nothing", () -> scene.serve("rocketmq"));
+        check("waiting: RocketMQ starts with an empty store", () -> scene.serve("rocketmq"));
         check("waiting: topics", scene::createTopics);
         check("waiting: sends", () -> scene.traffic.common(40));
         for (String turn : List.of("RocketMQ", "hotfire", "RocketMQ again")) {
             String next = turn.startsWith("RocketMQ") ? "hotfire" : "rocketmq";
             int number = again.size();
-            check("waiting: " + turn + " delivers what is due while it runs", () -> {
+            check("waiting: " + turn + " delivers the messages that become due", () -> {
                 delayed.addAll(scene.traffic.delay("soon" + number, Traffic.LEVEL_1S, 10));
                 again.add(scene.sendBack(number, Traffic.LEVEL_1S));
-                scene.mustCome(delayed, again);
+                scene.mustDeliver(delayed, again);
             });
-            check("waiting: " + turn + " takes what is due later, and stops", () -> {
+            check("waiting: " + turn + " accepts longer delays and stops", () -> {
                 delayed.addAll(scene.traffic.delay("later" + number, Traffic.LEVEL_5S, 10));
                 scene.traffic.delay("much later" + number, Traffic.LEVEL_2H, 10);
                 again.add(scene.sendBack(number + 1, Traffic.LEVEL_5S));
@@ -212,25 +212,25 @@ public class StoreInterop {
             });
             files(scene, "waiting: the files of " + turn);
             check("waiting: " + next + " starts", () -> scene.serve(next));
-            check("waiting: " + next + " delivers it, once", () -> scene.mustCome(delayed, again));
+            check("waiting: " + next + " delivers the pending messages once", () -> scene.mustDeliver(delayed, again));
         }
         check("waiting: hotfire stops", scene::stop);
     }
 
-    /** One broker after another, each with the transactions that the one before left undecided. */
+    /** Switches brokers while transactions are pending. */
     private static void undecided(Scene scene) throws Exception {
         scene.set("transactionTimeOut=1000", "transactionCheckInterval=1000");
         Undecided transactions = new Undecided(namesrv, scene.traffic.transaction);
         try {
-            check("undecided: RocketMQ starts on nothing", () -> scene.serve("rocketmq"));
+            check("undecided: RocketMQ starts with an empty store", () -> scene.serve("rocketmq"));
             check("undecided: topics", scene::createTopics);
             leave(scene, transactions, "RocketMQ", scene::stop, "hotfire");
             leave(scene, transactions, "hotfire", scene::stop, "rocketmq");
-            // It has not written down how far its checks are.
+            // RocketMQ is killed before it persists its transaction check offset.
             leave(scene, transactions, "RocketMQ again", scene::killNow, "hotfire");
             leave(scene, transactions, "hotfire again", scene::killNow, "rocketmq5");
             leave(scene, transactions, "RocketMQ 5", scene::stop, "hotfire");
-            check("undecided: nothing came twice", () -> {
+            check("undecided: no message was delivered twice", () -> {
                 transactions.send("last");
                 scene.mustHold(transactions.committed);
             });
@@ -239,10 +239,10 @@ public class StoreInterop {
         }
     }
 
-    /** The broker that runs takes transactions, asks about those that stay undecided, and ends; NEXT goes on. */
+    /** Leaves transactions pending on the current broker, stops it, and lets the broker `next` resolve them. */
     private static void leave(Scene scene, Undecided transactions, String turn, Step end, String next)
         throws Exception {
-        check("undecided: " + turn + " takes transactions, and asks about some", () -> {
+        check("undecided: " + turn + " accepts transactions and checks the pending ones", () -> {
             transactions.send(turn.replace(' ', '-'));
             transactions.mustBeAsked();
             scene.mustHold(transactions.committed);
@@ -251,70 +251,70 @@ public class StoreInterop {
         files(scene, "undecided: the files of " + turn);
         transactions.decide();
         check("undecided: " + next + " starts", () -> scene.serve(next));
-        check("undecided: " + next + " asks about those alone, and delivers them once", () -> {
+        check("undecided: " + next + " checks only those and delivers them once", () -> {
             transactions.mustBeAskedAboutNothingElse();
             scene.mustHold(transactions.committed);
         });
     }
 
-    /** Segments of the default length. */
+    /** Alternates the brokers with the default segment size. */
     private static void large(Scene scene) throws Exception {
         check("large: RocketMQ starts with segments of 1 GiB", () -> scene.serve("rocketmq"));
         check("large: topics", scene::createTopics);
         check("large: sends and batches", () -> scene.traffic.common(60));
         check("large: two groups commit", scene::commit);
-        check("large: RocketMQ shows what it took", () -> image = scene.image(false));
+        check("large: RocketMQ serves the messages that it accepted", () -> image = scene.image(false));
         check("large: RocketMQ stops", scene::stop);
         Image before = image;
-        check("large: hotfire opens it", () -> scene.serve("hotfire"));
-        check("large: hotfire shows " + before.count() + " messages, all queues equal",
+        check("large: hotfire opens the store", () -> scene.serve("hotfire"));
+        check("large: hotfire serves " + before.count() + " messages, all queues equal",
             () -> scene.mustShow(before, false));
-        goOn(scene, "large: on hotfire");
+        resume(scene, "large: on hotfire");
         check("large: hotfire stops", scene::stop);
-        check("large: RocketMQ opens it again", () -> scene.serve("rocketmq"));
-        check("large: RocketMQ shows " + image.count() + " messages, all queues equal",
+        check("large: RocketMQ opens the store again", () -> scene.serve("rocketmq"));
+        check("large: RocketMQ serves " + image.count() + " messages, all queues equal",
             () -> scene.mustShow(image, false));
         check("large: RocketMQ stops again", scene::stop);
     }
 
-    /** What the last broker showed. */
+    /** The most recent snapshot of the queues. */
     private static Image image;
 
     private static void rocketmqWrites(Scene scene, String name) throws Exception {
-        check(name + ": RocketMQ starts on nothing", () -> scene.serve("rocketmq"));
+        check(name + ": RocketMQ starts with an empty store", () -> scene.serve("rocketmq"));
         check(name + ": topics", scene::createTopics);
         check(name + ": RocketMQ's directory is locked", scene::mustBeLocked);
         check(name + ": sends, batches, several segments", () -> scene.traffic.common(600));
         check(name + ": delays and transactions", scene.traffic::special);
-        check(name + ": one goes to the retry topic", () -> {
+        check(name + ": a message is sent back for a retry", () -> {
             scene.sendBack();
-            // One second of delay, and then it stands there.
+            // The message reaches the retry topic after a delay of one second.
             Thread.sleep(2000);
         });
         check(name + ": two groups commit", scene::commit);
-        check(name + ": RocketMQ shows what it took", () -> image = scene.image(true));
+        check(name + ": RocketMQ serves the messages that it accepted", () -> image = scene.image(true));
     }
 
     private static void files(Scene scene, String name) throws Exception {
-        check(name + " hold together, byte by byte", () -> {
+        check(name + " are consistent", () -> {
             Files49 files = Files49.check(scene.store);
             scene.traffic.mustBeIn(files);
             System.out.println("        " + files.records.size() + " records in " + files.segments + " segments");
         });
     }
 
-    /** The broker that runs goes on where the last one was. */
-    private static void goOn(Scene scene, String name) throws Exception {
-        check(name + ", the groups' progress goes on", scene::mustGoOn);
-        check(name + ", the queues' offsets go on", () -> scene.traffic.common(100));
+    /** Verifies that the current broker continues from the previous broker's state. */
+    private static void resume(Scene scene, String name) throws Exception {
+        check(name + ", consumer offsets are preserved", scene::mustKeepOffsets);
+        check(name + ", queue offsets continue", () -> scene.traffic.common(100));
         check(name + ", groups commit again", scene::commit);
         if (!name.startsWith("headless")) {
             check(name + ", messages by their ids", scene::view);
         }
-        // RocketMQ throws its index away when the broker before was killed, and rebuilds the part of it
-        // that its recovery reads (internals.md §4.4); and retention takes the oldest messages.
+        // After a kill, RocketMQ discards its index and rebuilds only the part that recovery reads
+        // (internals.md §4.4). In the headless scenario, the oldest messages have been deleted.
         boolean onlyNewest = name.startsWith("headless") || name.endsWith("after a kill");
         check(name + ", query by key", () -> scene.query(onlyNewest));
-        check(name + ", everything is shown", () -> image = scene.image(false));
+        check(name + ", all messages are readable", () -> image = scene.image(false));
     }
 }

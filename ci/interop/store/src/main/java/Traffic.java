@@ -15,7 +15,7 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
-/** Sends every kind of message, and remembers where each was acknowledged to be. */
+/** Sends every kind of message, and records the queue offset in each send response. */
 final class Traffic {
     final String normal;
     final String batch;
@@ -66,7 +66,7 @@ final class Traffic {
         transactions.shutdown();
     }
 
-    /** What every broker takes: tags, keys, properties, several queues, batches. */
+    /** Sends ordinary messages and batches with tags, keys and properties to several queues. */
     void common(int count) throws Exception {
         phase++;
         for (int i = 0; i < count; i++) {
@@ -83,7 +83,7 @@ final class Traffic {
         keys.put("key-n" + phase + "-7", body(phase, 7));
     }
 
-    /** What only RocketMQ takes so far: delays, transactions. Gives how many come due in 10 s. */
+    /** Sends delayed and transactional messages. Returns the number that become due after 10 s. */
     int special() throws Exception {
         for (int i = 0; i < 20; i++) {
             Message message = message(delayed, "d" + phase + "-" + i, i);
@@ -98,7 +98,7 @@ final class Traffic {
         return 10;
     }
 
-    /** Sends COUNT messages of this delay level; gives their keys. */
+    /** Sends `count` messages with this delay level, and returns their keys. */
     List<String> delay(String name, int level, int count) throws Exception {
         List<String> keys = new ArrayList<>();
         for (int i = 0; i < count; i++) {
@@ -110,7 +110,7 @@ final class Traffic {
         return keys;
     }
 
-    /** Hands the message at OFFSET back, so that it goes to the group's retry topic later; gives its keys. */
+    /** Sends the message at `offset` back to the group's retry topic, and returns its keys. */
     static String sendBack(DefaultMQPullConsumer consumer, MessageQueue queue, String group, int offset, int level)
         throws Exception {
         MessageExt message = consumer.pull(queue, "*", offset, 1).getMsgFoundList().get(0);
@@ -118,7 +118,7 @@ final class Traffic {
         return message.getKeys();
     }
 
-    /** The text of message I of a phase: from a few bytes to 60 KB, the same again for the same name. */
+    /** Returns the deterministic body of message `i` of a phase, between a few bytes and 60 KB long. */
     private static String body(int phase, int i) {
         return text("n" + phase + "-" + i, i);
     }
@@ -149,17 +149,17 @@ final class Traffic {
             ids.put(first, new String(messages[0].getBody(), StandardCharsets.UTF_8));
         }
         for (int i = 0; i < messages.length; i++) {
-            // A batch answers with the offset of its first message.
+            // The response to a batch contains the offset of its first message.
             long offset = result.getQueueOffset() + i;
             Long expected = next.put(name, offset + 1);
-            Image.must(expected == null || expected == offset, name + " goes on at " + offset + " instead of " + expected);
+            Image.must(expected == null || expected == offset, name + " continues at " + offset + " instead of " + expected);
             acknowledged.put(name + "/" + offset, new String(messages[i].getBody(), StandardCharsets.UTF_8));
         }
     }
 
-    /** Every acknowledged message must be where its acknowledgement said. */
+    /** Asserts that the log has a record for every acknowledged queue offset. */
     void mustBeIn(Files49 files) {
-        acknowledged.keySet().forEach(at -> Image.must(files.records.containsKey(at), at + " was acknowledged and is gone"));
+        acknowledged.keySet().forEach(at -> Image.must(files.records.containsKey(at), at + " was acknowledged but is missing"));
     }
 
     private static final class ByName implements TransactionListener {

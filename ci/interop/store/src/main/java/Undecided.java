@@ -14,18 +14,18 @@ import org.apache.rocketmq.client.producer.TransactionMQProducer;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** Transactions, some of which their producer leaves undecided until it is told. */
+/** A transactional producer that leaves some transactions pending until `decide` is called. */
 final class Undecided implements TransactionListener {
     private static final int EACH = 3;
 
     private final String topic;
     private final TransactionMQProducer producer;
-    /** What is known of them, by key. */
+    /** The current outcome of each transaction, by key. */
     private final Map<String, LocalTransactionState> outcomes = new ConcurrentHashMap<>();
-    /** What the broker that runs has asked about. */
+    /** The keys of the transactions that the current broker has checked. */
     private final Set<String> asked = Collections.synchronizedSet(new TreeSet<>());
     private final Set<String> open = new TreeSet<>();
-    /** The keys of all that are committed. */
+    /** The keys of the committed transactions. */
     final List<String> committed = new ArrayList<>();
 
     Undecided(String namesrv, String topic) throws Exception {
@@ -34,7 +34,7 @@ final class Undecided implements TransactionListener {
         producer.setNamesrvAddr(namesrv);
         producer.setInstanceName(topic + "-undecided");
         producer.setSendMsgTimeout(10000);
-        // A broker asks whom it knows by a heartbeat.
+        // The broker sends checks only to producers that have sent a heartbeat.
         producer.setHeartbeatBrokerInterval(500);
         producer.setTransactionListener(this);
         producer.start();
@@ -44,7 +44,7 @@ final class Undecided implements TransactionListener {
         producer.shutdown();
     }
 
-    /** Some are committed, some are rolled back, and some stay undecided behind them. */
+    /** Sends transactions that commit, roll back and stay pending. */
     void send(String name) throws Exception {
         for (int i = 0; i < EACH; i++) {
             committed.add(send(name + "-yes-" + i, LocalTransactionState.COMMIT_MESSAGE));
@@ -61,17 +61,17 @@ final class Undecided implements TransactionListener {
         return key;
     }
 
-    /** The broker asks about what is open. */
+    /** Waits until the broker has checked every pending transaction. */
     void mustBeAsked() throws Exception {
         for (int tries = 0; !asked.containsAll(open); tries++) {
-            Image.must(tries < 600, "asked about " + asked + " instead of " + open);
+            Image.must(tries < 600, "the broker checked " + asked + " instead of " + open);
             Thread.sleep(100);
         }
     }
 
     /**
-     * From now on the producer knows what became of the open ones: all but the last are committed. The
-     * next broker has not asked yet.
+     * Sets the outcomes for the next checks: the last pending transaction rolls back and the others commit.
+     * Also clears the recorded checks for the next broker.
      */
     void decide() {
         int left = open.size();
@@ -85,10 +85,10 @@ final class Undecided implements TransactionListener {
         asked.clear();
     }
 
-    /** The broker has asked about what was open, and about nothing else: the rest was decided before. */
+    /** Asserts that the broker checked the pending transactions and none of the completed ones. */
     void mustBeAskedAboutNothingElse() throws Exception {
         mustBeAsked();
-        Image.must(asked.equals(open), "asked about " + asked + " instead of " + open);
+        Image.must(asked.equals(open), "the broker checked " + asked + " instead of " + open);
         open.clear();
     }
 
