@@ -39,7 +39,9 @@ Tests with real processes:
 
 Documentation:
   docs [--check]        Regenerate docs/reference/, or fail if it is out of date
-  screenshot FILE       Save a PNG of the console's overview page under sample traffic
+  screenshot FILE [SECONDS]
+                        Save a PNG of the console's overview after running sample traffic
+                        [75 seconds; 600 fills the charts]
 
 Building blocks for scripts (see ci/harness.sh):
   exec COMMAND...       Run a command with a scratch directory, then kill all of its processes
@@ -74,7 +76,8 @@ fn run(arguments: &[&str]) -> Result<()> {
         ["tutorial", ref pages @ ..] if !pages.is_empty() => tutorial::run(pages),
         ["docs"] => docs::generate(),
         ["docs", "--check"] => docs::check(),
-        ["screenshot", file] => screenshot::run(Path::new(file)),
+        ["screenshot", file] => screenshot::run(Path::new(file), 75),
+        ["screenshot", file, seconds] => screenshot::run(Path::new(file), positive(seconds)?),
         ["exec", program, ref arguments @ ..] => script::exec(program, arguments),
         ["free-ports", count] => script::print_free_ports(positive(count)?),
         ["await-port", port, pid] => script::await_port(positive(port)?, positive(pid)?),

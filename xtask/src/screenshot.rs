@@ -16,10 +16,8 @@ const TRAFFIC: [(&str, &str, &str); 3] = [
     ("shipments", "80", "tracking"),
 ];
 
-/// The console samples its charts every 10 s, so they need this long to show a curve.
-const TRAFFIC_DURATION: Duration = Duration::from_secs(75);
-
-pub(crate) fn run(file: &Path) -> Result<()> {
+/// Runs the traffic for `seconds` and then saves the page. The charts span at least ten minutes.
+pub(crate) fn run(file: &Path, seconds: u64) -> Result<()> {
     ensure!(file.extension().is_some_and(|it| it == "png"), "the file name must end in .png");
     let chromium = workspace::root().join("ci/chromium");
     workspace::stdout_of(Command::new(&chromium).arg("--version"))?;
@@ -47,7 +45,7 @@ pub(crate) fn run(file: &Path) -> Result<()> {
                 "--connections",
                 "2",
                 "--duration",
-                "1h",
+                "24h",
             ]);
             processes.push(harness.spawn(topic, &mut produce)?);
         }
@@ -56,13 +54,13 @@ pub(crate) fn run(file: &Path) -> Result<()> {
             cluster.command(&["consume", "--topic", "orders", "--group", "analytics"]);
         lagging.args(["--from", "first", "--max", "2000"]).stdout(Stdio::null());
         harness.spawn_unlogged("analytics", &mut lagging)?.await_success(wait::TIMEOUT)?;
-        std::thread::sleep(TRAFFIC_DURATION);
+        std::thread::sleep(Duration::from_secs(seconds));
         processes.iter_mut().try_for_each(|process| process.ensure_running())?;
 
         let image = harness.scratch().join("overview.png");
         let mut browser = Command::new(&chromium);
         browser.arg(format!("--user-data-dir={}/profile", harness.scratch().display()));
-        browser.args(["--window-size=1200,800", "--virtual-time-budget=2000"]);
+        browser.args(["--window-size=1200,780", "--virtual-time-budget=2000"]);
         browser.arg(format!("--screenshot={}", image.display())).arg(format!("http://{console}/"));
         harness.spawn("chromium", &mut browser)?.await_success(wait::TIMEOUT)?;
         let file = std::path::absolute(file)?;

@@ -31,6 +31,7 @@ public class Accounts {
         producer.setNamesrvAddr(namesrv);
         producer.setInstanceName("accounts" + System.nanoTime());
         producer.setRetryTimesWhenSendFailed(0);
+        producer.setSendMsgTimeout(30000);
         producer.start();
         try {
             Message message = new Message(topic, "bought".getBytes(StandardCharsets.UTF_8));
