@@ -21,7 +21,7 @@ const DEFAULT_PORTS: [u16; 14] =
 const PAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Reports the command that stops the script. Script lines have the same numbers as page lines.
-const ERROR_TRAP: &str = r#"trap 'echo "$0:$LINENO: exit code $?: $BASH_COMMAND" >&2' ERR"#;
+const ERROR_TRAP: &str = r#"set -E; trap 'echo "$0:$LINENO: exit code $?: $BASH_COMMAND" >&2' ERR"#;
 
 /// Runs the pages one after another, because they all use the default ports.
 pub(crate) fn run(pages: &[&str]) -> Result<()> {
