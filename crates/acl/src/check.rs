@@ -9,7 +9,7 @@ use protocol::RemotingCommand;
 use crate::accounts::Acl;
 use crate::rights::Right;
 use crate::signature::{ACCESS_KEY, is_signed};
-use crate::wants::{Resource, Wants, wants, wants_of_message};
+use crate::wants::{Permission, Resource, Wants, wants, wants_of_message};
 
 /// The reason why a request is denied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +43,19 @@ impl Acl {
     /// Returns the reason why the request is denied.
     pub fn check(&self, request: &RemotingCommand, peer: IpAddr) -> Result<(), Denied> {
         self.check_for(request, peer, || wants(request))
+    }
+
+    /// Checks that `request` from `peer` is allowed, given the permission class of its code.
+    ///
+    /// # Errors
+    /// Returns the reason why the request is denied.
+    pub fn check_permission(
+        &self,
+        request: &RemotingCommand,
+        peer: IpAddr,
+        permission: Permission,
+    ) -> Result<(), Denied> {
+        self.check_for(request, peer, || permission.wants(request))
     }
 
     /// Checks that `request` may read, commit or roll back `message`, which it identifies by

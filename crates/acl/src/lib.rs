@@ -21,4 +21,4 @@ pub use file::AclError;
 pub use files::AclFiles;
 pub use rights::{Right, Rights, Rule};
 pub use signature::Credentials;
-pub use wants::{Resource, Wants, wants};
+pub use wants::{Permission, Resource, Wants, wants};

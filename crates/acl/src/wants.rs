@@ -62,103 +62,153 @@ pub enum Wants {
     Rights(Vec<(Resource, Right)>),
 }
 
-/// Returns the authorization that `request` requires. Unknown request codes require an
-/// administrator.
-pub fn wants(request: &RemotingCommand) -> Wants {
-    let field = |name: &str| request.ext_fields.get(name);
-    let to_topic = |name| field(name).map(|topic| sends(Resource::topic(topic)));
-    let of_topic = || field("topic").map(|topic| (Resource::topic(topic), Right::Sub));
-    let of_group = |name| field(name).map(|group| (Resource::group(group), Right::Sub));
-    let rights =
-        |all: &[Option<(Resource, Right)>]| Wants::Rights(all.iter().flatten().cloned().collect());
-    match request.request_code() {
-        // The broker reads long and short field names under each of these codes.
-        RequestCode::SEND_MESSAGE
-        | RequestCode::SEND_MESSAGE_V2
-        | RequestCode::SEND_BATCH_MESSAGE
-        | RequestCode::SEND_REPLY_MESSAGE
-        | RequestCode::SEND_REPLY_MESSAGE_V2 => rights(&[to_topic("topic"), to_topic("b")]),
-        RequestCode::RECALL_MESSAGE => rights(&[to_topic("topic")]),
-        RequestCode::QUERY_MESSAGE => rights(&[of_topic()]),
-        RequestCode::CONSUMER_SEND_MSG_BACK => rights(&[of_group("group")]),
-        RequestCode::PULL_MESSAGE
-        | RequestCode::LITE_PULL_MESSAGE
-        | RequestCode::UPDATE_CONSUMER_OFFSET
-        | RequestCode::POP_MESSAGE
-        | RequestCode::PEEK_MESSAGE
-        | RequestCode::NOTIFICATION
-        | RequestCode::ACK_MESSAGE
-        | RequestCode::CHANGE_MESSAGE_INVISIBLETIME
-        | RequestCode::SET_MESSAGE_REQUEST_MODE => rights(&[of_topic(), of_group("consumerGroup")]),
-        RequestCode::UNREGISTER_CLIENT | RequestCode::GET_CONSUMER_LIST_BY_GROUP => {
-            rights(&[of_group("consumerGroup")])
+/// A class of requests that name their topics and groups in the same way and need the same
+/// permissions on them. [`Permission::wants`] applies the class to one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Permission {
+    /// Any valid account. Requests that identify a message by its offset are also checked with
+    /// [`Acl::check_message`](crate::Acl::check_message).
+    Account,
+    /// An administrator.
+    Admin,
+    /// PUB on the topic of a send.
+    Publish,
+    /// PUB on the topic of a recalled message.
+    Recall,
+    /// SUB on the `topic` field.
+    ReadTopic,
+    /// SUB on the `topic` and `consumerGroup` fields.
+    Consume,
+    /// SUB on the `consumerGroup` field.
+    Group,
+    /// SUB on the `group` field.
+    SendBack,
+    /// SUB on the `topic` and `group` fields.
+    ResetOffset,
+    /// SUB on the `topic`, `srcGroup` and `destGroup` fields.
+    CloneOffset,
+    /// SUB on every consumer group and subscribed topic in a heartbeat.
+    Heartbeat,
+    /// SUB on the group in the body of a lock request.
+    Lock,
+    /// SUB on the group in the body of an unlock request.
+    Unlock,
+    /// SUB on every topic and group in the body of a batch acknowledgement.
+    BatchAck,
+}
+
+impl Permission {
+    /// Returns the authorization that `request` requires as a member of this class. A malformed body
+    /// requires only an account, because the broker rejects it later.
+    pub fn wants(self, request: &RemotingCommand) -> Wants {
+        let field = |name: &str| request.ext_fields.get(name);
+        let to_topic = |name| field(name).map(|topic| sends(Resource::topic(topic)));
+        let of_topic = || field("topic").map(|topic| (Resource::topic(topic), Right::Sub));
+        let of_group = |name| field(name).map(|group| (Resource::group(group), Right::Sub));
+        let rights = |all: &[Option<(Resource, Right)>]| {
+            Wants::Rights(all.iter().flatten().cloned().collect())
+        };
+        let group = |name: &str| Wants::Rights(vec![(Resource::group(name), Right::Sub)]);
+        match self {
+            Self::Account => Wants::Account,
+            Self::Admin => Wants::Admin,
+            // The broker accepts long and short field names under every send code.
+            Self::Publish => rights(&[to_topic("topic"), to_topic("b")]),
+            Self::Recall => rights(&[to_topic("topic")]),
+            Self::ReadTopic => rights(&[of_topic()]),
+            Self::Consume => rights(&[of_topic(), of_group("consumerGroup")]),
+            Self::Group => rights(&[of_group("consumerGroup")]),
+            Self::SendBack => rights(&[of_group("group")]),
+            Self::ResetOffset => rights(&[of_topic(), of_group("group")]),
+            Self::CloneOffset => rights(&[of_topic(), of_group("srcGroup"), of_group("destGroup")]),
+            Self::Heartbeat => HeartbeatData::decode(&request.body)
+                .map_or(Wants::Account, |heartbeat| Wants::Rights(in_heartbeat(&heartbeat))),
+            Self::Lock => LockBatchRequestBody::decode(&request.body)
+                .map_or(Wants::Account, |body| group(&body.consumer_group)),
+            Self::Unlock => UnlockBatchRequestBody::decode(&request.body)
+                .map_or(Wants::Account, |body| group(&body.consumer_group)),
+            Self::BatchAck => BatchAckMessageRequestBody::decode(&request.body)
+                .map_or(Wants::Account, |body| Wants::Rights(in_batch_ack(&body.acks))),
         }
-        RequestCode::INVOKE_BROKER_TO_RESET_OFFSET => rights(&[of_topic(), of_group("group")]),
-        RequestCode::CLONE_GROUP_OFFSET => {
-            rights(&[of_topic(), of_group("srcGroup"), of_group("destGroup")])
-        }
-        RequestCode::CONSUME_MESSAGE_DIRECTLY => rights(&[of_group("consumerGroup")]),
-        RequestCode::HEART_BEAT => match HeartbeatData::decode(&request.body) {
-            Ok(heartbeat) => Wants::Rights(in_heartbeat(&heartbeat)),
-            // The broker rejects the malformed body later.
-            Err(_) => Wants::Account,
-        },
-        RequestCode::LOCK_BATCH_MQ => match LockBatchRequestBody::decode(&request.body) {
-            Ok(lock) => rights(&[Some((Resource::group(&lock.consumer_group), Right::Sub))]),
-            Err(_) => Wants::Account,
-        },
-        RequestCode::UNLOCK_BATCH_MQ => match UnlockBatchRequestBody::decode(&request.body) {
-            Ok(lock) => rights(&[Some((Resource::group(&lock.consumer_group), Right::Sub))]),
-            Err(_) => Wants::Account,
-        },
-        RequestCode::BATCH_ACK_MESSAGE => match BatchAckMessageRequestBody::decode(&request.body) {
-            Ok(body) => {
-                let named = |ack: &BatchAck| {
-                    [Resource::topic(&ack.topic), Resource::group(&ack.consumer_group)]
-                };
-                Wants::Rights(body.acks.iter().flat_map(named).map(|it| (it, Right::Sub)).collect())
-            }
-            Err(_) => Wants::Account,
-        },
-        // The permission depends on the message: see `wants_of_message`.
-        RequestCode::VIEW_MESSAGE_BY_ID | RequestCode::END_TRANSACTION => Wants::Account,
-        // These requests read statistics and settings, but no messages.
-        RequestCode::QUERY_CONSUMER_OFFSET
-        | RequestCode::SEARCH_OFFSET_BY_TIMESTAMP
-        | RequestCode::GET_MAX_OFFSET
-        | RequestCode::GET_MIN_OFFSET
-        | RequestCode::GET_EARLIEST_MSG_STORETIME
-        | RequestCode::CHECK_CLIENT_CONFIG
-        | RequestCode::GET_ALL_CONSUMER_OFFSET
-        | RequestCode::GET_ALL_DELAY_OFFSET
-        | RequestCode::GET_ALL_TOPIC_CONFIG
-        | RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG
-        | RequestCode::GET_BROKER_CONFIG
-        | RequestCode::GET_BROKER_RUNTIME_INFO
-        | RequestCode::GET_BROKER_CLUSTER_ACL_INFO
-        | RequestCode::GET_BROKER_HA_STATUS
-        | RequestCode::GET_TOPIC_STATS_INFO
-        | RequestCode::GET_CONSUMER_CONNECTION_LIST
-        | RequestCode::GET_PRODUCER_CONNECTION_LIST
-        | RequestCode::GET_ALL_PRODUCER_INFO
-        | RequestCode::GET_CONSUME_STATS
-        | RequestCode::GET_BROKER_CONSUME_STATS
-        | RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_BROKER
-        | RequestCode::GET_CONSUMER_RUNNING_INFO
-        | RequestCode::INVOKE_BROKER_TO_GET_CONSUMER_STATUS
-        | RequestCode::QUERY_TOPIC_CONSUME_BY_WHO
-        | RequestCode::QUERY_CONSUME_TIME_SPAN
-        | RequestCode::QUERY_CORRECTION_OFFSET
-        | RequestCode::QUERY_CONSUME_QUEUE
-        | RequestCode::QUERY_TOPICS_BY_CONSUMER
-        | RequestCode::QUERY_SUBSCRIPTION_BY_CONSUMER
-        | RequestCode::QUERY_ASSIGNMENT
-        | RequestCode::GET_TOPIC_CONFIG
-        | RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG
-        | RequestCode::VIEW_BROKER_STATS_DATA
-        | RequestCode::POLLING_INFO => Wants::Account,
-        _ => Wants::Admin,
     }
+
+    /// Returns the class of a request code, for callers that have no request table. Unknown codes
+    /// require an administrator.
+    ///
+    /// The broker takes the class from its own request table, and tests that the two agree.
+    pub fn for_code(code: RequestCode) -> Self {
+        match code {
+            RequestCode::SEND_MESSAGE
+            | RequestCode::SEND_MESSAGE_V2
+            | RequestCode::SEND_BATCH_MESSAGE
+            | RequestCode::SEND_REPLY_MESSAGE
+            | RequestCode::SEND_REPLY_MESSAGE_V2 => Self::Publish,
+            RequestCode::RECALL_MESSAGE => Self::Recall,
+            RequestCode::QUERY_MESSAGE => Self::ReadTopic,
+            RequestCode::CONSUMER_SEND_MSG_BACK => Self::SendBack,
+            RequestCode::PULL_MESSAGE
+            | RequestCode::LITE_PULL_MESSAGE
+            | RequestCode::UPDATE_CONSUMER_OFFSET
+            | RequestCode::POP_MESSAGE
+            | RequestCode::PEEK_MESSAGE
+            | RequestCode::NOTIFICATION
+            | RequestCode::ACK_MESSAGE
+            | RequestCode::CHANGE_MESSAGE_INVISIBLETIME
+            | RequestCode::SET_MESSAGE_REQUEST_MODE => Self::Consume,
+            RequestCode::UNREGISTER_CLIENT
+            | RequestCode::GET_CONSUMER_LIST_BY_GROUP
+            | RequestCode::CONSUME_MESSAGE_DIRECTLY => Self::Group,
+            RequestCode::INVOKE_BROKER_TO_RESET_OFFSET => Self::ResetOffset,
+            RequestCode::CLONE_GROUP_OFFSET => Self::CloneOffset,
+            RequestCode::HEART_BEAT => Self::Heartbeat,
+            RequestCode::LOCK_BATCH_MQ => Self::Lock,
+            RequestCode::UNLOCK_BATCH_MQ => Self::Unlock,
+            RequestCode::BATCH_ACK_MESSAGE => Self::BatchAck,
+            RequestCode::VIEW_MESSAGE_BY_ID
+            | RequestCode::END_TRANSACTION
+            | RequestCode::QUERY_CONSUMER_OFFSET
+            | RequestCode::SEARCH_OFFSET_BY_TIMESTAMP
+            | RequestCode::GET_MAX_OFFSET
+            | RequestCode::GET_MIN_OFFSET
+            | RequestCode::GET_EARLIEST_MSG_STORETIME
+            | RequestCode::CHECK_CLIENT_CONFIG
+            | RequestCode::GET_ALL_CONSUMER_OFFSET
+            | RequestCode::GET_ALL_DELAY_OFFSET
+            | RequestCode::GET_ALL_TOPIC_CONFIG
+            | RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG
+            | RequestCode::GET_BROKER_CONFIG
+            | RequestCode::GET_BROKER_RUNTIME_INFO
+            | RequestCode::GET_BROKER_CLUSTER_ACL_INFO
+            | RequestCode::GET_BROKER_HA_STATUS
+            | RequestCode::GET_TOPIC_STATS_INFO
+            | RequestCode::GET_CONSUMER_CONNECTION_LIST
+            | RequestCode::GET_PRODUCER_CONNECTION_LIST
+            | RequestCode::GET_ALL_PRODUCER_INFO
+            | RequestCode::GET_CONSUME_STATS
+            | RequestCode::GET_BROKER_CONSUME_STATS
+            | RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_BROKER
+            | RequestCode::GET_CONSUMER_RUNNING_INFO
+            | RequestCode::INVOKE_BROKER_TO_GET_CONSUMER_STATUS
+            | RequestCode::QUERY_TOPIC_CONSUME_BY_WHO
+            | RequestCode::QUERY_CONSUME_TIME_SPAN
+            | RequestCode::QUERY_CORRECTION_OFFSET
+            | RequestCode::QUERY_CONSUME_QUEUE
+            | RequestCode::QUERY_TOPICS_BY_CONSUMER
+            | RequestCode::QUERY_SUBSCRIPTION_BY_CONSUMER
+            | RequestCode::QUERY_ASSIGNMENT
+            | RequestCode::GET_TOPIC_CONFIG
+            | RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG
+            | RequestCode::VIEW_BROKER_STATS_DATA
+            | RequestCode::POLLING_INFO => Self::Account,
+            _ => Self::Admin,
+        }
+    }
+}
+
+/// Returns the authorization that `request` requires, according to [`Permission::for_code`].
+pub fn wants(request: &RemotingCommand) -> Wants {
+    Permission::for_code(request.request_code()).wants(request)
 }
 
 /// Returns the permission that a request needs, in addition to [`wants`], on a message that it
@@ -178,6 +228,12 @@ pub(crate) fn wants_of_message(code: RequestCode, message: &View<'_>) -> (Resour
 fn sends(to: Resource) -> (Resource, Right) {
     let right = if matches!(to, Resource::Group(_)) { Right::Sub } else { Right::Pub };
     (to, right)
+}
+
+fn in_batch_ack(acks: &[BatchAck]) -> Vec<(Resource, Right)> {
+    let resources =
+        |ack: &BatchAck| [Resource::topic(&ack.topic), Resource::group(&ack.consumer_group)];
+    acks.iter().flat_map(resources).map(|resource| (resource, Right::Sub)).collect()
 }
 
 fn in_heartbeat(heartbeat: &HeartbeatData) -> Vec<(Resource, Right)> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::{RemotingCommand, RequestCode};
+use protocol::RemotingCommand;
 use remoting::{Connection, FastPath, Reply, Service};
 use runtime::Boxed;
 
@@ -32,21 +32,11 @@ impl Service for BrokerService {
     }
 
     fn patience(&self, request: &RemotingCommand) -> Option<Duration> {
-        let config = &self.0.config;
-        let ms = match request.request_code() {
-            RequestCode::SEND_MESSAGE
-            | RequestCode::SEND_MESSAGE_V2
-            | RequestCode::SEND_BATCH_MESSAGE => config.send_wait_ms_max,
-            RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE => config.pull_wait_ms_max,
-            RequestCode::HEART_BEAT => config.heartbeat_wait_ms_max,
-            RequestCode::END_TRANSACTION => config.transaction_wait_ms_max,
-            _ => return None,
-        };
-        config.fast_failure.then(|| Duration::from_millis(ms))
+        requests::route(request.request_code()).queue_time_max(&self.0.config)
     }
 
     fn is_quick(&self, request: &RemotingCommand) -> bool {
-        matches!(request.request_code(), RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE)
+        requests::route(request.request_code()).starts_inline()
     }
 
     fn closed(&self, connection: &Connection) {

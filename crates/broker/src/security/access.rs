@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acl::{Acl, AclError, AclFile, AclFiles, EditError};
+use acl::{Acl, AclError, AclFile, AclFiles, EditError, Permission};
 use bytes::Bytes;
 use message::record::View;
 use message::{PhysicalOffset, message_id};
@@ -130,12 +130,13 @@ impl Access {
         store: &Store,
         request: &RemotingCommand,
         peer: IpAddr,
+        permission: Permission,
     ) -> Result<(), Refusal> {
         let acl = self.acl();
         let refuse = |denied: acl::Denied| {
             Refusal::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}"))
         };
-        acl.check(request, peer).map_err(refuse)?;
+        acl.check_permission(request, peer, permission).map_err(refuse)?;
         let Some(offset) = named_message(request) else { return Ok(()) };
         // A follower that forwards the request sees the message slightly later than its leader.
         let _ = self

@@ -35,7 +35,7 @@ use crate::send::{ack, admission};
 use crate::state::State;
 use crate::transactions::end_transaction::decision_of;
 use crate::transactions::state::{QUEUE, immunity_ms};
-use crate::{delay, transactions};
+use crate::{delay, requests, transactions};
 
 /// The maximum number of topics in a connection's cache. The cache is cleared when it is full.
 const TARGETS_MAX: usize = 64;
@@ -164,7 +164,11 @@ impl FastSendPath {
         let Some(access) = &self.state.access else { return Vec::new() };
         let (acl, peer) = (access.acl(), self.born_host.ip());
         let is_denied = |frame: &mut Frame| match frame.decode() {
-            Ok(command) => !command.is_response() && acl.check(&command, peer).is_err(),
+            Ok(command) if command.is_response() => false,
+            Ok(request) => {
+                let permission = requests::route(request.request_code()).permission;
+                acl.check_permission(&request, peer, permission).is_err()
+            }
             Err(_) => true,
         };
         frames.extract_if(.., is_denied).collect()
