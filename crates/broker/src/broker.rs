@@ -1,4 +1,4 @@
-//! The broker's lifecycle: startup, role changes and graceful shutdown.
+//! The startup and graceful shutdown of a broker.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -154,8 +154,8 @@ impl Broker {
     /// Waits until the broker needs a restart because its replication role changed: a slave was
     /// promoted or must truncate its log, or a master was replaced.
     ///
-    /// Restart it with the same configuration. In an elected replica group, use [`Broker::stop`]
-    /// and [`Broker::start_in`], so that the election keeps running.
+    /// [`Broker::run`] performs that restart. A caller that restarts the broker itself must keep the
+    /// configuration and, with [`Broker::stop`] and [`Broker::start_in`], any running election.
     pub async fn changed(&self) {
         match &self.state.ha {
             Some(ha) => ha.changed().await,

@@ -47,6 +47,23 @@ pub enum StartError {
     },
 }
 
+/// The reason why [`Broker::run`](crate::Broker::run) ended without a graceful shutdown.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The first startup or a restart failed.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The store failed, and the broker was shut down.
+    #[error("the store failed: {reason}; check the disk and restart the broker")]
+    Failed {
+        /// The store's description of the failure.
+        reason: String,
+    },
+    /// A requested shutdown was not clean.
+    #[error(transparent)]
+    Shutdown(#[from] ShutdownError),
+}
+
 /// The broker stopped, but the shutdown was not clean. The next startup runs recovery.
 #[derive(Debug, thiserror::Error)]
 pub enum ShutdownError {

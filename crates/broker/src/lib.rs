@@ -6,9 +6,9 @@
 //!      └── other frames ──► requests ──► a feature's handler ──► response
 //! ```
 //!
-//! Each feature directory contains that feature's state and request handlers. `broker` manages the
-//! lifecycle, `requests` routes requests, and `state` holds the shared state and passes each
-//! handler the parts that it uses.
+//! Each feature directory contains that feature's state and request handlers. `requests` maps
+//! request codes to handlers, and `state` lends each handler the parts of the shared state that it
+//! uses. [`Broker::run`] drives startup, role changes and shutdown.
 //!
 //! *Invariants:* this crate defines neither the wire format nor the log format. A metadata change,
 //! such as a new topic or group, is durable before it is acknowledged. A send returns SEND_OK only
@@ -35,10 +35,12 @@ mod security;
 mod send;
 mod service;
 mod state;
+mod supervisor;
 mod sync;
 mod transactions;
 
 pub use broker::Broker;
 pub use config::{BrokerConfig, Peers, Role};
-pub use error::{ShutdownError, StartError};
+pub use error::{RunError, ShutdownError, StartError};
 pub use security::access::read as read_accounts;
+pub use supervisor::{StartAttempt, Supervisor};

@@ -1,13 +1,13 @@
 //! Brokers that have lost their quorum or their disk must not act as the master.
 
-use broker::{Broker, BrokerConfig, Peers, Role};
+use broker::{BrokerConfig, Peers, Role};
 use protocol::body::LockBatchRequestBody;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::{bandwidth, partition, wiped_disk};
 use sim::{Control, Node, World};
 use store::FlushMode;
 
-use crate::scene::{SECOND, commit_header, config, send_header, send_request};
+use crate::scene::{SECOND, commit_header, config, send_header, send_request, spawn_broker};
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
 
@@ -70,16 +70,7 @@ impl Cluster {
 
     /// Runs a broker and restarts it whenever its role changes.
     fn start(&self, at: usize, config: BrokerConfig) {
-        let runtime = self.control.runtime(&self.node(at));
-        self.control.spawn_on(&self.node(at), async move {
-            let mut broker = Broker::start(&runtime, config.clone()).await.expect("it starts");
-            loop {
-                broker.changed().await;
-                broker.stop().await.expect("it stops");
-                let restarted = Broker::start_in(&runtime, config.clone(), broker.election());
-                broker = restarted.await.expect("it restarts");
-            }
-        });
+        spawn_broker(&self.control, &self.node(at), config);
     }
 
     async fn request(&self, at: usize, request: RemotingCommand) -> Option<RemotingCommand> {

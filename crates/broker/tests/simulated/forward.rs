@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::task::Poll;
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig, Peers};
+use broker::{BrokerConfig, Peers};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
 use sim::{Control, Node, World};
 use store::FlushMode;
 
-use crate::scene::{SECOND, Sent, config, send_header, send_request};
+use crate::scene::{SECOND, Sent, config, send_header, send_request, spawn_broker};
 
 const HOSTS: [&str; 3] = ["one", "two", "three"];
 
@@ -56,16 +56,7 @@ impl Group {
             peers: Some(peers),
             ..config(FlushMode::Sync)
         };
-        let runtime = self.control.runtime(&self.nodes[index]);
-        self.control.spawn_on(&self.nodes[index], async move {
-            let mut broker = Broker::start(&runtime, config.clone()).await.expect("startup");
-            loop {
-                broker.changed().await;
-                broker.stop().await.expect("shutdown");
-                let restarted = Broker::start_in(&runtime, config.clone(), broker.election());
-                broker = restarted.await.expect("restart");
-            }
-        });
+        spawn_broker(&self.control, &self.nodes[index], config);
     }
 
     /// Waits for a leader with two in-sync followers, creates the topic, and returns the leader's index.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig, Role};
+use broker::{BrokerConfig, Role};
 use protocol::header::{
     DeleteTopicRequestHeader, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
 };
@@ -16,7 +16,7 @@ use tokio::io::AsyncWriteExt;
 
 use crate::scene::{
     Pulled, SECOND, Sent, TOPIC, commit_header, config, header_of, pull_header, send_header,
-    send_request,
+    send_request, spawn_broker,
 };
 use crate::transactions::{COMMIT, ending, half_header};
 
@@ -74,14 +74,7 @@ impl Pair {
     }
 
     fn start_as(&self, at: usize, config: BrokerConfig) {
-        let runtime = self.control.runtime(&self.nodes[at]);
-        self.control.spawn_on(&self.nodes[at], async move {
-            loop {
-                let broker = Broker::start(&runtime, config.clone()).await.expect("it starts");
-                broker.changed().await;
-                broker.shutdown().await.expect("it ends");
-            }
-        });
+        spawn_broker(&self.control, &self.nodes[at], config);
     }
 
     fn end(&self, at: usize, power: bool) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig};
+use broker::{Broker, BrokerConfig, Supervisor};
 use bytes::Bytes;
 use message::MessageExt;
 use namesrv::{Namesrv, NamesrvConfig};
@@ -77,6 +77,22 @@ pub(crate) fn run_with_file<F: Future<Output = ()>>(
         }
         let _running = scene.start_broker().await;
         scenario(scene.clone()).await;
+    });
+}
+
+/// Runs a broker on `node` until the node dies, restarting it whenever its role changes.
+pub(crate) fn spawn_broker(control: &Control, node: &Node, config: BrokerConfig) {
+    struct ExpectCleanStops;
+
+    impl Supervisor for ExpectCleanStops {
+        fn restarting(&self, stopped_cleanly: bool) {
+            assert!(stopped_cleanly, "the broker did not stop cleanly for a role change");
+        }
+    }
+
+    let runtime = control.runtime(node);
+    control.spawn_on(node, async move {
+        Broker::run(&runtime, &config, &ExpectCleanStops).await.expect("the broker keeps running");
     });
 }
 

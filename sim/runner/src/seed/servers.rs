@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig};
+use broker::{Broker, BrokerConfig, RunError, StartAttempt, StartError, Supervisor};
 use ha::{Memory, Seat};
 use invariants::disk::NodeDisk;
 use invariants::history::{Standing, What};
@@ -224,68 +224,105 @@ async fn start_broker(
     }
     let runtime = control.runtime(&node);
     let incarnation = control.incarnation(&node);
-    let about = node.clone();
-    // After a store failure, either shut down as `hotfire broker` does, or wait to be killed.
-    let in_order = control.stream(&format!("fault/failed/{node}/{incarnation}")).chance(0.5);
-    let truth = control.clone();
+    let shuts_down_on_failure =
+        control.stream(&format!("fault/failed/{node}/{incarnation}")).chance(0.5);
+    let reporter = Reporter {
+        control: control.clone(),
+        node: node.clone(),
+        incarnation,
+        clock: runtime.clock.clone(),
+        config,
+        served,
+        recovery,
+        shuts_down_on_failure,
+        stop,
+        to,
+    };
     control.spawn_on(&node, async move {
-        let mut started = Broker::start(&runtime, config.clone()).await;
-        let end = started.as_ref().map(|_| ()).map_err(ToString::to_string);
-        let recovery = end.as_ref().err().and_then(|error| {
-            let mut recovery = recovery?;
-            recovery.end = RecoveryEnd::Refused { error: error.clone() };
-            Some(recovery)
-        });
-        // The receiver is gone once the run is over.
-        let _ = to.send(News::Started { node: about.clone(), incarnation, end, recovery });
-        // Restart after each role change, as `hotfire broker` does.
-        while let Ok(broker) = &started {
-            let node = about.clone();
-            let _ = match broker.copies() {
-                Some(it) if !it.leads => to.send(News::Follows { node }),
-                Some(it) if it.epoch > 0 => {
-                    to.send(News::Leads { node, held_to: it.epoch_start, round: it.epoch })
-                }
-                _ => Ok(()),
-            };
-            let serves = || served.set(truth.now_true_ms());
-            let watching = watch_member(broker, (&config, &about), &runtime.clock, (&to, serves));
-            let ended = race(watching, race(broker.failed(), stop.stopped()));
-            let Either::Left(()) = race(broker.changed(), ended).await else { break };
-            // After an unclean stop, the next startup runs recovery.
-            let mut election = broker.election();
-            let clean = broker.stop().await.is_ok();
-            if !clean && let Some(election) = election.take() {
-                election.shutdown(false).await;
+        let result = Broker::run(&runtime, &reporter.config, &reporter).await;
+        let node = reporter.node.clone();
+        match result {
+            Ok(()) => reporter.send(News::Stopped { node, incarnation, clean: true }),
+            Err(RunError::Shutdown(_)) => {
+                reporter.send(News::Stopped { node, incarnation, clean: false })
             }
-            let _ = to.send(News::Changed { node: about.clone(), clean });
-            started = match election {
-                Some(election) => Broker::start_in(&runtime, config.clone(), Some(election)).await,
-                None => Broker::start(&runtime, config.clone()).await,
-            };
-            if started.is_err() {
-                let _ = to.send(News::Failed { node: about.clone(), incarnation });
-            }
-        }
-        if let Ok(broker) = started {
-            let ended = race(broker.failed(), stop.stopped()).await;
-            let news = match ended {
-                Either::Left(_) => {
-                    if in_order {
-                        // An unclean shutdown is expected after a store failure.
-                        let _ = broker.shutdown().await;
-                    }
-                    News::Failed { node: about, incarnation }
-                }
-                Either::Right(()) => {
-                    let clean = broker.shutdown().await.is_ok();
-                    News::Stopped { node: about, incarnation, clean }
-                }
-            };
-            let _ = to.send(news);
-            std::future::pending::<()>().await;
+            Err(RunError::Failed { .. }) => reporter.send(News::Failed { node, incarnation }),
+            // `Reporter::start` has already reported the error.
+            Err(RunError::Start(_)) => {}
         }
     });
+}
+
+/// Supervises one incarnation of a broker and reports its lifecycle as [`News`].
+struct Reporter {
+    control: Control,
+    node: Node,
+    incarnation: u64,
+    clock: Clock,
+    config: BrokerConfig,
+    served: LastServed,
+    /// The recovery that was observed before the first startup.
+    recovery: Option<Box<Recovery>>,
+    /// Whether a broker whose store has failed shuts down, as in production, or waits to be killed.
+    shuts_down_on_failure: bool,
+    stop: Stop,
+    to: UnboundedSender<News>,
+}
+
+impl Reporter {
+    fn send(&self, news: News) {
+        // The receiver is gone once the run is over.
+        let _ = self.to.send(news);
+    }
+}
+
+impl Supervisor for Reporter {
+    async fn stop_requested(&self) {
+        self.stop.stopped().await;
+    }
+
+    async fn start(&self, attempt: StartAttempt<'_>) -> Result<Option<Broker>, StartError> {
+        let is_restart = attempt.is_restart();
+        let started = attempt.run().await;
+        let (node, incarnation) = (self.node.clone(), self.incarnation);
+        if !is_restart {
+            let end = started.as_ref().map(|_| ()).map_err(ToString::to_string);
+            let recovery = end.as_ref().err().and_then(|error| {
+                let mut recovery = self.recovery.clone()?;
+                recovery.end = RecoveryEnd::Refused { error: error.clone() };
+                Some(recovery)
+            });
+            self.send(News::Started { node, incarnation, end, recovery });
+        } else if started.is_err() {
+            self.send(News::Failed { node, incarnation });
+        }
+        let broker = started?;
+        let node = self.node.clone();
+        match broker.copies() {
+            Some(it) if !it.leads => self.send(News::Follows { node }),
+            Some(it) if it.epoch > 0 => {
+                self.send(News::Leads { node, held_to: it.epoch_start, round: it.epoch })
+            }
+            _ => {}
+        }
+        Ok(Some(broker))
+    }
+
+    async fn serving(&self, broker: &Broker) {
+        let serves = || self.served.set(self.control.now_true_ms());
+        watch_member(broker, (&self.config, &self.node), &self.clock, (&self.to, serves)).await;
+    }
+
+    fn restarting(&self, clean: bool) {
+        self.send(News::Changed { node: self.node.clone(), clean });
+    }
+
+    async fn failed(&self, _reason: &str) {
+        if !self.shuts_down_on_failure {
+            self.send(News::Failed { node: self.node.clone(), incarnation: self.incarnation });
+            std::future::pending::<()>().await;
+        }
+    }
 }
 
 /// Reports the state of an elected replica at startup, in each new term, and when its visible
