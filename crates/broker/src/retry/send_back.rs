@@ -143,6 +143,7 @@ async fn store_retry(
         store_host: view.store_host,
         reconsume_times: view.reconsume_times.saturating_add(1),
         prepared_transaction_offset: PhysicalOffset(0),
+        fingerprint: None,
         body: view.body,
         body_crc: view.body_crc,
         properties: &properties,

@@ -6,13 +6,10 @@
 //! and transaction commits and rollbacks also take this path. Unusual sends (an unknown topic, no
 //! queue ID, an illegal size, a full segment) stay in `frames` for the ordinary path.
 
-use std::net::SocketAddr;
-use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use message::record::body_crc;
-use message::{PhysicalOffset, SysFlag, TransactionType, batch, property, topic};
+use message::{property, topic};
 use protocol::fast::{LastSend, SendView, end_transaction};
 use protocol::frame::Frame;
 use protocol::{RemotingCommand, SerializeType};
@@ -24,44 +21,40 @@ use crate::consume::commit;
 use crate::delay::recall::recall_handle;
 use crate::metadata::topics;
 use crate::metrics::send_times::Stages;
-use crate::properties::{self, SendOptions};
 use crate::response::Refusal;
-use crate::send::deduplication::Fingerprint;
 use crate::send::pending::{
     Correlation, PendingResponse, PendingResponses, ResponseKind, respond_refused,
 };
+use crate::send::prepare::{Hosts, PreparedSend, SendBuffer, SendRequest};
 use crate::send::put::{self, Put};
 use crate::send::{ack, admission};
 use crate::state::State;
 use crate::transactions::end_transaction::decision_of;
-use crate::transactions::state::{QUEUE, immunity_ms};
-use crate::{delay, requests, transactions};
+use crate::transactions::state::QUEUE;
+use crate::{requests, transactions};
 
 /// The maximum number of topics in a connection's cache. The cache is cleared when it is full.
 const TARGETS_MAX: usize = 64;
 
-/// The capacity in bytes of the properties buffer that is retained between reads.
-const ARENA_KEPT_MAX: usize = 1 << 20;
+/// The size in bytes of the properties buffer that is retained between reads. Batches that would
+/// exceed it take the ordinary path.
+const BUFFER_MAX: usize = 1 << 20;
 
 /// The fast path of one connection.
 pub(crate) struct FastSendPath {
     state: Arc<State>,
-    born_host: SocketAddr,
-    store_host: SocketAddr,
+    hosts: Hosts,
     /// The cache of topics that this connection has sent to.
     targets: Vec<Target>,
     /// The version of the topic table that `targets` was built from.
     targets_at: u64,
-    /// The concatenated properties of the current read's messages, in their stored form.
-    arena: Vec<u8>,
-    /// A scratch buffer for the properties of a delayed message.
-    parked: Vec<u8>,
+    /// The messages of the current read.
+    buffer: SendBuffer,
     /// The half message queue, cached on first use.
     half_messages: Option<QueueHandle>,
     last: LastSend,
     /// The sends of the current read that are ready to be appended.
-    prepared: Vec<Prepared>,
-    items: Vec<Item>,
+    sends: Vec<FastSend>,
     /// The indexes in `frames` of the requests that the fast path has appended or rejected.
     appended: Vec<usize>,
     pending: PendingResponses,
@@ -78,60 +71,29 @@ struct Target {
 }
 
 /// A send that passed every check, ready to be appended.
-struct Prepared {
+struct FastSend {
     /// The index in `frames` of the request, which contains the body.
     frame: usize,
-    /// The send's range in `items`. It has one element unless the send is a batch.
-    items: Range<usize>,
+    prepared: PreparedSend,
     is_batch: bool,
-    /// The fingerprint of a single message, if deduplication is enabled.
-    fingerprint: Option<Fingerprint>,
     /// The index of the send's topic in `targets`.
     target: usize,
     queue_id: u32,
     opaque: i32,
     oneway: bool,
-    no_wait: bool,
     serialize_type: SerializeType,
-    sys_flag: SysFlag,
-    born_timestamp: u64,
-    reconsume_times: u32,
-    /// Whether the message is delivered immediately, delayed or part of a transaction.
-    waits: Waits,
 }
 
-/// One message of a send.
-struct Item {
-    flag: i32,
-    /// The range of the message's body within the frame's body.
-    body: Range<usize>,
-    /// The [`body_crc`] of the body.
-    body_crc: u32,
-    /// The range of the message's properties in `arena`.
-    properties: Range<usize>,
-}
-
-/// Determines when a message becomes visible to consumers.
-enum Waits {
-    /// The message goes directly to its destination queue.
-    No,
-    /// The message waits in this system queue until it is due.
-    ToBeDue(QueueHandle),
-    /// The message is a half message. Its transaction is first checked after `immunity_ms`.
-    ForDecision { immunity_ms: u64 },
-}
-
-impl Prepared {
-    /// Returns the queue to which the send is appended.
+impl FastSend {
+    /// Returns the queue for the messages of this send that are not delayed.
     fn queue<'a>(
         &'a self,
         targets: &'a [Target],
         half_messages: &'a Option<QueueHandle>,
     ) -> Option<&'a QueueHandle> {
-        match &self.waits {
-            Waits::No => targets[self.target].queues.get(self.queue_id as usize)?.as_ref(),
-            Waits::ToBeDue(queue) => Some(queue),
-            Waits::ForDecision { .. } => half_messages.as_ref(),
+        match self.prepared.check_after_ms {
+            Some(_) => half_messages.as_ref(),
+            None => targets[self.target].queues.get(self.queue_id as usize)?.as_ref(),
         }
     }
 }
@@ -141,16 +103,13 @@ impl FastSendPath {
     pub(crate) fn new(state: Arc<State>, connection: &Connection) -> Self {
         let store_host = state.send_context().store_host(connection.local_addr());
         Self {
-            born_host: connection.peer_addr(),
-            store_host,
+            hosts: Hosts { born: connection.peer_addr(), store: store_host },
             targets: Vec::new(),
             targets_at: 0,
-            arena: Vec::new(),
-            parked: Vec::new(),
+            buffer: SendBuffer::new(BUFFER_MAX),
             half_messages: None,
             last: LastSend::default(),
-            prepared: Vec::new(),
-            items: Vec::new(),
+            sends: Vec::new(),
             appended: Vec::new(),
             pending: PendingResponses::new(state.clone(), store_host),
             forwarder: Forwarder::for_follower(&state),
@@ -162,7 +121,7 @@ impl FastSendPath {
     /// with the reason.
     fn take_denied(&self, frames: &mut Vec<Frame>) -> Vec<Frame> {
         let Some(access) = &self.state.access else { return Vec::new() };
-        let (acl, peer) = (access.acl(), self.born_host.ip());
+        let (acl, peer) = (access.acl(), self.hosts.born.ip());
         let is_denied = |frame: &mut Frame| match frame.decode() {
             Ok(command) if command.is_response() => false,
             Ok(request) => {
@@ -184,147 +143,50 @@ impl FastSendPath {
     }
 
     /// Prepares one frame. Returns `None` to leave it to the ordinary path.
-    fn prepare(&mut self, at: usize, frame: &Frame) -> Option<Prepared> {
+    fn prepare(&mut self, at: usize, frame: &Frame) -> Option<FastSend> {
         let mut last = std::mem::take(&mut self.last);
         let prepared = last.view(frame).and_then(|view| self.prepare_view(at, frame, &view));
         self.last = last;
         prepared
     }
 
-    fn prepare_view(&mut self, at: usize, frame: &Frame, view: &SendView<'_>) -> Option<Prepared> {
-        if frame.body.len() > self.state.config.body_size_max {
+    fn prepare_view(&mut self, at: usize, frame: &Frame, view: &SendView<'_>) -> Option<FastSend> {
+        // The ordinary path deduplicates batches.
+        if view.batch && self.state.deduplicator.is_some() {
             return None;
         }
         let queue_id = u32::try_from(view.queue_id).ok()?;
         let target = self.target(view.topic, queue_id)?;
-        let (start, first) = (self.arena.len(), self.items.len());
-        let taken = match view.batch {
-            true if self.state.deduplicator.is_some() => None,
-            true => self.take_batch(frame, view),
-            false => self.take_single(frame, view, (target, queue_id)),
-        };
-        let Some((options, waits)) = taken else {
-            self.arena.truncate(start);
-            self.items.truncate(first);
-            return None;
-        };
-        let sys_flag = SysFlag(view.sys_flag as u32 | self.targets[target].sys_flag);
-        Some(Prepared {
-            frame: at,
-            items: first..self.items.len(),
+        let request = SendRequest {
+            topic: &self.targets[target].topic,
+            queue_id,
+            topic_sys_flag: self.targets[target].sys_flag,
+            is_dead_letter: false,
             is_batch: view.batch,
-            fingerprint: self.state.deduplicator.as_ref().and_then(|_| {
-                Fingerprint::of(
-                    &self.targets[target].topic,
-                    self.items[first].body_crc,
-                    &self.arena[start..],
-                )
-            }),
+            producer_group: view.group,
+            sys_flag: view.sys_flag,
+            flag: view.message_flag,
+            born_timestamp: view.born_timestamp,
+            reconsume_times: u32::try_from(view.reconsume_times).ok()?,
+            properties: view.properties,
+            body: &frame.body,
+        };
+        let prepared = self.buffer.prepare(&self.state.writer(), &request).ok()?;
+        if prepared.check_after_ms.is_some() && self.half_messages.is_none() {
+            // The ordinary path creates the half message topic.
+            self.state.tables.topic(topic::TRANS_HALF)?;
+            self.half_messages = Some(self.state.store.queue(topic::TRANS_HALF, QUEUE));
+        }
+        Some(FastSend {
+            frame: at,
+            prepared,
+            is_batch: view.batch,
             target,
             queue_id,
             opaque: view.opaque,
             oneway: view.flag & RemotingCommand::ONEWAY_FLAG != 0,
-            no_wait: options.no_wait,
             serialize_type: frame.serialize_type,
-            sys_flag: match waits {
-                Waits::ForDecision { .. } => sys_flag.with_transaction(TransactionType::None),
-                Waits::No | Waits::ToBeDue(_) => sys_flag,
-            },
-            born_timestamp: view.born_timestamp,
-            reconsume_times: u32::try_from(view.reconsume_times).ok()?,
-            waits,
         })
-    }
-
-    /// Adds the message of a single send to `items`.
-    fn take_single(
-        &mut self,
-        frame: &Frame,
-        view: &SendView<'_>,
-        to: (usize, u32),
-    ) -> Option<(SendOptions, Waits)> {
-        let start = self.arena.len();
-        let options =
-            properties::store_single(view.properties, &self.state.config.cluster, &mut self.arena);
-        admission::check_kind(options, view.sys_flag).ok()?;
-        let waits = match (options.delayed, options.transactional) {
-            (false, false) => Waits::No,
-            (true, false) => self.park(start, to)?,
-            (false, true) => self.begin_half(start, to)?,
-            (true, true) => return None,
-        };
-        self.items.push(Item {
-            flag: view.message_flag,
-            body: 0..frame.body.len(),
-            body_crc: body_crc(&frame.body),
-            properties: start..self.arena.len(),
-        });
-        (self.arena.len() - start <= property::LEN_MAX).then_some((options, waits))
-    }
-
-    /// Adds the messages of a batch to `items`, provided that none is delayed or transactional.
-    fn take_batch(&mut self, frame: &Frame, view: &SendView<'_>) -> Option<(SendOptions, Waits)> {
-        admission::check_kind(SendOptions::default(), view.sys_flag).ok()?;
-        let cluster = &self.state.config.cluster;
-        for item in batch::iter(&frame.body) {
-            let (item, start) = (item.ok()?, self.arena.len());
-            properties::store_batched(item.properties, view.properties, cluster, &mut self.arena);
-            let stored = &self.arena[start..];
-            let options = properties::options(stored);
-            // The request's properties are copied into every message, so the total size needs a
-            // limit.
-            let is_long = stored.len() > property::LEN_MAX || start > ARENA_KEPT_MAX;
-            if options.delayed || options.transactional || is_long || property::has_zero(stored) {
-                return None;
-            }
-            let at = item.body.as_ptr().addr() - frame.body.as_ptr().addr();
-            self.items.push(Item {
-                flag: item.flag,
-                body: at..at + item.body.len(),
-                body_crc: body_crc(item.body),
-                properties: start..self.arena.len(),
-            });
-        }
-        (!frame.body.is_empty()).then(|| (properties::options(view.properties), Waits::No))
-    }
-
-    /// Adds the scheduling properties to the message at `start` in the arena. Returns `None` to
-    /// leave the message to the ordinary path, which rejects it or stores it as already due.
-    fn park(&mut self, start: usize, (target, queue_id): (usize, u32)) -> Option<Waits> {
-        let state = &self.state;
-        let levels = &state.config.store.delay_levels;
-        let due = delay::due(&self.arena[start..], levels, state.clock.now_ms()).ok()?;
-        let mut properties = std::mem::take(&mut self.parked);
-        properties.clear();
-        properties.extend_from_slice(&self.arena[start..]);
-        let location = delay::park(due, (&self.targets[target].topic, queue_id), &mut properties);
-        self.arena.truncate(start);
-        self.arena.extend_from_slice(&properties);
-        self.parked = properties;
-        let (topic, queue_id) = location?;
-        let fits = self.arena.len() - start <= delay::PARKED_LEN_MAX;
-        fits.then(|| Waits::ToBeDue(state.store.queue(topic, queue_id)))
-    }
-
-    /// Adds the half message properties to the message at `start` in the arena. Returns `None` to
-    /// leave the message to the ordinary path.
-    fn begin_half(&mut self, start: usize, (target, queue_id): (usize, u32)) -> Option<Waits> {
-        let state = &self.state;
-        if state.config.reject_transactions {
-            return None;
-        }
-        if self.half_messages.is_none() {
-            state.tables.topic(topic::TRANS_HALF)?;
-            self.half_messages = Some(state.store.queue(topic::TRANS_HALF, QUEUE));
-        }
-        let own = &self.arena[start..];
-        let names = [property::PGROUP, property::REAL_TOPIC, property::REAL_QID];
-        let [Some(_), None, None] = property::find_all(own, names) else { return None };
-        let immunity_ms = immunity_ms(&state.config, own);
-        let topic = &self.targets[target].topic;
-        properties::append(start, property::REAL_TOPIC, topic, &mut self.arena);
-        properties::append(start, property::REAL_QID, &queue_id.to_string(), &mut self.arena);
-        Some(Waits::ForDecision { immunity_ms })
     }
 
     /// Returns the index of the topic in `targets`, caching it if it exists and is writable.
@@ -350,7 +212,7 @@ impl FastSendPath {
         }
         // Sends that are already prepared refer to targets by index, so the cache must not be
         // cleared then.
-        if self.targets.len() >= TARGETS_MAX && self.prepared.is_empty() {
+        if self.targets.len() >= TARGETS_MAX && self.sends.is_empty() {
             self.targets.clear();
         }
         let queues = vec![None; admission::queue_nums(&config) as usize];
@@ -365,7 +227,7 @@ impl FastSendPath {
         let state = self.state.clone();
         let due = state.clock.monotonic() + state.config.ack_timeout();
         let queues =
-            self.prepared.iter().filter_map(|it| it.queue(&self.targets, &self.half_messages));
+            self.sends.iter().filter_map(|it| it.queue(&self.targets, &self.half_messages));
         queues.for_each(|queue| queue.touch());
         let admitted = state.store.admit();
         let mut appender = match admitted.and_then(|it| it.has_room(0).map(|()| it)) {
@@ -374,43 +236,34 @@ impl FastSendPath {
             // The ordinary path reports a store that has already failed.
             Err(_) => return,
         };
-        let (mut begun, mut unwaited) = (false, Vec::new());
-        for send in &self.prepared {
+        let (mut must_wake, mut unwaited) = (false, Vec::new());
+        for send in &self.sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
-            let once = state.deduplicator.as_ref().zip(send.fingerprint);
+            let body = &frames[send.frame].body;
+            let mut puts = self.buffer.puts(&send.prepared, body, queue, self.hosts);
+            let single = if send.is_batch { None } else { puts.next() };
+            let fingerprint = single.as_ref().and_then(|put| put.fingerprint);
+            let once = state.deduplicator.as_ref().zip(fingerprint);
             if once.is_some_and(|(deduplicator, key)| deduplicator.find(key).is_some()) {
                 // The ordinary path responds with the offsets of the original message.
                 continue;
             }
-            let put = |item: &Item| Put {
-                queue,
-                flag: item.flag,
-                sys_flag: send.sys_flag,
-                born_timestamp: send.born_timestamp,
-                born_host: self.born_host,
-                store_host: self.store_host,
-                reconsume_times: send.reconsume_times,
-                prepared_transaction_offset: PhysicalOffset(0),
-                body: &frames[send.frame].body[item.body.clone()],
-                body_crc: item.body_crc,
-                properties: &self.arena[item.properties.clone()],
-            };
-            let stored = match &self.items[send.items.clone()] {
-                [item] if !send.is_batch => match put(item).append(&mut appender) {
-                    Ok(location) => Ok((location, self.kind(send, item, &location))),
+            let stored = match single {
+                Some(put) => match put.append(&mut appender) {
+                    Ok(location) => Ok((location, self.response_kind(send, &location))),
                     // The disk failed during this write, so part of the data may have been stored.
                     Err(AppendError::Poisoned(closed)) => Err(ack::store_failed(&closed.reason)),
                     Err(_) => break,
                 },
-                batch => {
+                None => {
                     // `sendThreadPoolQueueCapacity` limits the number of batches that are waiting
                     // for a response.
                     let Some(permit) = state.send_limiter.try_acquire() else { break };
-                    let puts: Vec<Put<'_>> = batch.iter().map(put).collect();
+                    let puts: Vec<Put<'_>> = puts.collect();
                     let locations = put::append_all(&mut appender, &puts, &mut |_| ());
                     let Some(locations) = locations.transpose() else { break };
                     locations.map(|locations| {
-                        let all = Appended { end: locations[batch.len() - 1].end, ..locations[0] };
+                        let all = Appended { end: locations[puts.len() - 1].end, ..locations[0] };
                         (all, ResponseKind::Batch(send.queue_id, Box::new((locations, permit))))
                     })
                 }
@@ -419,13 +272,9 @@ impl FastSendPath {
             if let (Ok((location, _)), Some((deduplicator, key))) = (&stored, once) {
                 deduplicator.remember(key, queue, *location);
             }
-            if let (Ok((location, _)), Waits::ForDecision { immunity_ms }) = (&stored, &send.waits)
-            {
-                begun |= transactions::register_half(
-                    &state.transaction_context(),
-                    location,
-                    *immunity_ms,
-                );
+            if let (Ok((location, _)), Some(ms)) = (&stored, send.prepared.check_after_ms) {
+                must_wake |=
+                    transactions::register_half(&state.transaction_context(), location, ms);
             }
             if send.oneway {
                 continue;
@@ -435,7 +284,7 @@ impl FastSendPath {
             match stored {
                 Ok((location, kind)) => {
                     let pending = PendingResponse { location, correlation, kind, due };
-                    match send.no_wait {
+                    match send.prepared.no_wait {
                         true => unwaited.push(pending),
                         false => self.pending.push(pending),
                     }
@@ -448,24 +297,25 @@ impl FastSendPath {
         }
         drop(appender);
         unwaited.into_iter().for_each(|pending| self.pending.respond_appended(pending, out));
-        if begun {
+        if must_wake {
             state.transactions.wake();
         }
     }
 
     /// Returns the kind of response for the message stored at `location`.
-    fn kind(&self, send: &Prepared, item: &Item, location: &Appended) -> ResponseKind {
-        let properties = &self.arena[item.properties.clone()];
-        let kind = match &send.waits {
-            Waits::No => None,
-            Waits::ToBeDue(queue) => {
+    fn response_kind(&self, send: &FastSend, location: &Appended) -> ResponseKind {
+        let message = &self.buffer.messages(&send.prepared)[0];
+        let properties = self.buffer.properties(message);
+        let kind = match (&message.delay_queue, send.prepared.check_after_ms) {
+            (Some(queue), _) => {
                 let topic = &self.targets[send.target].topic;
                 recall_handle(&self.state.config, topic, queue, properties, location)
                     .map(|handle| ResponseKind::Delayed(send.queue_id, handle.into()))
             }
-            Waits::ForDecision { .. } => property::find(properties, property::UNIQ_KEY)
+            (None, Some(_)) => property::find(properties, property::UNIQ_KEY)
                 .and_then(|key| std::str::from_utf8(key).ok())
                 .map(|key| ResponseKind::Half(send.queue_id, key.into())),
+            (None, None) => None,
         };
         kind.unwrap_or(ResponseKind::Message(send.queue_id))
     }
@@ -508,7 +358,7 @@ impl FastSendPath {
 
     /// Rejects all prepared sends immediately, for flow control.
     fn refuse(&mut self, refusal: &Refusal, out: &mut Outbox) {
-        for send in &self.prepared {
+        for send in &self.sends {
             self.appended.push(send.frame);
             if !send.oneway {
                 let correlation =
@@ -542,24 +392,23 @@ impl FastPath for FastSendPath {
             forwarder.accept(frames, out);
         }
         self.refresh();
-        for (at, frame) in frames.iter().enumerate() {
-            if let Some(prepared) = self.prepare(at, frame) {
-                self.prepared.push(prepared);
+        if !runtime::buggify!("broker: sends take the ordinary path") {
+            for (at, frame) in frames.iter().enumerate() {
+                if let Some(prepared) = self.prepare(at, frame) {
+                    self.sends.push(prepared);
+                }
             }
         }
-        if !self.prepared.is_empty() {
+        if !self.sends.is_empty() {
             let (decoded, before) = (self.state.clock.monotonic(), self.pending.len());
             self.append(frames, out);
             let appended = self.state.clock.monotonic();
             self.pending.time(self.pending.len() - before, Stages { read, decoded, appended });
-            self.prepared.clear();
+            self.sends.clear();
             self.take_out(frames);
             self.pending.respond_acknowledged(out);
         }
-        self.arena.clear();
-        self.arena.shrink_to(ARENA_KEPT_MAX);
-        self.items.clear();
-        self.items.shrink_to(ARENA_KEPT_MAX / size_of::<Item>());
+        self.buffer.clear();
         self.end_transactions(frames);
         if !self.appended.is_empty() {
             self.take_out(frames);

@@ -6,9 +6,9 @@ pub(crate) mod context;
 pub(crate) mod deduplication;
 pub(crate) mod fast_path;
 mod pending;
+mod prepare;
 pub(crate) mod put;
 pub(crate) mod reply;
-pub(crate) mod request;
-mod send_batch;
+
 pub(crate) mod send_message;
 pub(crate) mod writer;

@@ -32,6 +32,8 @@ pub(crate) struct Put<'a> {
     pub(crate) reconsume_times: u32,
     /// The physical offset of the half message, if this message commits a transaction.
     pub(crate) prepared_transaction_offset: PhysicalOffset,
+    /// Identifies resends of this message. It is `None` if the message is not deduplicated.
+    pub(crate) fingerprint: Option<Fingerprint>,
     pub(crate) body: &'a [u8],
     /// [`message::record::body_crc`] of the body.
     pub(crate) body_crc: u32,
@@ -101,8 +103,8 @@ pub(crate) async fn put_then(
     mut then: impl FnMut(&[Appended]) + Send,
 ) -> Result<Stored, Refusal> {
     let decoded = writer.clock.monotonic();
-    let key = |it: &Put<'_>| Fingerprint::of(it.queue.topic(), it.body_crc, it.properties);
-    let keys = || messages.iter().map(key).collect::<Option<Vec<_>>>();
+
+    let keys = || messages.iter().map(|message| message.fingerprint).collect::<Option<Vec<_>>>();
     let once = writer.deduplicator.and_then(|deduplicator| Some((deduplicator, keys()?)));
     let mut earlier_queue = None;
     let attempt = |appender: &mut Appender<'_>| {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use message::{SysFlag, property, topic};
+use message::{property, topic};
 use protocol::body::TopicConfig;
 use protocol::header::{SendMessageRequestHeader, SendMessageResponseHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -15,10 +15,10 @@ use crate::delay::recall;
 use crate::metadata::tables::Tables;
 use crate::metadata::topics;
 use crate::response::{RETRY_AFTER_OVERLOAD_MS, Refusal};
+use crate::send::admission;
 use crate::send::context::SendContext;
+use crate::send::prepare::{BATCH_PROPERTIES_MAX, Hosts, SendBuffer, SendRequest};
 use crate::send::put::{self, Put, Stored};
-use crate::send::request::SendRequest;
-use crate::send::{admission, send_batch};
 use crate::{properties, retry, transactions};
 
 /// Serves one send. As in RocketMQ, error responses also carry the region and the trace flag.
@@ -73,51 +73,55 @@ async fn store(
     let topic = destination(cx.tables, &header).await?;
     admission::check_permission(cx.config, &topic)?;
     let requested_queue = admission::check_queue(&topic, header.queue_id)?;
+    // Preparation repeats this check, but an invalid send must not create a dead letter topic.
     admission::check_kind(properties::options(header.properties.as_bytes()), header.sys_flag)?;
     let response_queue = requested_queue.unwrap_or_else(|| random_queue(cx.rng, &topic));
     let (topic, queue_id) = dead_letter(cx.tables, &header, topic, response_queue).await?;
-    let queue = cx.store.queue(&topic.topic_name, queue_id);
     let send = SendRequest {
-        header: &header,
-        sys_flag: SysFlag(header.sys_flag as u32 | topics::sys_flag(&topic)),
+        topic: &topic.topic_name,
+        queue_id,
+        topic_sys_flag: topics::sys_flag(&topic),
+        is_dead_letter: topic::is_retry(&header.topic) && topic::is_dead_letter(&topic.topic_name),
+        is_batch: header.batch || request.request_code() == RequestCode::SEND_BATCH_MESSAGE,
+        producer_group: header.producer_group.as_bytes(),
+        sys_flag: header.sys_flag,
+        flag: header.flag,
+        born_timestamp: u64::try_from(header.born_timestamp).unwrap_or(0),
+        reconsume_times: u32::try_from(header.reconsume_times).unwrap_or(0),
+        properties: header.properties.as_bytes(),
         body: &request.body,
-        born_host: connection.peer_addr(),
-        store_host: cx.store_host(connection.local_addr()),
-        queue,
     };
-    let batch = header.batch || request.request_code() == RequestCode::SEND_BATCH_MESSAGE;
-    let (stored, recall_handle) = if batch {
-        (send_batch::store(cx, &send).await?, None)
-    } else {
-        store_single(cx, &send).await?
-    };
-    let header =
-        response(cx.config, &send, &stored, stored.earlier_queue.unwrap_or(response_queue));
+    let hosts =
+        Hosts { born: connection.peer_addr(), store: cx.store_host(connection.local_addr()) };
+    let (stored, recall_handle) = append(cx, &send, hosts).await?;
+    let queue_id = stored.earlier_queue.unwrap_or(response_queue);
+    let header = response(cx.config, &send, hosts, &stored, queue_id);
     Ok(SendResponse { header, code: stored.code, recall_handle })
 }
 
-async fn store_single(
+/// Prepares and appends a send. Also returns the recall handle of a single delayed message.
+async fn append(
     cx: &SendContext<'_>,
     send: &SendRequest<'_>,
+    hosts: Hosts,
 ) -> Result<(Stored, Option<String>), Refusal> {
-    let raw = send.header.properties.as_bytes();
-    let mut properties = Vec::with_capacity(raw.len() + 32);
-    let options = properties::store_single(raw, &cx.config.cluster, &mut properties);
-    if options.transactional {
-        // Validate the delay now, because it would be too late to reject it at commit time.
-        send.park(cx, options.delayed, &mut properties.clone())?;
-        let half =
-            transactions::store_half(&cx.transaction_context, send, properties, options.no_wait)
-                .await?;
-        return Ok((half, None));
+    let mut queue = cx.store.queue(send.topic, send.queue_id);
+    let mut buffer = SendBuffer::new(BATCH_PROPERTIES_MAX);
+    let prepared = buffer.prepare(&cx.writer, send)?;
+    if prepared.check_after_ms.is_some() {
+        queue = transactions::half_queue(&cx.transaction_context).await?;
     }
-    let parked = send.park(cx, options.delayed, &mut properties)?;
-    admission::check_size(cx.config, send.body.len(), properties.len())?;
-    let message = send.put(send.header.flag, send.body, &properties);
-    let queue = parked.as_ref().unwrap_or(&send.queue);
-    let stored = put::put(&cx.writer, &[Put { queue, ..message }], options.no_wait).await?;
-    let handle = parked.zip(stored.locations.first()).and_then(|(queue, location)| {
-        recall::recall_handle(cx.config, send.queue.topic(), &queue, &properties, location)
+    let puts: Vec<Put<'_>> = buffer.puts(&prepared, send.body, &queue, hosts).collect();
+    let stored = match prepared.check_after_ms {
+        Some(ms) => {
+            transactions::store_half(&cx.transaction_context, &puts, ms, prepared.no_wait).await?
+        }
+        None => put::put(&cx.writer, &puts, prepared.no_wait).await?,
+    };
+    let message = &buffer.messages(&prepared)[0];
+    let delay_queue = message.delay_queue.as_ref().filter(|_| !send.is_batch);
+    let handle = delay_queue.zip(stored.locations.first()).and_then(|(queue, location)| {
+        recall::recall_handle(cx.config, send.topic, queue, buffer.properties(message), location)
     });
     Ok((stored, handle))
 }
@@ -165,16 +169,17 @@ fn random_queue(rng: &Rng, topic: &TopicConfig) -> u32 {
 fn response(
     config: &BrokerConfig,
     send: &SendRequest<'_>,
+    hosts: Hosts,
     stored: &Stored,
     queue_id: u32,
 ) -> SendMessageResponseHeader {
     let first = stored.locations.first().map_or(0, |first| first.queue_offset.0);
     // Clients return the transaction ID to the application.
-    let properties = send.header.properties.as_bytes();
-    let is_half = properties::options(properties).transactional;
-    let id = property::find(properties, property::UNIQ_KEY).filter(|_| is_half);
+
+    let is_half = properties::options(send.properties).transactional;
+    let id = property::find(send.properties, property::UNIQ_KEY).filter(|_| is_half);
     SendMessageResponseHeader {
-        msg_id: put::message_ids(send.store_host, &stored.locations),
+        msg_id: put::message_ids(hosts.store, &stored.locations),
         queue_id: queue_id as i32,
         queue_offset: first as i64,
         transaction_id: id.and_then(|id| std::str::from_utf8(id).ok()).map(str::to_owned),

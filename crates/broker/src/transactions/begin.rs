@@ -3,51 +3,38 @@
 use bytes::Bytes;
 use message::record::View;
 use message::{PhysicalOffset, TransactionType, property, topic};
-use protocol::ResponseCode;
+
 use store::{QueueHandle, Store};
 
 use crate::metadata::tables::Tables;
 use crate::metadata::topics;
 use crate::properties;
 use crate::response::Refusal;
-use crate::send::admission;
 use crate::send::put::{self, Put, Stored};
-use crate::send::request::SendRequest;
 use crate::transactions::context::TransactionContext;
 use crate::transactions::half_messages::HalfMessage;
 use crate::transactions::resolve::HALF_MESSAGE_PROPERTIES;
-use crate::transactions::state::{QUEUE, immunity_ms, monotonic_ms};
+use crate::transactions::state::{QUEUE, monotonic_ms};
 
-/// Stores a half message.
+/// Returns the half message queue, creating its topic on first use.
+pub(crate) async fn half_queue(cx: &TransactionContext<'_>) -> Result<QueueHandle, Refusal> {
+    system_queue(cx.store, cx.tables, topic::TRANS_HALF).await
+}
+
+/// Stores a prepared half message and schedules its first check after `immunity_ms`.
 ///
 /// # Errors
-/// Returns an error if transactions are disabled or if [`put::put`] fails.
+/// See [`put::put`].
 pub(crate) async fn store_half(
     cx: &TransactionContext<'_>,
-    send: &SendRequest<'_>,
-    mut properties: Vec<u8>,
+    half: &[Put<'_>],
+    immunity_ms: u64,
     no_wait: bool,
 ) -> Result<Stored, Refusal> {
-    if cx.config.reject_transactions {
-        let remark = "this broker takes no transactional messages (rejectTransactionMessage)";
-        return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
-    }
-    properties::set(&mut properties, property::REAL_TOPIC, send.queue.topic());
-    properties::set(&mut properties, property::REAL_QID, &send.queue.queue_id().to_string());
-    if property::find(&properties, property::PGROUP).is_none() {
-        // Transaction checks are sent to this producer group.
-        properties::set(&mut properties, property::PGROUP, &send.header.producer_group);
-    }
-    admission::check_size(cx.config, send.body.len(), properties.len())?;
-    let immunity_ms = immunity_ms(cx.config, &properties);
-    let queue = system_queue(cx.store, cx.tables, topic::TRANS_HALF).await?;
-    let message = send.put(send.header.flag, send.body, &properties);
-    let sys_flag = message.sys_flag.with_transaction(TransactionType::None);
-    let message = Put { queue: &queue, sys_flag, ..message };
     let known = |locations: &[store::Appended]| {
         register_half(cx, &locations[0], immunity_ms);
     };
-    let stored = put::put_then(&cx.writer, &[message], no_wait, known).await?;
+    let stored = put::put_then(&cx.writer, half, no_wait, known).await?;
     cx.transactions.wake();
     Ok(stored)
 }
@@ -86,7 +73,7 @@ pub(crate) async fn resume(cx: &TransactionContext<'_>, record: &Bytes) -> Resul
     let Ok(view) = View::parse(record) else { return Ok(()) };
     let mut properties = view.properties.to_vec();
     properties::remove(&mut properties, &HALF_MESSAGE_PROPERTIES);
-    let queue = system_queue(cx.store, cx.tables, topic::TRANS_HALF).await?;
+    let queue = half_queue(cx).await?;
     let message = Put {
         queue: &queue,
         flag: view.flag,
@@ -96,6 +83,7 @@ pub(crate) async fn resume(cx: &TransactionContext<'_>, record: &Bytes) -> Resul
         store_host: view.store_host,
         reconsume_times: view.reconsume_times,
         prepared_transaction_offset: PhysicalOffset(0),
+        fingerprint: None,
         body: view.body,
         body_crc: view.body_crc,
         properties: &properties,

@@ -160,6 +160,7 @@ async fn set_aside(
         store_host: view.store_host,
         reconsume_times: view.reconsume_times,
         prepared_transaction_offset: PhysicalOffset(0),
+        fingerprint: None,
         body: view.body,
         body_crc: view.body_crc,
         properties: view.properties,

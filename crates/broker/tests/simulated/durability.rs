@@ -2,11 +2,12 @@
 
 use std::sync::{Arc, Mutex};
 
+use protocol::header::SendMessageRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::{io_error, slow_disk, sync_error};
 use store::FlushMode;
 
-use crate::scene::{SECOND, TOPIC, config, run, send_header};
+use crate::scene::{SECOND, TOPIC, config, run, send_header, send_request};
 
 #[test]
 fn acknowledged_sends_survive_power_failures_under_sync_flush() {
@@ -37,15 +38,15 @@ fn acknowledged_sends_survive_power_failures_under_sync_flush() {
 #[test]
 fn nothing_is_acknowledged_or_visible_while_the_disk_does_not_sync() {
     run(32, config(FlushMode::Sync), async |scene| {
-        assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
+        let one_queue = SendMessageRequestHeader { default_topic_queue_nums: 1, ..send_header("") };
+        assert_eq!(scene.send_as(&one_queue, "made").await.code, ResponseCode::SUCCESS);
         // The group's first pull writes the group table.
         assert_eq!(scene.pull(0).await.bodies(), ["made"]);
         slow_disk::stall(&scene.control, &scene.broker);
         let begun = scene.control.elapsed();
-        // The fast path knows the topic by now; a batch takes the ordinary one.
-        let batch = protocol::header::SendMessageRequestHeader { batch: true, ..send_header("") };
-        let ordinary = RemotingCommand::request(RequestCode::SEND_BATCH_MESSAGE, &batch)
-            .with_body(message::batch::encode(&[message::Message::new(TOPIC, "batched")]));
+        // A send without a queue ID takes the ordinary path, and "stalled" takes the fast path.
+        let any_queue = SendMessageRequestHeader { queue_id: -1, ..send_header("") };
+        let ordinary = send_request(&any_queue, "ordinary");
         let second = Arc::new(Mutex::new(None));
         let (other, control) = (scene.another_client(), scene.control.clone());
         let answered = second.clone();
@@ -83,25 +84,20 @@ fn wait_false_send_returns_before_the_flush() {
 
 #[test]
 fn failed_write_is_not_acknowledged_even_with_wait_false() {
-    for is_batch in [false, true] {
+    // Queue 0 takes the fast path, and a send without a queue ID takes the ordinary path.
+    for (queue_id, batch) in [(0, false), (0, true), (-1, false), (-1, true)] {
         run(36, config(FlushMode::Async), async |scene| {
             assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
             io_error::writes(&scene.control, &scene.broker, 1.0);
-            let header = send_header("WAIT\u{1}false");
-            let code = match is_batch {
-                // The fast path knows the topic by now; a batch takes the ordinary one.
-                false => scene.send_as(&header, "hasty").await.code,
-                true => {
-                    let header =
-                        protocol::header::SendMessageRequestHeader { batch: true, ..header };
-                    let batch = RemotingCommand::request(RequestCode::SEND_BATCH_MESSAGE, &header)
-                        .with_body(message::batch::encode(&[message::Message::new(
-                            TOPIC, "hasty",
-                        )]));
-                    scene.another_client().ask(batch).await.response_code()
-                }
+            let header =
+                SendMessageRequestHeader { queue_id, batch, ..send_header("WAIT\u{1}false") };
+            let request = match batch {
+                false => send_request(&header, "hasty"),
+                true => RemotingCommand::request(RequestCode::SEND_BATCH_MESSAGE, &header)
+                    .with_body(message::batch::encode(&[message::Message::new(TOPIC, "hasty")])),
             };
-            assert_eq!(code, ResponseCode::SYSTEM_ERROR, "in a batch: {is_batch}");
+            let code = scene.ask(request).await.response_code();
+            assert_eq!(code, ResponseCode::SYSTEM_ERROR, "queue {queue_id}, batch: {batch}");
         });
     }
 }
@@ -187,10 +183,8 @@ fn auto_created_topic_survives_a_power_failure() {
             assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
             scene.power_cycle().await;
             assert_eq!(scene.pull(0).await.bodies(), ["made"]);
-            let without_template = protocol::header::SendMessageRequestHeader {
-                default_topic: "none".into(),
-                ..send_header("")
-            };
+            let without_template =
+                SendMessageRequestHeader { default_topic: "none".into(), ..send_header("") };
             let sent = scene.send_as(&without_template, "again").await;
             assert_eq!((sent.code, sent.queue_offset()), (ResponseCode::SUCCESS, 1));
         });

@@ -21,5 +21,6 @@ mod replicas;
 mod retry;
 mod scene;
 mod send;
+mod send_paths;
 mod tables;
 mod transactions;

@@ -6,12 +6,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::scene::{SECOND, Scene, TOPIC, config, run, send_header};
 
-fn config_with_metrics() -> BrokerConfig {
+pub(crate) fn config_with_metrics() -> BrokerConfig {
     BrokerConfig { metrics_listen: Some("broker:5557".to_owned()), ..config(FlushMode::Sync) }
 }
 
 /// Sends a GET request and returns the response's status and body.
-async fn get(scene: &Scene, path: &str) -> (u16, String) {
+pub(crate) async fn get(scene: &Scene, path: &str) -> (u16, String) {
     let net = scene.control.runtime(&scene.client).net;
     let request = format!("GET {path} HTTP/1.1\r\nHost: broker\r\nConnection: close\r\n\r\n");
     let answer = scene.control.on(&scene.client, async move {
