@@ -19,7 +19,8 @@ enum Pattern {
 /// The error for an invalid address pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} names no addresses; write 192.168.0.7, 192.168.0.*, 192.168.0.1-9, 192.168.0.{{1,7}} or *"
+    "{0:?} is not a valid address pattern; use 192.168.0.7, 192.168.0.*, 192.168.0.1-9, \
+     192.168.0.{{1,7}} or *"
 )]
 pub struct AddressError(String);
 

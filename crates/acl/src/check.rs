@@ -15,17 +15,17 @@ use crate::wants::{Permission, Resource, Wants, wants, wants_of_message};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     /// The request has no access key.
-    #[error("this broker wants to know who asks: give the client an access key and a secret key")]
+    #[error("this broker requires authentication; give the client an access key and a secret key")]
     Nobody,
     /// The account is unknown or disabled, or the signature is invalid. The error deliberately does
     /// not reveal which.
     #[error("access key {0:?} or its secret key is wrong")]
     Wrong(String),
     /// The request requires an administrator.
-    #[error("access key {0:?} is no administrator's, and only administrators may do that")]
+    #[error("access key {0:?} is not an administrator, which this request requires")]
     NoAdmin(String),
     /// The account lacks a permission.
-    #[error("access key {access_key:?} has no right {right} to {resource}")]
+    #[error("access key {access_key:?} has no {right} permission on {resource}")]
     NoRight {
         /// The account's access key.
         access_key: String,
@@ -158,17 +158,21 @@ accounts:
         let (send, pull) = (RequestCode::SEND_MESSAGE_V2, RequestCode::PULL_MESSAGE);
         for (code, fields, expected) in [
             (send, &[("b", "Orders")][..], "yes"),
-            (send, &[("b", "Other")], "no right PUB to topic Other"),
+            (send, &[("b", "Other")], "no PUB permission on topic Other"),
             (send, &[("b", "RMQ_SYS_TRACE_TOPIC")], "yes"),
             (pull, &[("topic", "Other"), ("consumerGroup", "bill")], "yes"),
             (
                 pull,
                 &[("topic", "Orders"), ("consumerGroup", "bill")],
-                "no right SUB to topic Orders",
+                "no SUB permission on topic Orders",
             ),
-            (pull, &[("topic", "Other"), ("consumerGroup", "else")], "no right SUB to group else"),
+            (
+                pull,
+                &[("topic", "Other"), ("consumerGroup", "else")],
+                "no SUB permission on group else",
+            ),
             (RequestCode::GET_MAX_OFFSET, &[("topic", "Other")], "yes"),
-            (RequestCode::DELETE_TOPIC_IN_BROKER, &[("topic", "Orders")], "no administrator's"),
+            (RequestCode::DELETE_TOPIC_IN_BROKER, &[("topic", "Orders")], "not an administrator"),
         ] {
             let told = check(shop, "10.9.9.9", code, fields);
             assert!(told.contains(expected), "{code} {fields:?}: {told}");
@@ -183,7 +187,10 @@ accounts:
     #[test]
     fn unauthenticated_requests_are_denied() {
         for code in RequestCode::ALL {
-            assert!(check(None, "10.9.9.9", *code, &[]).contains("who asks"), "{code}");
+            assert!(
+                check(None, "10.9.9.9", *code, &[]).contains("requires authentication"),
+                "{code}"
+            );
             for who in [("the-shop", "12345679"), ("nobody", ""), ("nobody", "12345678")] {
                 let told = check(Some(who), "10.9.9.9", *code, &[]);
                 assert!(told.contains("or its secret key is wrong"), "{code}: {told}");

@@ -152,7 +152,7 @@ impl AclFile {
     pub fn put_user(&mut self, user: &UserInfo, is_new: bool) -> Result<(), EditError> {
         let name = &user.username;
         if is_new && self.entry(name).is_some() {
-            return Err(EditError::Refused(format!("there is an account {name:?} already")));
+            return Err(EditError::Refused(format!("account {name:?} already exists")));
         }
         if !is_new {
             self.known(name)?;
@@ -265,11 +265,14 @@ fn rights(rule: &PolicyEntryInfo) -> Result<String, EditError> {
     let has = |word: &str| rule.actions.iter().any(|action| action.eq_ignore_ascii_case(word));
     let (publish, subscribe) = (has("Pub") || has("All"), has("Sub") || has("All"));
     match (rule.decision.eq_ignore_ascii_case("Deny"), publish, subscribe) {
-        (_, false, false) => {
-            refuse("only Pub, Sub and All can be given; for the rest make the user a Super one")
-        }
+        (_, false, false) => refuse(
+            "only Pub, Sub and All can be granted; make the user a Super user for other \
+                 actions",
+        ),
         (true, true, true) => Ok("DENY".to_owned()),
-        (true, ..) => refuse("deny All, and allow what remains by another rule"),
+        (true, ..) => {
+            refuse("partial denial is not supported; deny All, or allow only the remaining action")
+        }
         (false, true, true) => Ok("PUB|SUB".to_owned()),
         (false, true, false) => Ok("PUB".to_owned()),
         (false, false, true) => Ok("SUB".to_owned()),
@@ -317,16 +320,19 @@ mod tests {
 ";
 
     fn changed(change: impl FnOnce(&mut AclFile)) -> Acl {
-        let mut file = AclFile::parse(FILE.as_bytes()).expect("it is one");
+        let mut file = AclFile::parse(FILE.as_bytes()).expect("the input is valid");
         change(&mut file);
-        let (text, acl) = file.finish(5).expect("it still is one");
-        assert_eq!(AclFile::parse(text.as_bytes()).expect("its own text").version().counter, 1);
+        let (text, acl) = file.finish(5).expect("the file is still valid");
+        assert_eq!(
+            AclFile::parse(text.as_bytes()).expect("the output parses").version().counter,
+            1
+        );
         acl
     }
 
     #[test]
     fn wildcard_rule_is_replaced_and_removed_regardless_of_addresses() {
-        let mut file = AclFile::parse(FILE.as_bytes()).expect("it is one");
+        let mut file = AclFile::parse(FILE.as_bytes()).expect("the input is valid");
         let put = |file: &mut AclFile, addresses: &[&str]| {
             let entry = PolicyEntryInfo {
                 resource: "Topic:*".into(),
@@ -361,7 +367,7 @@ mod tests {
         };
         let acl = changed(|file| file.put(&change));
         let shop = &acl.accounts["the-shop"];
-        assert_eq!(shop.secret_key, "12345678", "and it is still a text");
+        assert_eq!(shop.secret_key, "12345678", "the key is still a string");
         assert!(shop.may(&Resource::Topic("Orders".into()), Right::Pub, None));
         assert!(shop.may(&Resource::Topic("Else".into()), Right::Sub, None));
         assert!(shop.may(&Resource::Group("bills".into()), Right::Sub, None));
@@ -378,7 +384,7 @@ mod tests {
         };
         file.put_user(&short, true).expect("written down");
         assert!(file.finish(5).unwrap_err().to_string().contains("secretKey is shorter"));
-        let mut file = AclFile::parse(FILE.as_bytes()).expect("it is one");
+        let mut file = AclFile::parse(FILE.as_bytes()).expect("the input is valid");
         assert!(matches!(file.remove("nobody-here"), Err(EditError::Unknown(_))));
         let again = UserInfo { username: "the-shop".into(), ..UserInfo::default() };
         assert!(file.put_user(&again, true).is_err());
@@ -409,9 +415,9 @@ mod tests {
             user_type: "Normal".into(),
             user_status: "enable".into(),
         };
-        let mut file = AclFile::parse(FILE.as_bytes()).expect("it is one");
+        let mut file = AclFile::parse(FILE.as_bytes()).expect("the input is valid");
         file.put_user(&user, true).expect("it is new");
-        file.put_rules(&rules).expect("all can be said");
+        file.put_rules(&rules).expect("the rules are supported");
         assert_eq!(file.users("till"), std::slice::from_ref(&user));
         assert_eq!(file.rules("User:the-till", "")[0].policies[0].entries, given);
         let (_, acl) = file.clone().finish(5).expect("a file");
@@ -435,7 +441,7 @@ mod tests {
             (rule("Cluster:*", &["All"], "Allow"), "neither"),
         ] {
             let policies = vec![PolicyInfo { policy_type: String::new(), entries: vec![refused] }];
-            let mut file = AclFile::parse(FILE.as_bytes()).expect("it is one");
+            let mut file = AclFile::parse(FILE.as_bytes()).expect("the input is valid");
             let error = file.put_rules(&AclInfo { subject: "User:the-shop".into(), policies });
             assert!(error.unwrap_err().to_string().contains(why), "{why}");
         }

@@ -23,7 +23,7 @@ pub enum AclError {
     Account {
         /// The account's access key.
         access_key: String,
-        /// What is invalid, and how to fix it.
+        /// The invalid value and how to fix it.
         cause: String,
     },
     /// One of several files is invalid.
@@ -92,7 +92,7 @@ impl<'de> Deserialize<'de> for Text {
             type Value = Text;
 
             fn expecting(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-                to.write_str("a text")
+                to.write_str("a string")
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Text, E> {
@@ -133,7 +133,9 @@ impl Acl {
             let failed = |cause| AclError::Account { access_key: access_key.clone(), cause };
             let account = account(entry).map_err(failed)?;
             if acl.accounts.insert(access_key.clone(), account).is_some() {
-                return Err(failed("it stands twice; remove one".to_owned()));
+                return Err(failed(
+                    "the account is defined twice; remove one definition".to_owned(),
+                ));
             }
         }
         Ok(acl)
@@ -151,7 +153,7 @@ fn account(entry: Entry) -> Result<Account, String> {
             None => Ok(false),
             Some(text) if text.is_empty() || text == "false" => Ok(false),
             Some(text) if text == "true" => Ok(true),
-            Some(other) => Err(format!("{name} is true or false, not {other:?}")),
+            Some(other) => Err(format!("{name} must be true or false, not {other:?}")),
         };
     let (is_admin, is_disabled) =
         (flag("admin", &entry.admin)?, flag("disabled", &entry.disabled)?);
@@ -184,7 +186,7 @@ fn named(
 ) -> Result<std::collections::BTreeMap<String, Rule>, String> {
     let each = |text: Text| {
         let (name, rights) = text.0.split_once('=').ok_or_else(|| {
-            format!("{key}: {:?} lacks its rights; write it as name=PUB|SUB", text.0)
+            format!("{key}: {:?} has no permissions; write it as name=PUB|SUB", text.0)
         })?;
         let rights = rights.parse().map_err(|error| format!("{key}, {name}: {error}"))?;
         Ok((name.trim().to_owned(), rights))

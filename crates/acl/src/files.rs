@@ -36,7 +36,8 @@ impl AclFiles {
             let document = Document::parse(text.as_ref()).map_err(named)?;
             for access_key in Acl::of(document.clone()).map_err(named)?.accounts.into_keys() {
                 if let Some(other) = owners.insert(access_key.clone(), path) {
-                    let cause = format!("it is in {other}, too; remove one");
+                    let cause =
+                        format!("the account is also defined in {other}; remove one definition");
                     return Err(named(AclError::Account { access_key, cause }));
                 }
             }
@@ -99,7 +100,7 @@ mod tests {
 
     #[test]
     fn errors_identify_the_file() {
-        for (second, cause) in [(SHOP, "it is in a.yml, too"), ("accounts: [", "line")] {
+        for (second, cause) in [(SHOP, "also defined in a.yml"), ("accounts: [", "line")] {
             let error = parse(second).err().unwrap().to_string();
             assert!(error.starts_with("b.yml: ") && error.contains(cause), "{error}");
         }

@@ -65,7 +65,7 @@ impl FromStr for Rule {
         let from = from.map(|from| from.parse::<Addresses>()).transpose();
         let from = from.map_err(|error| error.to_string())?;
         if from.as_ref().is_some_and(Addresses::is_empty) {
-            return Err(format!("{text:?} names no addresses behind the @"));
+            return Err(format!("{text:?} has no addresses after the @"));
         }
         Ok(Self { rights: rights.parse().map_err(|error: RightsError| error.to_string())?, from })
     }
@@ -82,7 +82,7 @@ impl fmt::Display for Right {
 
 /// The error for an invalid permission string.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is none of PUB, SUB, PUB|SUB and DENY")]
+#[error("{0:?} is not a valid permission; use PUB, SUB, PUB|SUB or DENY")]
 pub struct RightsError(String);
 
 impl FromStr for Rights {

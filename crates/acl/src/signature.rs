@@ -47,7 +47,7 @@ pub(crate) fn is_signed(request: &RemotingCommand, secret_key: &str) -> bool {
 /// Computes the HMAC-SHA1 of the field values, sorted by field name, followed by the body.
 fn mac(secret_key: &str, request: &RemotingCommand) -> Hmac<Sha1> {
     let mac = Hmac::<Sha1>::new_from_slice(secret_key.as_bytes());
-    let mut mac = mac.expect("HMAC takes keys of any length");
+    let mut mac = mac.expect("HMAC accepts keys of any length");
     let is_signed = |(name, _): &(&str, &str)| *name != SIGNATURE && *name != UNIQUE_KEY_QUERY;
     let mut fields: Vec<_> = request.ext_fields.iter().filter(is_signed).collect();
     fields.sort_unstable();
@@ -112,7 +112,7 @@ mod tests {
         assert!(!is_signed(&other, "12345678"));
         let mut query = request;
         query.ext_fields.insert(UNIQUE_KEY_QUERY, "true");
-        assert!(is_signed(&query, "12345678"), "clients add that one behind the signature's back");
+        assert!(is_signed(&query, "12345678"), "clients add this field after signing");
         for wrong in ["", "%", "yvZv"] {
             query.ext_fields.insert(SIGNATURE, wrong);
             assert!(!is_signed(&query, "12345678"), "{wrong:?}");

@@ -99,8 +99,8 @@ pub enum Permission {
 }
 
 impl Permission {
-    /// Returns the authorization that `request` requires as a member of this class. A malformed body
-    /// requires only an account, because the broker rejects it later.
+    /// Returns the authorization that `request` requires as a member of this class. A malformed
+    /// body requires only an account, because the broker rejects it later.
     pub fn wants(self, request: &RemotingCommand) -> Wants {
         let field = |name: &str| request.ext_fields.get(name);
         let to_topic = |name| field(name).map(|topic| sends(Resource::topic(topic)));

@@ -101,10 +101,12 @@ impl Broker {
                 return Ok(Broker { election, ..broker });
             }
             if let Err(error) = store.shutdown().await {
-                tracing::warn!(%error, "the store did not close after a failed start");
+                tracing::warn!(%error, "failed to close the store after an aborted startup");
             }
             started?;
-            tracing::info!("another broker leads by now; starting as its slave");
+            tracing::info!(
+                "another broker became the master during startup; restarting as its slave"
+            );
         }
     }
 
@@ -119,7 +121,10 @@ impl Broker {
                 self.metrics_addr = Some(address);
             }
             Err(error) => {
-                tracing::warn!(%error, "no metrics; set metricsPromExporterPort to a free port");
+                tracing::warn!(
+                    %error,
+                    "failed to open the metrics port; set metricsPromExporterPort to a free port"
+                );
             }
         }
     }
@@ -154,8 +159,8 @@ impl Broker {
     /// Waits until the broker needs a restart because its replication role changed: a slave was
     /// promoted or must truncate its log, or a master was replaced.
     ///
-    /// [`Broker::run`] performs that restart. A caller that restarts the broker itself must keep the
-    /// configuration and, with [`Broker::stop`] and [`Broker::start_in`], any running election.
+    /// [`Broker::run`] performs that restart. A caller that restarts the broker itself must keep
+    /// the configuration and, with [`Broker::stop`] and [`Broker::start_in`], any running election.
     pub async fn changed(&self) {
         match &self.state.ha {
             Some(ha) => ha.changed().await,
@@ -212,7 +217,11 @@ impl Broker {
             && !self.state.config.is_slave()
             && let Err(error) = jobs::write_delay_progress(&self.state).await
         {
-            tracing::warn!(%error, "RocketMQ would deliver the last delayed messages again");
+            tracing::warn!(
+                %error,
+                "failed to write delayOffset.json; RocketMQ would redeliver the most recent \
+                 delayed messages"
+            );
         }
         self.state.store.shutdown().await?;
         offsets
@@ -236,9 +245,11 @@ async fn advertise(
     })?;
     let address = found.iter().find(|address| address.is_ipv4()).or(found.first()).copied();
     match address {
-        Some(address) if address.ip().is_unspecified() || address.port() == 0 => {
-            Err(refused("clients cannot dial it; name an address and a port of this host".into()))
-        }
+        Some(address) if address.ip().is_unspecified() || address.port() == 0 => Err(refused(
+            "clients cannot connect to this address; specify an address and a port of this \
+                 host"
+                .into(),
+        )),
         address => Ok(address),
     }
 }
@@ -250,10 +261,11 @@ async fn listen_on_vip_port(server: &Server, config: &BrokerConfig) {
     let port = port.parse::<u16>().ok().and_then(|port| port.checked_sub(2));
     let Some(port) = port.filter(|port| *port > 0 && config.vip_port) else { return };
     match server.also_listen(&format!("{host}:{port}")).await {
-        Ok(address) => tracing::info!(%address, "also listening for clients of the VIP channel"),
+        Ok(address) => tracing::info!(%address, "listening on the VIP port"),
         Err(error) => tracing::info!(
             %error,
-            "no second port; clients with vipChannelEnabled=true do not reach this broker"
+            "failed to open the VIP port; clients with vipChannelEnabled=true cannot reach this \
+             broker"
         ),
     }
 }
@@ -319,7 +331,8 @@ async fn serve_on(
         return Err(StartError::Config {
             setting: "listen",
             value: config.listen.clone(),
-            cause: "clients cannot dial it; set advertise (brokerIP1) to this host's IP:PORT"
+            cause: "clients cannot connect to this address; set advertise (brokerIP1) to this \
+                 host's IP:PORT"
                 .to_owned(),
         });
     }
@@ -344,7 +357,7 @@ async fn serve_on(
         }
     };
     if runtime.clock.timeout(FIRST_REGISTRATION_WAIT_MAX, registered).await.is_err() {
-        tracing::warn!("not every name server knows this broker yet; trying on");
+        tracing::warn!("not yet registered with every name server; retrying in the background");
     }
     tracing::info!(name = %config.name, %local, %advertised, "broker started");
     Ok(broker)
@@ -383,7 +396,7 @@ async fn open_state(
         // The existing files have the same content, and a full disk must not keep consumers from
         // reading.
         Err(error) if error.kind() == ErrorKind::StorageFull => {
-            tracing::error!(%error, "the tables are not written anew: make room on the disk");
+            tracing::error!(%error, "failed to rewrite the metadata files; free some disk space");
         }
         written => written.map_err(|source| StartError::Disk { path: dir, source })?,
     }
@@ -396,7 +409,10 @@ async fn open_state(
     });
     runtime::sometimes!("broker: a commit lay beyond its queue after a crash", lowered > 0);
     if lowered > 0 {
-        tracing::warn!(lowered, "committed offsets lay beyond the end of their queues");
+        tracing::warn!(
+            lowered,
+            "lowered committed offsets that were beyond the end of their queues"
+        );
     }
     let modes_path = config.table_path(request_modes::FILE);
     let modes = table_file::load(&runtime.disk, &modes_path, RequestModes::from_json).await?;

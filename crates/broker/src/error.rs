@@ -30,7 +30,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// A metadata file is corrupt.
-    #[error("{path} is damaged: {cause}; repair it, or move it away to start without it")]
+    #[error("{path} is corrupt: {cause}; repair it, or move it away to start without it")]
     Table {
         /// The file.
         path: String,
@@ -38,7 +38,7 @@ pub enum StartError {
         cause: String,
     },
     /// The broker cannot listen on an address.
-    #[error("cannot listen on {address}: {source}; is another broker running there?")]
+    #[error("cannot listen on {address}: {source}; check whether another broker uses the address")]
     Listen {
         /// The configured address.
         address: String,
@@ -71,7 +71,7 @@ pub enum ShutdownError {
     #[error(transparent)]
     Store(#[from] store::ShutdownError),
     /// The final write of a metadata file failed.
-    #[error("{path}: {source}; commits of the last seconds may be consumed again")]
+    #[error("failed to write {path}: {source}; recently consumed messages may be redelivered")]
     Table {
         /// The file.
         path: String,

@@ -22,7 +22,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// performs the final write.
 pub(crate) async fn flush_offsets(state: Arc<State>) {
     let interval = Duration::from_millis(state.config.flush_consumer_offset_interval_ms);
-    // The file corresponds to change 0, so offsets that were lowered during startup are written too.
+    // The file corresponds to change 0, so offsets that were lowered during startup are written
+    // too.
     let mut written = 0;
     while sleep_unless_stopped(&state, interval).await {
         state
@@ -31,7 +32,7 @@ pub(crate) async fn flush_offsets(state: Arc<State>) {
         if let Err(error) =
             transactions::write_checks(&state.config, &state.disk, &state.transactions).await
         {
-            tracing::error!(%error, "counts of transaction checks not written; trying again");
+            tracing::error!(%error, "failed to write the transaction check counts; retrying");
         }
         let changes = state.offsets.lock().changes();
         if changes == written {
@@ -39,7 +40,7 @@ pub(crate) async fn flush_offsets(state: Arc<State>) {
         }
         match offset_file::write(&state.offset_file()).await {
             Ok(()) => written = changes,
-            Err(error) => tracing::error!(%error, "consumer offsets not written; trying again"),
+            Err(error) => tracing::error!(%error, "failed to write the consumer offsets; retrying"),
         }
     }
 }
@@ -79,7 +80,7 @@ pub(crate) async fn flush_delay_progress(state: Arc<State>) {
     let interval = Duration::from_millis(state.config.flush_delay_offset_interval_ms);
     while sleep_unless_stopped(&state, interval).await {
         if let Err(error) = write_delay_progress(&state).await {
-            tracing::error!(%error, "delayOffset.json not written; trying again");
+            tracing::error!(%error, "failed to write delayOffset.json; retrying");
         }
     }
 }
@@ -123,7 +124,11 @@ pub(crate) async fn unregister(
                 if let Err(error) =
                     registration::unregister(&state.registration_context(), &client, address).await
                 {
-                    tracing::info!(namesrv = %address, %error, "could not take leave");
+                    tracing::info!(
+                        namesrv = %address,
+                        %error,
+                        "failed to unregister from the name server"
+                    );
                 }
             })
         })

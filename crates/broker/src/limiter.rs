@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn paused_permit_is_released_and_reacquired() {
         let limiter = Limiter::new(1);
-        let first = limiter.try_acquire().expect("there is room");
+        let first = limiter.try_acquire().expect("the disk has space");
         let paused = first.pause();
         let second = limiter.try_acquire();
         assert!(second.is_some() && limiter.try_acquire().is_none());

@@ -159,7 +159,7 @@ mod tests {
     fn single(raw: &str) -> (String, SendOptions) {
         let mut to = b"before".to_vec();
         let options = store_single(raw.as_bytes(), "C", &mut to);
-        (String::from_utf8(to[6..].to_vec()).expect("text stays text"), options)
+        (String::from_utf8(to[6..].to_vec()).expect("the properties are UTF-8"), options)
     }
 
     #[test]

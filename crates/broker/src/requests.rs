@@ -303,7 +303,8 @@ pub(crate) async fn serve(
     if suppress_errors && reply.command.response_code() != ResponseCode::SUCCESS {
         tracing::warn!(
             cause = reply.command.remark,
-            "failed to store a retry message; not responding, so that the Go client consumes it again"
+            "failed to store a retry message; not responding, so that the Go client consumes it \
+             again"
         );
         return None;
     }

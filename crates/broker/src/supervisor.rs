@@ -125,7 +125,10 @@ impl Broker {
             let mut election = broker.election();
             let stopped = broker.stop().await;
             if let Err(error) = &stopped {
-                tracing::warn!(%error, "failed to stop the broker cleanly; the store will be recovered");
+                tracing::warn!(
+                    %error,
+                    "failed to stop the broker cleanly; the store will be recovered"
+                );
                 if let Some(election) = election.take() {
                     // The unclean stop may have lost data that this replica had acknowledged.
                     election.shutdown(false).await;

@@ -440,7 +440,10 @@ mod tests {
         consumers.heartbeat(Heartbeat { group: "h", ..beat(2, "b", &["U"]) }, at(0));
         assert_eq!(consumers.subscribers_of("T"), ["g".to_owned()].into());
         assert!(consumers.has_unsubscribed("h", "T") && !consumers.has_unsubscribed("g", "T"));
-        assert!(!consumers.has_unsubscribed("offline", "T"), "nobody says that it has");
+        assert!(
+            !consumers.has_unsubscribed("offline", "T"),
+            "an offline group has not unsubscribed"
+        );
         let members: Vec<_> =
             consumers.members("g").into_iter().map(|it| (it.connection, it.client)).collect();
         assert_eq!(members, [(1, "a".to_owned())]);
@@ -503,7 +506,7 @@ mod tests {
         assert!(
             consumers.has_version("g", "T", 1, 3_600) && consumers.has_version("g", "T", 2, 15)
         );
-        assert!(!consumers.has_version("g", "T", 2, 30), "that heartbeat is still on its way");
+        assert!(!consumers.has_version("g", "T", 2, 30), "that heartbeat has not arrived");
     }
 
     #[test]

@@ -95,7 +95,7 @@ async fn register(
 ) -> Result<bool, Refusal> {
     let name = &consumer.group_name;
     let Some(group) = cx.tables.group_or_default(name).await? else {
-        tracing::warn!(group = name, client, "unknown group: heartbeat skipped");
+        tracing::warn!(group = name, client, "ignoring a heartbeat for an unknown consumer group");
         return Ok(false);
     };
     cx.tables.retry_topic(&group, consumer.unit_mode).await?;
@@ -133,8 +133,8 @@ fn warn(group: &str, client: &str, conflict: &Conflict) {
         topic = conflict.topic,
         wants = conflict.wants.clone().unwrap_or_else(nothing),
         other_wants = conflict.other_wants.clone().unwrap_or_else(nothing),
-        "members of one consumer group have different subscriptions, so each misses messages; \
-         give every service a group of its own"
+        "consumers in one group have different subscriptions, so each misses messages; use a \
+         separate group for each service"
     );
 }
 
@@ -158,7 +158,7 @@ fn subscription(clients: &ClientRegistry, group: &str, data: SubscriptionData) -
                     group,
                     topic,
                     why = refusal.remark,
-                    "a subscription selects nothing"
+                    "failed to parse a subscription; its pulls will be rejected"
                 );
             };
             filter.inspect_err(warn).ok()

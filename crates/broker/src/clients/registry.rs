@@ -63,7 +63,12 @@ impl ClientRegistry {
         let command = RemotingCommand::request(RequestCode::NOTIFY_CONSUMER_IDS_CHANGED, &header);
         for connection in connections {
             if let Err(error) = connection.oneway(command.clone()) {
-                tracing::debug!(group, peer = %connection.peer_addr(), %error, "not notified");
+                tracing::debug!(
+                    group,
+                    peer = %connection.peer_addr(),
+                    %error,
+                    "failed to notify a consumer to rebalance"
+                );
             }
         }
     }

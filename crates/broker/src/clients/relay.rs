@@ -49,7 +49,7 @@ pub(crate) async fn consume_directly(
     let header: ConsumeMessageDirectlyRequestHeader = request.header()?;
     let id = header.msg_id.unwrap_or_default();
     let no_message = || {
-        let remark = format!("no message with the id {id:?} is stored; send its offset message id");
+        let remark = format!("no message with ID {id:?} was found; specify its offset message ID");
         Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
     };
     let (_, offset) = message_id::decode(&id).map_err(|_| no_message())?;
@@ -91,7 +91,7 @@ pub(crate) async fn status(
                 tracing::warn!(
                     client = member.client,
                     ?other,
-                    "a consumer does not say its offsets"
+                    "failed to query a consumer's offsets"
                 );
                 continue;
             }

@@ -83,8 +83,8 @@ impl Forwarder {
         })
     }
 
-    /// Removes the sends from `frames` and forwards or queues them. The caller has authorized the frames,
-    /// and must call [`Forwarder::poll`] afterwards.
+    /// Removes the sends from `frames` and forwards or queues them. The caller has authorized the
+    /// frames, and must call [`Forwarder::poll`] afterwards.
     pub(crate) fn accept(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox) {
         let context = &mut Context::from_waker(Waker::noop());
         let deadline = self.state.clock.monotonic() + FORWARD_TIMEOUT;
@@ -114,7 +114,8 @@ impl Forwarder {
         });
     }
 
-    /// Forwards queued sends and writes the available responses. Returns `Ready` if any send completed.
+    /// Forwards queued sends and writes the available responses. Returns `Ready` if any send
+    /// completed.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>, out: &mut Outbox) -> Poll<()> {
         let before = self.len();
         while before - self.len() < COMPLETIONS_PER_POLL_MAX {
@@ -214,7 +215,7 @@ impl Forwarder {
 impl PendingSend {
     /// Responds that the message was not stored.
     fn reject(self, out: &mut Outbox) {
-        let remark = self.rejection.unwrap_or_else(|| "no leader is elected at the moment".into());
+        let remark = self.rejection.unwrap_or_else(|| "no leader is currently elected".into());
         let refusal = Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark);
         respond(&self.request, refusal.reply_to(&self.request), out);
     }
@@ -240,8 +241,8 @@ fn leader_address(state: &State) -> Option<String> {
     state.ha.as_ref()?.master_for_clients()
 }
 
-/// Connects to the leader, waiting for an election if necessary. Returns `None` at the deadline, or if
-/// the broker is shutting down and no leader is available.
+/// Connects to the leader, waiting for an election if necessary. Returns `None` at the deadline, or
+/// if the broker is shutting down and no leader is available.
 async fn connect(state: Arc<State>, deadline: Monotonic, mut backs_off: bool) -> Option<Leader> {
     let clock = &state.clock;
     loop {
@@ -310,7 +311,7 @@ pub(crate) async fn forward_request(state: &State, request: RemotingCommand) -> 
     let (clock, opaque) = (&state.clock, request.opaque);
     let until = clock.monotonic() + FORWARD_TIMEOUT;
     let mut refusal =
-        Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, "no leader is elected at the moment");
+        Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, "no leader is currently elected");
     loop {
         let leader = leader_address(state);
         let left = until.since(clock.monotonic());
@@ -325,8 +326,8 @@ pub(crate) async fn forward_request(state: &State, request: RemotingCommand) -> 
                 Either::Left(response) => response,
                 Either::Right(()) => {
                     // The client retries immediately, and the retry waits for the new leader.
-                    let remark =
-                        "passed on to a leader that leads no more; whether it acted is unknown";
+                    let remark = "the request was forwarded to the leader and its outcome is \
+                                  unknown: the leader was replaced";
                     return Some(
                         Refusal::new(ResponseCode::SYSTEM_ERROR, remark).reply_to(&request).into(),
                     );
@@ -340,8 +341,10 @@ pub(crate) async fn forward_request(state: &State, request: RemotingCommand) -> 
                 // That broker is no longer the leader.
                 Ok(response) => refusal.remark = response.remark.unwrap_or_default(),
                 Err(error) if error.is_unknown() => {
-                    let remark =
-                        format!("passed on to the leader; whether it acted is unknown: {error}");
+                    let remark = format!(
+                        "the request was forwarded to the leader and its outcome is unknown: \
+                             {error}"
+                    );
                     refusal = Refusal::new(ResponseCode::SYSTEM_ERROR, remark);
                     return Some(refusal.reply_to(&request).into());
                 }

@@ -55,7 +55,7 @@ pub(crate) async fn promote(
 ) -> HandlerResult {
     let Some(ha) = ha else { return Err(replication_disabled()) };
     if !config.is_slave() {
-        return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, "this broker is the master"));
+        return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, "this broker is already the master"));
     }
     let promoted = ha.promote().await;
     promoted.map_err(|error| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string()))?;
@@ -68,9 +68,7 @@ pub(crate) async fn change_members(ha: Option<&Ha>, request: &RemotingCommand) -
     let refuse = |cause: String| Refusal::new(ResponseCode::SYSTEM_ERROR, cause);
     let election = ha.and_then(|ha| ha.election());
     let election = election.ok_or_else(|| {
-        refuse(
-            "the brokers of this name do not elect their leader; see enableDLegerCommitLog".into(),
-        )
+        refuse("this broker is not in an elected replica group; see enableDLegerCommitLog".into())
     })?;
     let header: ChangeMembersRequestHeader = request.header()?;
     let id = u64::try_from(header.member).unwrap_or_default();
@@ -83,13 +81,15 @@ pub(crate) async fn change_members(ha: Option<&Ha>, request: &RemotingCommand) -
             Change::Add { id, address, learner: change == "learn" }
         }
         ("remove", _) => Change::Remove { id },
-        (other, _) => return Err(refuse(format!("{other} of member {id}: no such change"))),
+        (other, _) => {
+            return Err(refuse(format!("invalid membership change {other:?} for replica {id}")));
+        }
     };
     election.change(change).map_err(refuse)?;
     Ok(success(request).into())
 }
 
 fn replication_disabled() -> Refusal {
-    let remark = "this broker has no port for slaves; see haListenPort";
+    let remark = "replication is disabled on this broker; see haListenPort";
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }

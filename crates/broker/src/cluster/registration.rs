@@ -89,7 +89,11 @@ pub(crate) async fn keep_registered(cx: &RegistrationContext<'_>, client: &Clien
             }
             Err(error) => {
                 registered_over = None;
-                tracing::warn!(namesrv = %address, %error, "not registered; trying again");
+                tracing::warn!(
+                    namesrv = %address,
+                    %error,
+                    "failed to register with the name server; retrying"
+                );
                 let pause = retry;
                 retry = (retry * 2).min(interval);
                 pause
@@ -133,7 +137,7 @@ async fn unreachable_replicas_changed(cx: &RegistrationContext<'_>, reported: &s
 pub(crate) enum RegisterError {
     #[error(transparent)]
     Remoting(#[from] RemotingError),
-    #[error("refused with code {code}: {remark}")]
+    #[error("rejected with code {code}: {remark}")]
     Refused { code: ResponseCode, remark: String },
 }
 
@@ -195,7 +199,7 @@ async fn register(
         let reply =
             request_ok(client, address, request.with_body(body), timeout(cx.config)).await?;
         if let Some(remark) = reply.remark.as_ref().filter(|remark| !remark.is_empty()) {
-            tracing::warn!(namesrv = %address, "registered, but: {remark}");
+            tracing::warn!(namesrv = %address, "registered with a warning: {remark}");
         }
         if let (Some(ha), Ok(known)) = (cx.ha, reply.header::<RegisterBrokerResponseHeader>()) {
             ha.hear_of_master(known.ha_server_addr.as_deref().unwrap_or_default());
@@ -216,7 +220,10 @@ async fn apply_ordered_topics(cx: &RegistrationContext<'_>, reply: &RemotingComm
         Err(error) => Err(error.into()),
     };
     if let Err(refusal) = set {
-        tracing::warn!(cause = refusal.remark, "which topics are ordered is not taken over");
+        tracing::warn!(
+            cause = refusal.remark,
+            "failed to apply the name server's list of ordered topics"
+        );
     }
 }
 
@@ -376,7 +383,7 @@ mod tests {
         let mut known = table(0).data_version;
         for part in parts {
             assert!(part.encode().len() < 10_200, "{}", part.encode().len());
-            assert_ne!(part.data_version, known, "a name server would not look into it");
+            assert_ne!(part.data_version, known, "a name server would ignore this part");
             known = part.data_version;
             all.topic_config_table.extend(part.topic_config_table);
         }

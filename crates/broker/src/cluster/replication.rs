@@ -47,7 +47,8 @@ pub(crate) async fn start_election(
         is_synced: config.store.flush == FlushMode::Sync,
         path: path(config, ELECTION_FILE),
     };
-    // Messages in the transient store pool are lost with the process, whether or not the machine reboots.
+    // Messages in the transient store pool are lost with the process, whether or not the machine
+    // reboots.
     let boot_id = runtime.disk.boot_id().filter(|_| config.store.pool_in_use().is_none());
     let started = Election::start_in_boot(handles(runtime), election, boot_id).await;
     started.map(Some).map_err(|error| match error {
@@ -95,7 +96,7 @@ pub(crate) async fn resolve_role(
             known.peers.extend(registered_master(runtime, config).await);
         }
         if let Some(seat) = seat_at_start(&handles(runtime), own, &known).await {
-            tracing::warn!("another broker leads by now; this one follows it");
+            tracing::warn!("another broker has become the master; starting as its slave");
             (memory.seat, memory.promoting) = (Some(seat), false);
             create_root(runtime, config).await?;
             memory.save(&runtime.disk, &path).await?;
@@ -205,7 +206,11 @@ pub(crate) async fn start(
                     return Err(StartError::Listen { address, source });
                 }
                 Err(error) => {
-                    tracing::warn!(address, %error, "no port for slaves; there can be none");
+                    tracing::warn!(
+                        address,
+                        %error,
+                        "failed to open the replication port; running without slaves"
+                    );
                 }
                 Ok(()) => {}
             }
@@ -222,7 +227,7 @@ pub(crate) async fn start(
 }
 
 async fn ask(state: &State, address: &str, code: RequestCode) -> Result<RemotingCommand, String> {
-    let client = state.outbound.get().ok_or("the broker starts")?;
+    let client = state.outbound.get().ok_or("the broker is still starting")?;
     request(client, address, code).await
 }
 
@@ -240,7 +245,8 @@ async fn master_of(state: &State) -> Option<String> {
     find_master(state.outbound.get()?, &state.config).await
 }
 
-/// Returns the client address of this broker name's master, from the first name server that has one.
+/// Returns the client address of this broker name's master, from the first name server that has
+/// one.
 async fn find_master(client: &Client, config: &BrokerConfig) -> Option<String> {
     for namesrv in &config.namesrv {
         let Ok(reply) = request(client, namesrv, RequestCode::GET_BROKER_CLUSTER_INFO).await else {
@@ -318,7 +324,9 @@ impl ha::Tables for SlaveTables {
 
     fn take<'a>(&'a self, table: Table, text: Bytes) -> Boxed<'a, Result<(), String>> {
         Box::pin(async move {
-            let Some(state) = self.state() else { return Err("the broker ends".into()) };
+            let Some(state) = self.state() else {
+                return Err("the broker is shutting down".into());
+            };
             match table {
                 Table::Topics | Table::Groups => {
                     let taken =
@@ -371,8 +379,9 @@ impl ha::Tables for SlaveTables {
 
     fn fetch(&self) -> Boxed<'_, Result<(), String>> {
         Box::pin(async move {
-            let state = self.state().ok_or("the broker ends")?;
-            let master = master_of(&state).await.ok_or("the name servers know no master")?;
+            let state = self.state().ok_or("the broker is shutting down")?;
+            let master =
+                master_of(&state).await.ok_or("no master is registered with the name servers")?;
             for (code, table) in [
                 (RequestCode::GET_ALL_TOPIC_CONFIG, Table::Topics),
                 (RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, Table::Groups),
@@ -382,7 +391,9 @@ impl ha::Tables for SlaveTables {
                 let reply = ask(&state, &master, code).await?;
                 if reply.response_code() != ResponseCode::SUCCESS {
                     let (code, remark) = (reply.code, reply.remark.unwrap_or_default());
-                    return Err(format!("{master} answered {code} to {table:?}: {remark}"));
+                    return Err(format!(
+                        "failed to fetch {table:?} from {master}: code {code}: {remark}"
+                    ));
                 }
                 // The body is empty if the master has never delivered a delayed message.
                 if !reply.body.is_empty() {
@@ -397,7 +408,9 @@ impl ha::Tables for SlaveTables {
         let Some(state) = self.state() else { return };
         match Offsets::from_json(text) {
             Ok(further) => state.offsets.lock().raise_to(&further),
-            Err(error) => tracing::warn!(%error, "a slave's commits cannot be read"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to parse the offsets committed on a slave")
+            }
         }
     }
 }

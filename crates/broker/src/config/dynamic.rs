@@ -42,7 +42,7 @@ impl Deref for DynamicConfig {
 
     fn deref(&self) -> &BrokerConfig {
         let newest = self.versions[self.newest.load(Ordering::Acquire)].get();
-        newest.expect("a version is set before it is the newest")
+        newest.expect("a version is stored before it is published")
     }
 }
 

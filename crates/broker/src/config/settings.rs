@@ -68,9 +68,10 @@ pub(crate) fn change(
         let is_known = config.properties.iter().any(|(known, _)| known == name);
         return Err(match is_known {
             true => format!(
-                "{name} takes effect at a start: set it in the configuration file and restart"
+                "{name} cannot be changed at runtime; set it in the configuration file and \
+                 restart"
             ),
-            false => format!("there is no setting {name}"),
+            false => format!("unknown setting {name}"),
         });
     };
     let mut next = config.clone();
@@ -81,7 +82,7 @@ pub(crate) fn change(
         && next.pull_count_max > 0
         && next.pull_bytes_max > 0;
     if taken.is_none() || !is_sound {
-        return Err(format!("{name}={value}: the setting cannot have this value"));
+        return Err(format!("{name}={value}: invalid value"));
     }
     Ok(next)
 }
@@ -114,10 +115,10 @@ mod tests {
         let config = BrokerConfig { properties, ..BrokerConfig::new("b", StoreConfig::default()) };
         for (name, value, why) in [
             ("flushDiskType", "ASYNC_FLUSH", "restart"),
-            ("flushDiskTyp", "ASYNC_FLUSH", "no setting"),
-            ("brokerPermission", "9", "cannot have"),
-            ("longPollingEnable", "yes", "cannot have"),
-            ("maxMessageSize", "0", "cannot have"),
+            ("flushDiskTyp", "ASYNC_FLUSH", "unknown setting"),
+            ("brokerPermission", "9", "invalid value"),
+            ("longPollingEnable", "yes", "invalid value"),
+            ("maxMessageSize", "0", "invalid value"),
         ] {
             let refused = change(&config, name, value).expect_err(name);
             assert!(refused.contains(why), "{refused}");

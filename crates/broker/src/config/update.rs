@@ -28,13 +28,13 @@ pub(crate) struct ConfigContext<'a> {
 pub(crate) async fn serve(cx: &ConfigContext<'_>, request: &RemotingCommand) -> HandlerResult {
     let error = |remark: String| Refusal::new(ResponseCode::SYSTEM_ERROR, remark);
     let text = std::str::from_utf8(&request.body)
-        .map_err(|_| error("the settings are no UTF-8".to_owned()))?;
+        .map_err(|_| error("the settings are not valid UTF-8".to_owned()))?;
     let changes =
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let changes: Vec<(&str, &str)> = changes
         .map(|line| line.split_once('=').map(|(name, value)| (name.trim(), value.trim())))
         .collect::<Option<_>>()
-        .ok_or_else(|| error("send lines of name=value".to_owned()))?;
+        .ok_or_else(|| error("each line must have the form name=value".to_owned()))?;
     let mut changed = cx.changed_settings.lock().await;
     let mut next = (**cx.config).clone();
     for (name, value) in &changes {
@@ -44,11 +44,13 @@ pub(crate) async fn serve(cx: &ConfigContext<'_>, request: &RemotingCommand) -> 
     table.table.extend(changes.iter().map(|(name, value)| ((*name).into(), (*value).into())));
     let path = cx.config.table_path(CHANGES_FILE);
     let written = table_file::replace(cx.disk, &path, &table.encode()).await;
-    written.map_err(|cause| error(format!("{CHANGES_FILE} could not be written: {cause}")))?;
+    written.map_err(|cause| error(format!("failed to write {CHANGES_FILE}: {cause}")))?;
     let permission_changes = next.permission != cx.config.permission;
     if !cx.config.change(next) {
         return Err(error(
-            "too many changes since the start; they hold after a restart".to_owned(),
+            "limit of 1,000 runtime config updates reached; the change is saved and takes effect \
+             on restart"
+                .to_owned(),
         ));
     }
     *changed = table;
@@ -74,13 +76,13 @@ pub(crate) async fn restore(
                 name,
                 value,
                 path,
-                "an operator set this while the broker ran; it holds"
+                "a saved runtime setting overrides the configuration file"
             );
             config = next;
             true
         }
         Err(why) => {
-            tracing::warn!(why, path, "a setting from there does not count any more");
+            tracing::warn!(why, path, "ignoring a saved runtime setting that is no longer valid");
             false
         }
     });

@@ -85,7 +85,7 @@ pub(crate) async fn set_mode(
         return Err(Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));
     }
     if ![MessageQueueAssignment::PULL, MessageQueueAssignment::POP].contains(&body.mode.as_str()) {
-        let remark = format!("a group gets messages by PULL or by POP, not by {:?}", body.mode);
+        let remark = format!("the mode must be PULL or POP, not {:?}", body.mode);
         return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     cx.request_modes.change(|modes| (Arc::make_mut(modes).set(body), true)).await?;
@@ -102,7 +102,7 @@ async fn queues(cx: &AssignmentContext<'_>, topic: &str) -> Result<Vec<MessageQu
         let response = match outbound.request(address, query.clone(), ROUTE_WAIT_MAX).await {
             Ok(response) => response,
             Err(error) => {
-                tracing::debug!(address, %error, "no route from this name server");
+                tracing::debug!(address, %error, "failed to query a name server for the route");
                 continue;
             }
         };
@@ -120,7 +120,8 @@ async fn queues(cx: &AssignmentContext<'_>, topic: &str) -> Result<Vec<MessageQu
         queues.sort();
         return Ok(queues);
     }
-    let remark = "no name server tells which queues there are; the client keeps those that it has";
+    let remark =
+        "failed to get the route from any name server; the client keeps its current queues";
     Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark))
 }
 
@@ -145,7 +146,7 @@ fn allocate(
             Some(queues.iter().skip(index).step_by(members.len()).cloned().collect())
         }
         _ => {
-            tracing::warn!(strategy, "a client asks for a strategy that this broker does not know");
+            tracing::warn!(strategy, "a client requested an unknown allocation strategy");
             None
         }
     }

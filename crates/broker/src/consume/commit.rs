@@ -1,5 +1,5 @@
-//! In-order handling of offset commits (UPDATE_CONSUMER_OFFSET, 15, or carried by a PULL_MESSAGE, 11)
-//! and of offset queries (QUERY_CONSUMER_OFFSET, 14).
+//! In-order handling of offset commits (UPDATE_CONSUMER_OFFSET, 15, or carried by a PULL_MESSAGE,
+//! 11) and of offset queries (QUERY_CONSUMER_OFFSET, 14).
 //!
 //! The connection's task applies commits in arrival order. If each commit ran in its own task,
 //! commits of 7 and 9 from the same read could be reordered, and a restart would redeliver messages

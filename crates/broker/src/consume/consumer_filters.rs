@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(filters.count(), 1);
         let wanted: serde_json::Value = serde_json::from_slice(WRITTEN).expect("it is JSON");
         let written: serde_json::Value =
-            serde_json::from_slice(&filters.to_json()).expect("it is JSON, too");
+            serde_json::from_slice(&filters.to_json()).expect("the output is JSON");
         assert_eq!(written, wanted, "no field is lost or added");
     }
 

@@ -75,7 +75,7 @@ async fn is_young(
     let queue = match race(finding, given_up).await {
         Either::Left(found) => found.map_err(silence)?,
         Either::Right(_) => {
-            let remark = "the broker ends before it knows the queue";
+            let remark = "the broker is shutting down and has not recovered the queue";
             return Err(silence(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark)));
         }
     };

@@ -50,8 +50,9 @@ pub(crate) async fn write(file: &OffsetFile<'_>) -> io::Result<()> {
         offsets.to_json()
     };
     if file.config.is_slave() {
-        // The transaction progress from the master covers records that are durable only on the master.
-        // If a power loss removed them here, a promotion would skip pending half messages forever.
+        // The transaction progress from the master covers records that are durable only on the
+        // master. If a power loss removed them here, a promotion would skip pending half messages
+        // forever.
         file.store.flush().await.map_err(io::Error::other)?;
     }
     table_file::replace(file.disk, &path(file.config), &json).await

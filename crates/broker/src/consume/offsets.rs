@@ -223,7 +223,7 @@ mod tests {
         offsets.commit("T", "g", 10, 3);
         offsets.commit("T", "g", 2, 5);
         assert_eq!(offsets.to_json(), r#"{"offsetTable":{"T@g":{2:5,10:3}}}"#);
-        let read = Offsets::from_json(&offsets.to_json()).expect("it is its own text");
+        let read = Offsets::from_json(&offsets.to_json()).expect("the output parses");
         assert_eq!((read.get("T", "g", 2), read.get("T", "g", 10)), (Some(5), Some(3)));
     }
 
@@ -260,7 +260,7 @@ mod tests {
         let mut master = Offsets::default();
         master.commit("T", "g", 0, 7);
         master.raise_to(&offsets);
-        assert_eq!(master.get("T", "g", 0), Some(7), "it does not fall");
+        assert_eq!(master.get("T", "g", 0), Some(7), "offsets never decrease");
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub(crate) async fn serve(
     let header: PullMessageRequestHeader = request.header()?;
     if cx.config.is_slave() && !cx.config.slave_read && has_master(cx.ha) {
         // A consumer that kept reading here would miss the messages that only the master has.
-        let remark = "this broker is a slave and its master is there; see slaveReadEnable";
+        let remark = "this broker is a slave and its master is available; see slaveReadEnable";
         return Err(Refusal::new(ResponseCode::PULL_RETRY_IMMEDIATELY, remark));
     }
     let (result, code) = read_or_wait(cx, connection, &header, &permit).await?;
@@ -79,7 +79,7 @@ pub(crate) fn acquire_permit(
 ) -> Result<Permit, Refusal> {
     pull_limiter.try_acquire().ok_or_else(|| {
         let remark = format!(
-            "[OVERLOAD]system busy, start flow control for a while: {} pulls at work",
+            "[OVERLOAD]system busy, start flow control for a while: {} pulls are in flight",
             config.pulls_in_flight_max
         );
         Refusal::busy(remark, RETRY_AFTER_OVERLOAD_MS)
@@ -363,7 +363,7 @@ fn code_of(result: &GetResult, from: QueueOffset) -> Result<ResponseCode, Refusa
         | GetStatus::OffsetOverflowBadly
         | GetStatus::OffsetTooSmall => Ok(ResponseCode::PULL_OFFSET_MOVED),
         GetStatus::ReadFailed => {
-            let remark = format!("the messages from offset {from} on cannot be read from the disk");
+            let remark = format!("failed to read the messages at offset {from} from the disk");
             Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark))
         }
     }

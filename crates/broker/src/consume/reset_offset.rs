@@ -77,7 +77,11 @@ pub(crate) async fn reset(
         let is_cpp = [member.software.language, request.language].contains(&Language::CPP);
         let body = if is_cpp { body.encode_for_cpp() } else { body.encode() };
         if let Err(error) = channel.oneway(order.clone().with_body(body)) {
-            tracing::warn!(client = member.client, %error, "a consumer was not sent to its new offsets");
+            tracing::warn!(
+                client = member.client,
+                %error,
+                "failed to notify a consumer of an offset reset"
+            );
         }
     }
     Ok(success(request).with_body(body.encode()).into())

@@ -30,7 +30,7 @@ impl Filter {
                 .map_err(|_| parse_failed("parse the consumer's subscription failed".to_owned())),
             Some(SubscriptionData::SQL92) => match Expression::parse(expression) {
                 Ok(condition) => Ok(Self::Properties(Arc::new(condition))),
-                Err(error) => Err(parse_failed(format!("the SQL92 condition is wrong {error}"))),
+                Err(error) => Err(parse_failed(format!("invalid SQL92 expression {error}"))),
             },
             kind => Err(unsupported(kind.unwrap_or_default())),
         }

@@ -153,7 +153,8 @@ impl CompatFiles {
         if filters > 0 {
             tracing::info!(
                 filters,
-                "filters that RocketMQ kept of SQL92 consumers are not used; consumers send theirs"
+                "ignoring the SQL92 filters saved by RocketMQ, because consumers resend their \
+                 filters"
             );
         }
     }
@@ -173,16 +174,16 @@ mod tests {
         world.block_on(async {
             let disk = world.runtime(&node).disk;
             let config = BrokerConfig::new("broker", store::StoreConfig::default());
-            disk.create_dir(&config.table_dir()).await.expect("there is room");
+            disk.create_dir(&config.table_dir()).await.expect("the disk has space");
             for (name, text) in files {
                 let path = config.table_path(name);
-                disk.write(&path, text.as_bytes()).await.expect("there is room");
+                disk.write(&path, text.as_bytes()).await.expect("the disk has space");
             }
             let compat_files = match CompatFiles::read(&disk, &config).await {
                 Ok(compat_files) => compat_files,
                 Err(error) => return (Err(error.to_string()), String::new()),
             };
-            compat_files.write(&disk, &config).await.expect("there is room");
+            compat_files.write(&disk, &config).await.expect("the disk has space");
             let text = disk.read(&config.table_path(DELAYS_FILE)).await.expect("it was written");
             let names = disk.list(&config.table_dir()).await.expect("it is there");
             let names: Vec<String> = names.into_iter().map(|entry| entry.name).collect();
@@ -206,7 +207,7 @@ mod tests {
         assert!(names.contains("delayOffset.json.damaged"), "{names}");
         assert_eq!(started(&[backup]).0.as_deref(), Ok("{\"offsetTable\":{1:4,18:7}}"));
         for name in [DELAYS_FILE, FILTERS_FILE] {
-            let error = started(&[(name, "\0\0\0")]).0.expect_err("somebody's table is lost");
+            let error = started(&[(name, "\0\0\0")]).0.expect_err("a corrupt table is an error");
             assert!(error.contains(name), "{error}");
         }
     }

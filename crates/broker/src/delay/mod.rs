@@ -66,7 +66,7 @@ pub(crate) fn due(raw: &[u8], levels: &Levels, now_ms: u64) -> Result<Due, Refus
         Some((_, due_ms)) if due_ms <= i128::from(now_ms) => return Ok(Due::Now),
         None => return Ok(Due::Now),
         Some((name, due_ms)) if due_ms - i128::from(now_ms) > i128::from(DELAY_MAX_MS) => {
-            let remark = format!("{name}: a message may be delayed by {DELAY_MAX} at most");
+            let remark = format!("{name}: the maximum delay is {DELAY_MAX}");
             return Err(illegal(&remark));
         }
         Some((_, due_ms)) => due_ms,
@@ -102,7 +102,7 @@ fn number(raw: &[u8], name: &str) -> Result<Option<i64>, Refusal> {
     let number = std::str::from_utf8(value).ok().and_then(|text| text.trim().parse().ok());
     number.map(Some).ok_or_else(|| {
         let value = String::from_utf8_lossy(value);
-        illegal(&format!("{name} is {value:?}; give a whole number, at most {DELAY_MAX} ahead"))
+        illegal(&format!("{name} is {value:?}; it must be an integer, at most {DELAY_MAX} ahead"))
     })
 }
 
@@ -208,7 +208,7 @@ mod tests {
     fn parked(due: Due, raw: &str) -> (Option<(&'static str, u32)>, String) {
         let mut properties = raw.as_bytes().to_vec();
         let place = park(due, ("T", 7), &mut properties);
-        (place, String::from_utf8(properties).expect("text stays text"))
+        (place, String::from_utf8(properties).expect("the properties are UTF-8"))
     }
 
     #[test]

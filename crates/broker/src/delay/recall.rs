@@ -36,10 +36,10 @@ pub(crate) async fn recall(
     let handle = RecallHandle::decode(&header.recall_handle);
     let handle = handle.map_err(|error| illegal(&error.to_string()))?;
     if handle.topic != header.topic {
-        return Err(illegal("the handle is that of a message of another topic"));
+        return Err(illegal("the handle belongs to a different topic"));
     }
     if handle.broker_name != config.name {
-        return Err(illegal("the message waits in another broker"));
+        return Err(illegal("the handle belongs to a different broker"));
     }
     let mut found = None;
     let seen = store.each_delayed(handle.due_ms, u64::MAX, |waiting| {
@@ -50,7 +50,7 @@ pub(crate) async fn recall(
         waiting.due_ms == handle.due_ms
     });
     seen.await.map_err(|error| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string()))?;
-    let gone = || illegal("no such message waits; it is delivered, or was taken back before");
+    let gone = || illegal("the message is not pending; it has already been delivered or recalled");
     let recalled = store.recall(&found.ok_or_else(gone)?).await;
     let end = recalled.map_err(|error| put::refuse(&error))?.ok_or_else(gone)?;
     ack::wait_indefinitely(end, store.promised()).await?;

@@ -20,7 +20,7 @@ pub(crate) fn delete_expired(store: &Store, request: &RemotingCommand) -> Reply 
 pub(crate) async fn clean_queues(store: &Store, request: &RemotingCommand) -> HandlerResult {
     let cleaned = store.clean_queues().await;
     cleaned.map_err(|closed| {
-        Refusal::new(ResponseCode::SYSTEM_ERROR, format!("not cleaned: {closed}"))
+        Refusal::new(ResponseCode::SYSTEM_ERROR, format!("failed to clean the queues: {closed}"))
     })?;
     Ok(success(request).into())
 }
@@ -39,10 +39,13 @@ pub(crate) async fn unused_topics(
     for topic in unused {
         let deleted = store.delete_topic_unless(&topic, || is_used(&topic)).await;
         let deleted = deleted.map_err(|error| {
-            Refusal::new(ResponseCode::SYSTEM_ERROR, format!("{topic} is not cleaned: {error}"))
+            Refusal::new(
+                ResponseCode::SYSTEM_ERROR,
+                format!("failed to clean topic {topic}: {error}"),
+            )
         })?;
         if deleted {
-            tracing::info!(topic, "the messages of a topic that nobody has are deleted");
+            tracing::info!(topic, "deleted the messages of an unused topic");
         }
     }
     Ok(success(request).into())

@@ -36,7 +36,7 @@ pub(crate) async fn group(cx: &DeleteContext<'_>, request: &RemotingCommand) -> 
         write_offsets(&cx.offset_file).await?;
     }
     cx.statistics.lock().forget_group(group);
-    tracing::info!(group, "the group is deleted");
+    tracing::info!(group, "deleted the group");
     Ok(success(request).into())
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn topic(cx: &DeleteContext<'_>, request: &RemotingCommand) -> 
     // Tools delete the topic from the name servers next, so no registration that contains it may
     // arrive later.
     wait_until_registered(cx.clock, cx.tables, cx.registered).await;
-    tracing::info!(topic, "the topic is deleted");
+    tracing::info!(topic, "deleted the topic");
     Ok(success(request).into())
 }
 
@@ -70,7 +70,7 @@ async fn delete_messages(store: &Store, topic: &str) -> Result<(), Refusal> {
 /// messages.
 async fn write_offsets(offset_file: &OffsetFile<'_>) -> Result<(), Refusal> {
     offset_file::write(offset_file).await.map_err(|error| {
-        let remark = format!("the offsets were not written: {error}; delete again");
+        let remark = format!("failed to write the offsets: {error}; repeat the deletion");
         Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
     })
 }

@@ -109,7 +109,7 @@ impl<T: Table> DurableTable<T> {
             return match (on_disk, &written.failed) {
                 (Some(failed), _) if number <= failed.written_to => Ok(result),
                 (_, Some(failed)) => Err(failed.refusal.clone()),
-                (_, None) => Err(self.refusal("a write has failed")),
+                (_, None) => Err(self.refusal("an earlier write failed")),
             };
         }
         if written.to < number {
@@ -139,7 +139,7 @@ impl<T: Table> DurableTable<T> {
             self.versions.raise_to(self.versions.reached() + 1);
             return Ok(());
         };
-        tracing::error!(path = self.path, %error, "a table could not be written");
+        tracing::error!(path = self.path, %error, "failed to write a metadata file");
         let refusal = self.refusal(&error.to_string());
         let mut next = self.next();
         let failures = next.failures;
@@ -153,7 +153,7 @@ impl<T: Table> DurableTable<T> {
 
     fn refusal(&self, cause: &str) -> Refusal {
         let file = self.path.rsplit('/').next().unwrap_or(&self.path);
-        let remark = format!("{file} could not be written: {cause}; check the broker's disk");
+        let remark = format!("failed to write {file}: {cause}; check the broker's disk");
         Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
     }
 
@@ -192,7 +192,7 @@ mod tests {
         let node = world.node("broker");
         world.block_on(async {
             let disk = world.runtime(&node).disk;
-            disk.create_dir("config").await.expect("there is room");
+            disk.create_dir("config").await.expect("the disk has space");
             let table = DurableTable::new(&disk, "config/n.json".to_owned(), Names::default());
             scenario(world.control(), node, Arc::new(table)).await;
         });
@@ -206,16 +206,16 @@ mod tests {
                 let (table, control, done) = (table.clone(), control.clone(), done.clone());
                 let (here, disk) = (node.clone(), control.runtime(&node).disk);
                 control.spawn_on(&here, async move {
-                    add(&table, name).await.expect("there is room");
+                    add(&table, name).await.expect("the disk has space");
                     let text = disk.read("config/n.json").await.expect("it is written");
                     let text = String::from_utf8_lossy(&text).into_owned();
                     let listed = text.trim_matches(['{', '}']).split(", ");
                     assert!(listed.into_iter().any(|it| it == name.to_string()), "{name}");
-                    *done.lock().expect("nobody panicked") += 1;
+                    *done.lock().expect("the lock is not poisoned") += 1;
                 });
             }
             control.sleep(Duration::from_secs(60)).await;
-            assert_eq!(*done.lock().expect("nobody panicked"), 1_000);
+            assert_eq!(*done.lock().expect("the lock is not poisoned"), 1_000);
             let writes = table.versions().reached() - 1;
             assert!(writes <= 10, "{writes} writes for 1,000 changes");
         });
@@ -224,16 +224,16 @@ mod tests {
     #[test]
     fn failed_write_rolls_back_its_changes() {
         with_table(async |control, node, table| {
-            add(&table, 1).await.expect("there is room");
+            add(&table, 1).await.expect("the disk has space");
             full_disk::capacity(&control, &node, 0);
             let (second, third) = tokio::join!(add(&table, 2), add(&table, 3));
             for refused in [second, third] {
-                let refused = refused.expect_err("there is no room");
-                assert!(refused.remark.starts_with("n.json could not be written"), "{refused:?}");
+                let refused = refused.expect_err("the disk is full");
+                assert!(refused.remark.starts_with("failed to write n.json"), "{refused:?}");
             }
             assert_eq!(table.current().0, [1].into());
             full_disk::capacity(&control, &node, u64::MAX);
-            add(&table, 4).await.expect("there is room again");
+            add(&table, 4).await.expect("the disk has space again");
             assert_eq!(table.current().0, [1, 4].into());
         });
     }
@@ -244,10 +244,10 @@ mod tests {
             slow_disk::stall(&control, &node);
             let clock = control.runtime(&node).clock;
             let added = clock.timeout(Duration::from_secs(1), add(&table, 1)).await;
-            assert!(added.is_err(), "the disk stands still");
+            assert!(added.is_err(), "the disk is stalled");
             assert_eq!(table.current().0, [].into());
             slow_disk::release(&control, &node);
-            add(&table, 2).await.expect("there is room");
+            add(&table, 2).await.expect("the disk has space");
             assert_eq!(table.current().0, [1, 2].into());
         });
     }

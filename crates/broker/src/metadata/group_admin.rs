@@ -42,7 +42,7 @@ pub(crate) fn get(tables: &Tables, request: &RemotingCommand) -> HandlerResult {
 
 fn check(config: &SubscriptionGroupConfig) -> Result<(), Refusal> {
     if config.group_name.is_empty() {
-        let remark = "the group has no name; send groupName";
+        let remark = "groupName must not be empty";
         return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     check_queues(config)
@@ -54,7 +54,7 @@ fn check_queues(config: &SubscriptionGroupConfig) -> Result<(), Refusal> {
     if u32::try_from(wanted).unwrap_or(0) <= QUEUE_NUMS_MAX {
         return Ok(());
     }
-    let remark = format!("retryQueueNums is {wanted}; send 0 to {QUEUE_NUMS_MAX}");
+    let remark = format!("retryQueueNums is {wanted}; it must be between 0 and {QUEUE_NUMS_MAX}");
     Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark))
 }
 

@@ -97,7 +97,7 @@ mod tests {
     fn file_round_trips() {
         let mut groups = Groups::default();
         groups.put(plain("g"), 5);
-        let read = Groups::from_json(&groups.to_wrapper().encode()).expect("it is its own text");
+        let read = Groups::from_json(&groups.to_wrapper().encode()).expect("the output parses");
         assert_eq!(read, groups);
         assert_eq!(read.get("g").map(|group| group.retry_queue_nums), Some(1));
         assert_eq!(read.get("h"), None);

@@ -40,7 +40,7 @@ pub(crate) async fn load<T, E: Display>(
         (None, None) => Ok(None),
         (Some(Ok(table)), damage) => {
             let cause = damage.as_deref().unwrap_or("it is missing");
-            tracing::warn!(path, cause, "the table's last version is used instead");
+            tracing::warn!(path, cause, "failed to load a metadata file; using its backup");
             if damage.is_some() {
                 // Otherwise the next replacement would overwrite the valid backup with the corrupt
                 // file.
@@ -51,7 +51,7 @@ pub(crate) async fn load<T, E: Display>(
         (None, Some(cause)) => Err(StartError::Table { path: path.to_owned(), cause }),
         (Some(Err(error)), damage) => {
             let main = damage.unwrap_or_else(|| "it is missing".to_owned());
-            let cause = format!("{main}; and {backup} is damaged, too: {error}");
+            let cause = format!("{main}; {backup} is also corrupt: {error}");
             Err(StartError::Table { path: path.to_owned(), cause })
         }
     }
@@ -91,10 +91,10 @@ mod tests {
         let node = world.node("broker");
         world.block_on(async {
             let disk = world.runtime(&node).disk;
-            disk.create_dir("config").await.expect("there is room");
+            disk.create_dir("config").await.expect("the disk has space");
             for (name, text) in [("config/n.json", main), ("config/n.json.bak", backup)] {
                 if let Some(text) = text {
-                    disk.write(name, text.as_bytes()).await.expect("there is room");
+                    disk.write(name, text.as_bytes()).await.expect("the disk has space");
                 }
             }
             let loaded = load(&disk, "config/n.json", number).await;
@@ -117,8 +117,8 @@ mod tests {
     #[test]
     fn corrupt_file_is_never_treated_as_empty() {
         for (main, backup) in [(Some("x"), None), (None, Some("x")), (Some(""), Some(""))] {
-            let error = loaded(main, backup).0.expect_err("somebody's table is lost");
-            assert!(error.contains("n.json is damaged"), "{error}");
+            let error = loaded(main, backup).0.expect_err("a corrupt table is an error");
+            assert!(error.contains("n.json is corrupt"), "{error}");
         }
     }
 
@@ -151,12 +151,14 @@ mod tests {
         let node = world.node("broker");
         world.block_on(async {
             let disk = world.runtime(&node).disk;
-            disk.create_dir("config").await.expect("there is room");
-            replace(&disk, TABLE, version(1).as_bytes()).await.expect("there is room");
+            disk.create_dir("config").await.expect("the disk has space");
+            replace(&disk, TABLE, version(1).as_bytes()).await.expect("the disk has space");
             world.record_crashes(&node);
             let mut done = vec![(0, 1)];
             for number in 2..=4 {
-                replace(&disk, TABLE, version(number).as_bytes()).await.expect("there is room");
+                replace(&disk, TABLE, version(number).as_bytes())
+                    .await
+                    .expect("the disk has space");
                 done.push((world.recorded_operations(&node), number));
             }
             let crashes = world.recorded_crashes(&node);
@@ -176,7 +178,7 @@ mod tests {
                     let when = crashes.operation(at);
                     assert!((durable..=durable + 1).contains(&found), "{found} after {when}");
                     let disk = world.runtime(&heir).disk;
-                    replace(&disk, TABLE, version(9).as_bytes()).await.expect("there is room");
+                    replace(&disk, TABLE, version(9).as_bytes()).await.expect("the disk has space");
                     world.power_fail(&heir);
                     world.restart(&heir);
                     assert_eq!(loaded_from(&world, &heir).await, Some(9), "replaced after {when}");

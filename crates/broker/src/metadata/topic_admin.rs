@@ -71,7 +71,9 @@ pub(crate) async fn wait_until_registered(
     };
     let in_time = clock.timeout(REGISTRATION_WAIT_MAX, all).await;
     if in_time.is_err() {
-        tracing::warn!("a name server has not heard of a topic change yet");
+        tracing::warn!(
+            "timed out waiting for a topic change to be registered with every name server"
+        );
     }
 }
 
@@ -97,7 +99,9 @@ fn wanted(
 
 fn number(name: &str, value: i32) -> Result<u32, Refusal> {
     let number = u32::try_from(value).ok().filter(|number| *number <= QUEUE_NUMS_MAX);
-    number.ok_or_else(|| error(format!("{name} is {value}; send 0 to {QUEUE_NUMS_MAX}")))
+    number.ok_or_else(|| {
+        error(format!("{name} is {value}; it must be between 0 and {QUEUE_NUMS_MAX}"))
+    })
 }
 
 /// Validates a topic configuration.
@@ -106,7 +110,7 @@ fn check(config: &TopicConfig) -> Result<(), Refusal> {
     let kind = &config.topic_filter_type;
     if kind != TopicConfig::SINGLE_TAG && kind != TopicConfig::MULTI_TAG {
         return Err(error(format!(
-            "topicFilterType is {kind:?}; send {} or {}",
+            "topicFilterType is {kind:?}; it must be {} or {}",
             TopicConfig::SINGLE_TAG,
             TopicConfig::MULTI_TAG
         )));
@@ -115,7 +119,9 @@ fn check(config: &TopicConfig) -> Result<(), Refusal> {
         [("readQueueNums", config.read_queue_nums), ("writeQueueNums", config.write_queue_nums)]
     {
         if nums > QUEUE_NUMS_MAX {
-            return Err(error(format!("{name} is {nums}; send 0 to {QUEUE_NUMS_MAX}")));
+            return Err(error(format!(
+                "{name} is {nums}; it must be between 0 and {QUEUE_NUMS_MAX}"
+            )));
         }
     }
     let mut attributes = config.attributes.iter();

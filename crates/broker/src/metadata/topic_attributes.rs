@@ -43,13 +43,13 @@ pub(crate) fn check(name: &str, value: &str) -> Result<(), String> {
         return if is_known {
             Ok(())
         } else {
-            Err(format!("{name} is {value:?}; send {expected}"))
+            Err(format!("{name} is {value:?}; it must be one of {expected}"))
         };
     }
     match FIXED.iter().find(|(fixed, _)| *fixed == name) {
         Some((_, only)) if *only == value => Ok(()),
         Some((_, only)) => {
-            Err(format!("{name}={value} is not supported by this broker; {only} is"))
+            Err(format!("{name}={value} is not supported by this broker; use {only}"))
         }
         None => Err(format!("unsupported key: {name}")),
     }

@@ -239,6 +239,6 @@ mod tests {
     fn file_round_trips() {
         let topics = Topics::default().with_system_topics(&config(), 5);
         let json = topics.to_wrapper().encode();
-        assert_eq!(Topics::from_json(&json).expect("it is its own text"), topics);
+        assert_eq!(Topics::from_json(&json).expect("the output parses"), topics);
     }
 }

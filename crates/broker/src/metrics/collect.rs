@@ -310,7 +310,7 @@ async fn lag(state: &State, group: &str, topic: &str, queues: u32) -> Lag {
 async fn stored_ms(state: &State, queue: &QueueHandle, offset: u64) -> Option<u64> {
     let found = state.store.store_time(queue, message::QueueOffset(offset)).await;
     found.unwrap_or_else(|error| {
-        tracing::debug!(%error, "the age of a waiting message is unknown");
+        tracing::debug!(%error, "failed to read the store time of an unconsumed message");
         None
     })
 }

@@ -55,10 +55,10 @@ async fn respond(state: &State, request: &Request<Incoming>) -> Response<Full<By
             Some(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause + "\n"),
         },
         (&Method::GET | &Method::HEAD, _) => {
-            let known = "there are /metrics, /healthz and /readyz\n";
+            let known = "not found; the endpoints are /metrics, /healthz and /readyz\n";
             (StatusCode::NOT_FOUND, known.to_owned())
         }
-        _ => (StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned()),
+        _ => (StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are supported\n".to_owned()),
     };
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = status;
@@ -73,12 +73,12 @@ fn not_ready_reason(state: &State) -> Option<String> {
         return Some("the broker is stopping".to_owned());
     }
     if let Some(failed) = state.store.poisoned() {
-        return Some(format!("the store takes nothing more: {failed}"));
+        return Some(format!("the store has failed: {failed}"));
     }
     if let Some(cause) = state.store.disk_full() {
         return Some(format!("the disk is full: {cause}"));
     }
     let unknown =
         !state.registered.is_empty() && state.registered.iter().all(|at| at.reached() == 0);
-    unknown.then(|| "no name server knows this broker yet".to_owned())
+    unknown.then(|| "the broker is not yet registered with any name server".to_owned())
 }

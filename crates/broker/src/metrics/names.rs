@@ -73,72 +73,235 @@ pub(super) const SEND_TIMES: &[(&str, u64)] = &[
     ("rocketmq_brokeruntime_pmdt_10stomore", u64::MAX),
 ];
 
-/// The help strings of all other metrics.
+/// The help strings of all metrics except those in [`SEND_TIMES`].
 const HELP: &[(&str, &str)] = &[
-    ("hotfire_connections", "Open connections of clients."),
-    ("hotfire_delay_lateness_seconds", "From when a delayed message was due until it was stored."),
-    ("hotfire_delayed_set_aside", "Delayed messages that could not be delivered when due."),
-    ("hotfire_disk_full", "1 while sends are refused because the disk is full."),
-    ("hotfire_epoch", "The number of the log's epoch: it rises with each new leader."),
-    ("hotfire_flush_seconds", "Syncs of the CommitLog."),
-    ("hotfire_leader", "1 at the master or leader, 0 at those that copy it."),
-    ("hotfire_replica_behind_bytes", "Bytes of the log that a slave lacks."),
-    ("hotfire_replica_behind_milliseconds", "For how long a slave has lacked a part of the log."),
-    ("hotfire_replica_in_sync", "1 while messages may wait for this slave."),
-    ("hotfire_send_seconds", "From reading a send to answering it."),
-    ("hotfire_send_stage_seconds", "Stages of a send: decode, append, wait for flush and copies."),
-    ("hotfire_store_damaged_ranges", "Ranges of the CommitLog whose messages are skipped."),
-    ("hotfire_store_failed", "1 after a sync or write has failed: nothing more is stored."),
-    ("hotfire_store_repairs_total", "Damaged ranges that were repaired from another copy."),
-    ("rocketmq_broker_commitlog_diff", "Bytes of the log that a slave lacks."),
-    ("rocketmq_broker_permission", "4 readable, 2 writeable, 6 both."),
-    ("rocketmq_broker_qps", "Messages given a second, over a minute."),
-    ("rocketmq_broker_tps", "Messages stored a second, over a minute."),
-    ("rocketmq_brokeruntime_commitlogdir_capacity_free", "Free bytes of the log's disk."),
-    ("rocketmq_brokeruntime_commitlogdir_capacity_total", "Bytes of the log's disk."),
-    ("rocketmq_brokeruntime_remain_howmanydata_toflush", "Bytes that are not durable yet."),
-    ("rocketmq_consumer_connections", "Members of a group that are connected."),
-    ("rocketmq_consumer_group_number", "Consumer groups."),
-    ("rocketmq_consumer_lag_latency", "Milliseconds that a group's oldest message has waited."),
-    ("rocketmq_consumer_lag_messages", "Messages that a group has not consumed."),
-    ("rocketmq_consumer_message_size", "Bytes given to a group a second, over a minute."),
-    ("rocketmq_consumer_offset", "Sum of the offsets that a group has committed."),
-    ("rocketmq_consumer_tps", "Messages given to a group a second, over a minute."),
-    ("rocketmq_group_consume_total_offset", "Sum of the offsets that a group has committed."),
-    ("rocketmq_group_consume_tps", "Messages given to a group a second, over a minute."),
-    ("rocketmq_group_diff", "Messages that a group has not consumed."),
-    ("rocketmq_group_dlqdiff", "Dead letters that a group has not consumed."),
+    ("hotfire_connections", "Number of open client connections."),
+    (
+        "hotfire_delay_lateness_seconds",
+        "Time from a delayed message's due time until it was appended to its topic.",
+    ),
+    (
+        "hotfire_delayed_set_aside",
+        "Number of delayed messages that could not be delivered when due.",
+    ),
+    ("hotfire_disk_full", "1 if sends are rejected because the disk is full, otherwise 0."),
+    ("hotfire_epoch", "Current replication epoch, which increases with each new master or leader."),
+    ("hotfire_flush_seconds", "Duration of CommitLog fsyncs."),
+    ("hotfire_leader", "1 on a master or leader, 0 on a slave or follower."),
+    ("hotfire_replica_behind_bytes", "Replication lag of a replica, in bytes."),
+    ("hotfire_replica_behind_milliseconds", "Replication lag of a replica, in milliseconds."),
+    ("hotfire_replica_in_sync", "1 if the replica is in sync, otherwise 0."),
+    ("hotfire_send_seconds", "Time from reading a send request until its response."),
+    (
+        "hotfire_send_stage_seconds",
+        "Send latency by stage: decode, append, and wait for flush and replication.",
+    ),
+    (
+        "hotfire_store_damaged_ranges",
+        "Number of corrupt CommitLog ranges whose messages are skipped.",
+    ),
+    ("hotfire_store_failed", "1 if a failed fsync or write has stopped all appends, otherwise 0."),
+    (
+        "hotfire_store_repairs_total",
+        "Number of corrupt CommitLog ranges repaired from another replica.",
+    ),
+    ("rocketmq_broker_commitlog_diff", "Replication lag of a replica, in bytes."),
+    ("rocketmq_broker_permission", "Broker permission: 4 for read, 2 for write, 6 for both."),
+    ("rocketmq_broker_qps", "Messages delivered per second over the last minute."),
+    ("rocketmq_broker_tps", "Messages stored per second over the last minute."),
+    (
+        "rocketmq_brokeruntime_commitlog_disk_ratio",
+        "Used fraction of the CommitLog disk, from 0 to 1.",
+    ),
+    ("rocketmq_brokeruntime_commitlog_maxoffset", "End offset of the CommitLog."),
+    ("rocketmq_brokeruntime_commitlog_minoffset", "Offset of the first retained CommitLog byte."),
+    (
+        "rocketmq_brokeruntime_commitlogdir_capacity_free",
+        "Free space on the CommitLog disk, in bytes.",
+    ),
+    (
+        "rocketmq_brokeruntime_commitlogdir_capacity_total",
+        "Total size of the CommitLog disk, in bytes.",
+    ),
+    (
+        "rocketmq_brokeruntime_consumequeue_disk_ratio",
+        "Used fraction of the CommitLog disk, also reported for the queues.",
+    ),
+    (
+        "rocketmq_brokeruntime_dispatch_behind_bytes",
+        "CommitLog bytes that are not yet dispatched to their queues.",
+    ),
+    (
+        "rocketmq_brokeruntime_earliest_message_timestamp",
+        "Store time of the oldest retained message, in Unix milliseconds.",
+    ),
+    (
+        "rocketmq_brokeruntime_getfound_tps10",
+        "Pulls that found messages per second over the last 10 seconds.",
+    ),
+    (
+        "rocketmq_brokeruntime_getfound_tps60",
+        "Pulls that found messages per second over the last minute.",
+    ),
+    (
+        "rocketmq_brokeruntime_getfound_tps600",
+        "Pulls that found messages per second over the last 10 minutes.",
+    ),
+    (
+        "rocketmq_brokeruntime_getmiss_tps10",
+        "Pulls that found no messages per second over the last 10 seconds.",
+    ),
+    (
+        "rocketmq_brokeruntime_getmiss_tps60",
+        "Pulls that found no messages per second over the last minute.",
+    ),
+    (
+        "rocketmq_brokeruntime_getmiss_tps600",
+        "Pulls that found no messages per second over the last 10 minutes.",
+    ),
+    ("rocketmq_brokeruntime_gettotal_tps10", "Pulls per second over the last 10 seconds."),
+    ("rocketmq_brokeruntime_gettotal_tps60", "Pulls per second over the last minute."),
+    ("rocketmq_brokeruntime_gettotal_tps600", "Pulls per second over the last 10 minutes."),
+    (
+        "rocketmq_brokeruntime_gettransfered_tps10",
+        "Messages delivered per second over the last 10 seconds.",
+    ),
+    (
+        "rocketmq_brokeruntime_gettransfered_tps60",
+        "Messages delivered per second over the last minute.",
+    ),
+    (
+        "rocketmq_brokeruntime_gettransfered_tps600",
+        "Messages delivered per second over the last 10 minutes.",
+    ),
+    ("rocketmq_brokeruntime_msg_gettotal_today_now", "Messages delivered since startup."),
+    (
+        "rocketmq_brokeruntime_msg_gettotal_todaymorning",
+        "Messages delivered between startup and the start of today.",
+    ),
+    (
+        "rocketmq_brokeruntime_msg_gettotal_yesterdaymorning",
+        "Messages delivered between startup and the start of yesterday.",
+    ),
+    ("rocketmq_brokeruntime_msg_put_total_today_now", "Messages stored since startup."),
+    (
+        "rocketmq_brokeruntime_msg_puttotal_todaymorning",
+        "Messages stored between startup and the start of today.",
+    ),
+    (
+        "rocketmq_brokeruntime_msg_puttotal_yesterdaymorning",
+        "Messages stored between startup and the start of yesterday.",
+    ),
+    (
+        "rocketmq_brokeruntime_pagecache_lock_time_mills",
+        "Time for which the current append has held the lock, in milliseconds.",
+    ),
+    (
+        "rocketmq_brokeruntime_pull_threadpoolqueue_capacity",
+        "Value of pullThreadPoolQueueCapacity.",
+    ),
+    (
+        "rocketmq_brokeruntime_pull_threadpoolqueue_headwait_timemills",
+        "Always 0, because requests do not queue for a thread pool.",
+    ),
+    (
+        "rocketmq_brokeruntime_pull_threadpoolqueue_size",
+        "Number of in-flight pulls and pops, excluding held requests.",
+    ),
+    (
+        "rocketmq_brokeruntime_put_message_average_size",
+        "Average size of the records stored since startup, in bytes.",
+    ),
+    (
+        "rocketmq_brokeruntime_put_message_size_total",
+        "Bytes appended to the CommitLog since startup.",
+    ),
+    ("rocketmq_brokeruntime_put_tps10", "Messages stored per second over the last 10 seconds."),
+    ("rocketmq_brokeruntime_put_tps60", "Messages stored per second over the last minute."),
+    ("rocketmq_brokeruntime_put_tps600", "Messages stored per second over the last 10 minutes."),
+    ("rocketmq_brokeruntime_putmessage_times_total", "Messages stored since startup."),
+    (
+        "rocketmq_brokeruntime_query_threadpoolqueue_headwait_timemills",
+        "Always 0, because requests do not queue for a thread pool.",
+    ),
+    (
+        "rocketmq_brokeruntime_remain_howmanydata_toflush",
+        "CommitLog bytes that are appended but not yet flushed.",
+    ),
+    (
+        "rocketmq_brokeruntime_send_threadpool_queue_size",
+        "Number of sends that count against sendThreadPoolQueueCapacity.",
+    ),
+    (
+        "rocketmq_brokeruntime_send_threadpoolqueue_capacity",
+        "Value of sendThreadPoolQueueCapacity.",
+    ),
+    (
+        "rocketmq_brokeruntime_send_threadpoolqueue_headwait_timemills",
+        "Always 0, because requests do not queue for a thread pool.",
+    ),
+    (
+        "rocketmq_brokeruntime_start_accept_sendrequest_time",
+        "Always 0, because sends are accepted from startup.",
+    ),
+    ("rocketmq_consumer_connections", "Number of connected consumers in a group."),
+    ("rocketmq_consumer_group_number", "Number of consumer groups."),
+    (
+        "rocketmq_consumer_lag_latency",
+        "Age of a group's oldest unconsumed message, in milliseconds.",
+    ),
+    ("rocketmq_consumer_lag_messages", "Number of messages that a group has not yet consumed."),
+    (
+        "rocketmq_consumer_message_size",
+        "Bytes delivered to a group per second over the last minute.",
+    ),
+    ("rocketmq_consumer_offset", "Sum of a group's committed offsets in a topic."),
+    ("rocketmq_consumer_tps", "Messages delivered to a group per second over the last minute."),
+    ("rocketmq_group_consume_total_offset", "Sum of a group's committed offsets in a topic."),
+    (
+        "rocketmq_group_consume_tps",
+        "Messages delivered to a group per second over the last minute.",
+    ),
+    ("rocketmq_group_diff", "Number of messages that a group has not yet consumed."),
+    ("rocketmq_group_dlqdiff", "Number of dead letters that a group has not yet consumed."),
     (
         "rocketmq_group_get_latency_by_storetime",
-        "Milliseconds that a group's oldest message has waited.",
+        "Age of a group's oldest unconsumed message, in milliseconds.",
     ),
-    ("rocketmq_group_retrydiff", "Failed messages that a group has not consumed again."),
-    ("rocketmq_half_messages", "Transactions that their producers have not decided."),
-    ("rocketmq_messages_in_total", "Messages stored since the broker's start."),
-    ("rocketmq_messages_out_total", "Messages given to a group since the broker's start."),
-    ("rocketmq_producer_count", "Members of a producer group that are connected."),
-    ("rocketmq_producer_message_size", "Bytes stored a second, over a minute."),
-    ("rocketmq_producer_offset", "Sum of the ends of a topic's queues."),
-    ("rocketmq_producer_tps", "Messages stored a second, over a minute."),
-    ("rocketmq_send_back_nums", "Messages that a group handed back within a minute."),
-    ("rocketmq_storage_dispatch_behind_bytes", "Bytes of the log that no queue shows yet."),
-    ("rocketmq_storage_flush_behind_bytes", "Bytes that are not durable yet."),
-    ("rocketmq_storage_size", "Bytes of the log."),
-    ("rocketmq_throughput_in_total", "Bytes stored since the broker's start."),
-    ("rocketmq_timing_messages", "Delayed messages that wait for their time."),
-    ("rocketmq_topic_dlq_offset", "Dead letters of a group, ever."),
-    ("rocketmq_topic_number", "Topics."),
-    ("rocketmq_topic_retry_offset", "Failed messages of a group, ever."),
+    ("rocketmq_group_retrydiff", "Number of retry messages that a group has not yet consumed."),
+    ("rocketmq_half_messages", "Number of pending transactions."),
+    ("rocketmq_messages_in_total", "Messages stored in a topic since startup."),
+    ("rocketmq_messages_out_total", "Messages delivered to a group since startup."),
+    ("rocketmq_producer_count", "Number of connected producers in a group."),
+    ("rocketmq_producer_message_size", "Bytes stored in a topic per second over the last minute."),
+    ("rocketmq_producer_offset", "Sum of the end offsets of a topic's queues."),
+    ("rocketmq_producer_tps", "Messages stored in a topic per second over the last minute."),
+    ("rocketmq_send_back_nums", "Messages that a group sent back for retry in the last minute."),
+    (
+        "rocketmq_storage_dispatch_behind_bytes",
+        "CommitLog bytes that are not yet dispatched to their queues.",
+    ),
+    (
+        "rocketmq_storage_flush_behind_bytes",
+        "CommitLog bytes that are appended but not yet flushed.",
+    ),
+    ("rocketmq_storage_size", "Size of the retained CommitLog, in bytes."),
+    ("rocketmq_throughput_in_total", "Bytes stored in a topic since startup."),
+    ("rocketmq_timing_messages", "Number of pending delayed messages."),
+    ("rocketmq_topic_dlq_offset", "Total number of dead letters ever stored for a group."),
+    ("rocketmq_topic_number", "Number of topics."),
+    ("rocketmq_topic_retry_offset", "Total number of messages ever stored in a retry topic."),
 ];
 
 /// Returns the help string of a metric.
 pub(super) fn help(name: &str) -> String {
-    let meaning = HELP.iter().find(|(known, _)| *known == name);
-    let runtime = || RUNTIME.iter().find(|(known, ..)| *known == name);
-    match (meaning, runtime()) {
-        (Some((_, meaning)), _) => (*meaning).to_owned(),
-        (None, Some((_, figure, _))) => format!("{figure} of brokerStatus."),
-        _ if name.contains("_pmdt_") => "Sends of the last minute that took this long.".to_owned(),
-        (None, None) => String::new(),
+    if let Some(at) = SEND_TIMES.iter().position(|(known, _)| *known == name) {
+        let from = at.checked_sub(1).map_or(0, |before| SEND_TIMES[before].1);
+        return match SEND_TIMES[at].1 {
+            u64::MAX => format!("Sends in the last minute that took more than {from} ms."),
+            to => format!("Sends in the last minute that took {from} to {to} ms."),
+        };
     }
+    let found = HELP.iter().find(|(known, _)| *known == name);
+    found.map_or_else(String::new, |(_, help)| (*help).to_owned())
 }

@@ -72,7 +72,7 @@ impl Page {
             lines.push('"');
         }
         let end = if labels.is_empty() { "" } else { "}" };
-        writeln!(lines, "{end} {value}").expect("memory takes it");
+        writeln!(lines, "{end} {value}").expect("writing to a string cannot fail");
     }
 
     /// Renders the page, with a HELP and a TYPE line for each metric.
@@ -81,7 +81,7 @@ impl Page {
         for (name, (kind, lines)) in self.families {
             let help = help(name);
             write!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{lines}")
-                .expect("memory takes it");
+                .expect("writing to a string cannot fail");
         }
         text
     }
@@ -99,11 +99,11 @@ mod tests {
         page.put("rocketmq_group_diff", &[("group", "c")], 1e3);
         assert_eq!(
             page.text(),
-            "# HELP rocketmq_group_diff Messages that a group has not consumed.\n\
+            "# HELP rocketmq_group_diff Number of messages that a group has not yet consumed.\n\
              # TYPE rocketmq_group_diff gauge\n\
              rocketmq_group_diff{group=\"a\\\"} 1\\n\\\\b\",topic=\"t\"} 3\n\
              rocketmq_group_diff{group=\"c\"} 1000\n\
-             # HELP rocketmq_half_messages Transactions that their producers have not decided.\n\
+             # HELP rocketmq_half_messages Number of pending transactions.\n\
              # TYPE rocketmq_half_messages gauge\n\
              rocketmq_half_messages 0.5\n"
         );

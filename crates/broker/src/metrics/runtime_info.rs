@@ -23,7 +23,7 @@ pub(crate) async fn serve(state: &State, request: &RemotingCommand) -> HandlerRe
 pub(crate) async fn runtime_stats(state: &State) -> BTreeMap<String, String> {
     let store = &state.store;
     let earliest = store.earliest_store_time().await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "the age of the first message is unknown");
+        tracing::warn!(%error, "failed to read the store time of the oldest message");
         None
     });
     // If the disk space is unknown, its values are empty.

@@ -33,7 +33,10 @@ pub(crate) async fn ack(cx: &PopContext<'_>, request: &RemotingCommand) -> Handl
 pub(crate) async fn batch_ack(cx: &PopContext<'_>, request: &RemotingCommand) -> HandlerResult {
     let body = BatchAckMessageRequestBody::decode(&request.body)?;
     if body.acks.is_empty() {
-        return Err(Refusal::new(ResponseCode::NO_MESSAGE, "the request acknowledges nothing"));
+        return Err(Refusal::new(
+            ResponseCode::NO_MESSAGE,
+            "the request contains no acknowledgements",
+        ));
     }
     for ack in &body.acks {
         let BatchAck { topic, consumer_group, queue_id, .. } = ack;
@@ -58,7 +61,8 @@ pub(crate) async fn change_time(cx: &PopContext<'_>, request: &RemotingCommand) 
     let change = |leases: &mut Leases| leases.change(offset, handle.popped_ms, now, invisible_time);
     // Wake waiting requests, because the lease may now expire sooner.
     if !queue.change(cx, true, change).await {
-        let remark = "somebody else has got the message since, or it is done with";
+        let remark =
+            "the receipt handle is stale; the message has been redelivered or acknowledged";
         return Err(Refusal::new(ResponseCode::NO_MESSAGE, remark));
     }
     let response = ChangeInvisibleTimeResponseHeader {
@@ -97,7 +101,7 @@ impl ReceiptHandle {
                 Ok(Self { popped_ms, is_ordered: revive_queue_id == ORDERED })
             }
             _ => {
-                let remark = format!("{text:?} is no handle of a popped message");
+                let remark = format!("{text:?} is not a valid receipt handle");
                 Err(Refusal::new(ResponseCode::MESSAGE_ILLEGAL, remark))
             }
         }
@@ -182,10 +186,12 @@ mod tests {
 
     #[test]
     fn parses_receipt_handles_of_rocketmq_clients() {
-        let handle =
-            ReceiptHandle::read("5 1795166152475 60000 999 0 broker-a 3 7").expect("it is one");
+        let handle = ReceiptHandle::read("5 1795166152475 60000 999 0 broker-a 3 7")
+            .expect("the input is valid");
         assert_eq!((handle.popped_ms, handle.is_ordered), (1_795_166_152_475, true));
-        assert!(!ReceiptHandle::read("5 17 60000 0 0 b 3 7").expect("it is one").is_ordered);
+        assert!(
+            !ReceiptHandle::read("5 17 60000 0 0 b 3 7").expect("the input is valid").is_ordered
+        );
         for text in ["", "5", "5 x 60000 0 0 b 3 7", "5 17 60000"] {
             assert!(ReceiptHandle::read(text).is_err(), "{text:?}");
         }

@@ -169,7 +169,7 @@ mod tests {
         leases.lease(0, 200, at(20));
         assert!(!leases.acknowledge(0, 100));
         assert_eq!(in_flight(&leases, 20), [(0, 2)]);
-        assert!(leases.acknowledge(0, 200), "late, but nobody else has it");
+        assert!(leases.acknowledge(0, 200), "the lease expired but was not reassigned");
     }
 
     #[test]
@@ -178,7 +178,7 @@ mod tests {
         leases.lease(0, 100, at(10));
         assert!(leases.change(0, 100, (150, at(5)), 20 * SECOND));
         assert_eq!((in_flight(&leases, 24), leases.next_end()), (vec![], Some(at(25))));
-        assert!(!leases.change(0, 100, (160, at(6)), SECOND), "the handle is another one now");
+        assert!(!leases.change(0, 100, (160, at(6)), SECOND), "the old handle is stale");
         assert!(leases.change(0, 150, (160, at(6)), Duration::ZERO));
         assert_eq!(in_flight(&leases, 6), [(0, 1)]);
     }

@@ -363,7 +363,7 @@ async fn read(
         false => store.get(&request).await,
     };
     if result.status == GetStatus::ReadFailed {
-        let remark = format!("the messages from offset {from} on cannot be read from the disk");
+        let remark = format!("failed to read the messages at offset {from} from the disk");
         return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     Ok(result)

@@ -103,12 +103,12 @@ mod tests {
         let pops = PopTable::default();
         let (one, other) = (pops.of("T", "g"), pops.of("T", "g"));
         pops.done("T", "g", one);
-        assert!(pops.has("T", "g"), "somebody is still at work");
-        other.queues.try_lock().expect("nobody holds it").insert(0, Leases::new(0));
+        assert!(pops.has("T", "g"), "a request is still in progress");
+        other.queues.try_lock().expect("the lock is free").insert(0, Leases::new(0));
         pops.done("T", "g", other);
-        assert!(pops.has("T", "g"), "something is out");
+        assert!(pops.has("T", "g"), "a lease remains");
         let last = pops.of("T", "g");
-        last.queues.try_lock().expect("nobody holds it").clear();
+        last.queues.try_lock().expect("the lock is free").clear();
         pops.done("T", "g", last);
         assert!(!pops.has("T", "g"));
     }

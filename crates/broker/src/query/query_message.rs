@@ -34,7 +34,7 @@ pub(crate) async fn serve(
     if found.messages.is_empty() {
         let remark = match found.cut_short && wanted > 0 {
             false => "can not find message, maybe time range not correct",
-            true => "too many messages have keys like this one; ask for a later time range",
+            true => "too many index entries match this key; query a later time range",
         };
         return Err(Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark));
     }

@@ -54,8 +54,7 @@ pub(crate) async fn find_recovered_within(
 
 /// Returns the error for a queue that is still being recovered.
 pub(crate) fn still_recovering(queue: &QueueHandle) -> Refusal {
-    let remark =
-        format!("the broker has restarted and still reads what it holds of {queue:?}; try again");
+    let remark = format!("the broker is still recovering {queue:?} after a restart; try again");
     Refusal::new(ResponseCode::SYSTEM_BUSY, remark)
 }
 

@@ -63,7 +63,7 @@ impl Drop for Claim<'_> {
     fn drop(&mut self) {
         if self.end.reached() == 0 {
             self.all.entries().ends.remove(&self.key);
-            self.end.close("no copy was stored");
+            self.end.close("no retry message was stored");
         }
     }
 }
@@ -120,7 +120,9 @@ mod tests {
     #[test]
     fn send_back_is_remembered_per_group_for_one_minute() {
         let recent = RecentSendBacks::default();
-        let Claimed::Granted(claim) = recent.claim("g", 7, at(5)) else { panic!("nobody has it") };
+        let Claimed::Granted(claim) = recent.claim("g", 7, at(5)) else {
+            panic!("the first claim is granted")
+        };
         claim.stored(100);
         assert_eq!(known_end(&recent.claim("g", 7, at(65))), Some(100));
         assert_eq!(known_end(&recent.claim("h", 7, at(65))), None);
@@ -135,7 +137,7 @@ mod tests {
         let Claimed::Duplicate(end) = recent.claim("g", 7, at(6)) else { panic!("it is claimed") };
         assert_eq!(end.reached(), 0);
         drop(first);
-        assert!(end.closed().is_some(), "it waits for nothing");
+        assert!(end.closed().is_some(), "the waiter is released");
         assert_eq!(known_end(&recent.claim("g", 7, at(7))), None);
     }
 

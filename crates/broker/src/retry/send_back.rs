@@ -67,7 +67,7 @@ pub(crate) fn must_suppress_errors(request: &RemotingCommand) -> bool {
 async fn send_back(cx: &RetryContext<'_>, request: &RemotingCommand) -> Result<(), Refusal> {
     let header: ConsumerSendMsgBackRequestHeader = request.header()?;
     if cx.draining.is_stopped() {
-        let remark = "the broker is shutting down; hand the message to another one";
+        let remark = "the broker is shutting down; send the message back to another broker";
         return Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark));
     }
     let Some(group) = cx.tables.group_or_default(&header.group).await? else {
@@ -115,7 +115,11 @@ async fn store_retry(
     let topic = if is_dead {
         retry::dead_letters(cx.tables, &group.group_name).await?
     } else if group.retry_queue_nums <= 0 {
-        tracing::debug!(group = group.group_name, offset, "dropped: the group has no retry queue");
+        tracing::debug!(
+            group = group.group_name,
+            offset,
+            "dropped a failed message because the group has no retry queue"
+        );
         return Ok(None);
     } else {
         let topic = cx.tables.retry_topic(group, false).await?;
@@ -186,6 +190,6 @@ fn text<'a>(view: &View<'a>, name: &str) -> Option<&'a str> {
 }
 
 fn no_message(offset: i64) -> Refusal {
-    let remark = format!("look message by offset failed, {offset}: it is not stored any more");
+    let remark = format!("look message by offset failed, {offset}: the message no longer exists");
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }

@@ -100,7 +100,7 @@ impl Access {
         };
         let path = path.ok_or_else(|| {
             let known = paths().collect::<Vec<_>>().join(", ");
-            EditError::Refused(format!("no such file of accounts; there are: {known}"))
+            EditError::Refused(format!("no such file; the ACL files are: {known}"))
         })?;
         let before = texts[path].clone();
         let mut file = AclFile::parse(&before)?;
@@ -110,7 +110,7 @@ impl Access {
         let acl = parse(&texts)?;
         disk.replace(&format!("{path}.bak"), &before).await.map_err(refused)?;
         disk.replace(path, &texts[path]).await.map_err(refused)?;
-        tracing::info!(path, "a tool changed the accounts");
+        tracing::info!(path, "an admin request edited the ACL file");
         *self.current() = LoadedAcl { acl: Arc::new(acl), texts: Some(texts) };
         Ok(())
     }
@@ -170,11 +170,19 @@ impl Access {
         current.texts = texts.ok();
         match parsed {
             Ok(acl) => {
-                tracing::info!(path = self.path, accounts = acl.accounts.len(), "accounts changed");
+                tracing::info!(
+                    path = self.path,
+                    accounts = acl.accounts.len(),
+                    "reloaded the ACL files"
+                );
                 current.acl = Arc::new(acl);
             }
             Err(error) => {
-                tracing::error!(path = self.path, %error, "the accounts stay as they were");
+                tracing::error!(
+                    path = self.path,
+                    %error,
+                    "failed to reload the ACL files; keeping the current accounts"
+                );
             }
         }
     }
@@ -209,7 +217,7 @@ fn parse(texts: &AclSources) -> Result<Acl, AclError> {
 }
 
 fn refused(error: io::Error) -> EditError {
-    EditError::Refused(format!("the accounts are not accessible: {error}"))
+    EditError::Refused(format!("failed to access the ACL files: {error}"))
 }
 
 /// Returns the physical offset of the message that the request refers to, if any.

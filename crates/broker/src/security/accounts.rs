@@ -29,7 +29,7 @@ pub(crate) struct AccountContext<'a> {
 
 fn access<'a>(cx: &AccountContext<'a>) -> Result<&'a Access, Refusal> {
     cx.access.ok_or_else(|| {
-        let remark = "this broker has no accounts; start it with aclEnable=true";
+        let remark = "access control is disabled on this broker; start it with aclEnable=true";
         Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
     })
 }

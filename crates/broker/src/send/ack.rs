@@ -50,14 +50,13 @@ pub(crate) async fn wait_indefinitely(end: u64, promised: &Watermark) -> Result<
 
 /// Returns the error for a message that no quorum confirmed in time.
 pub(crate) fn quorum_timeout() -> Refusal {
-    let remark = "no majority of this broker's members has confirmed the message in time; whether it \
-                  survives is unknown";
+    let remark = "no quorum of replicas confirmed the message in time; its outcome is unknown";
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 
 /// Returns the error for a message that was appended before the store failed.
 pub(crate) fn store_failed(reason: &str) -> Refusal {
-    let remark = format!("the message was appended, but whether it survives is unknown: {reason}");
+    let remark = format!("the message was appended, but its durability is unknown: {reason}");
     Refusal::new(ResponseCode::SYSTEM_ERROR, remark)
 }
 

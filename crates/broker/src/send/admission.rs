@@ -61,7 +61,7 @@ pub(crate) fn check_queue(topic: &TopicConfig, queue_id: i32) -> Result<Option<u
         return Ok(Some(queue_id));
     }
     let remark = format!(
-        "request queueId[{queue_id}] is illegal, topic {} has {} to write and {} to read",
+        "request queueId[{queue_id}] is illegal, topic {} has {} write queues and {} read queues",
         topic.topic_name, topic.write_queue_nums, topic.read_queue_nums
     );
     Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark))
@@ -106,8 +106,8 @@ pub(crate) fn check_kind(options: SendOptions, sys_flag: i32) -> Result<(), Refu
     if is_meant {
         return Ok(());
     }
-    let remark = "the sysFlag says that the message is part of a transaction, and its properties do \
-                  not: a half message has TRAN_MSG=true and the flag 4, and END_TRANSACTION decides";
+    let remark = "the transaction type in sysFlag is invalid for this send; a half message needs \
+         TRAN_MSG=true and flag 4, and is committed or rolled back with END_TRANSACTION";
     Err(Refusal::new(ResponseCode::MESSAGE_ILLEGAL, remark))
 }
 

@@ -109,7 +109,7 @@ impl PendingResponses {
     pub(crate) fn push(&mut self, pending: PendingResponse) {
         let in_order =
             self.queue.back().is_none_or(|last| last.location.end < pending.location.end);
-        assert!(in_order, "only the front is looked at, so the queue is ordered by end");
+        assert!(in_order, "pending responses must be ordered by end offset");
         self.queue.push_back(pending);
     }
 

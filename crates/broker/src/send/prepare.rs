@@ -89,7 +89,8 @@ pub(crate) struct SendBuffer {
 }
 
 impl SendBuffer {
-    /// Creates an empty buffer that rejects batches once it has `properties_max` bytes of properties.
+    /// Creates an empty buffer that rejects batches once it has `properties_max` bytes of
+    /// properties.
     pub(crate) fn new(properties_max: usize) -> Self {
         Self { messages: Vec::new(), properties: Vec::new(), scratch: Vec::new(), properties_max }
     }
@@ -144,8 +145,8 @@ impl SendBuffer {
         &self.properties[message.properties.clone()]
     }
 
-    /// Returns the records of a send whose request has this `body`. Messages that are not delayed go
-    /// to `queue`, which must be the half message queue for a half message.
+    /// Returns the records of a send whose request has this `body`. Messages that are not delayed
+    /// go to `queue`, which must be the half message queue for a half message.
     pub(crate) fn puts<'a>(
         &'a self,
         send: &'a PreparedSend,
@@ -237,8 +238,8 @@ impl SendBuffer {
         Ok(properties::options(request.properties))
     }
 
-    /// Checks the size of the message whose properties begin at `start`, and adds it. `body` must be
-    /// a slice of the request's body.
+    /// Checks the size of the message whose properties begin at `start`, and adds it. `body` must
+    /// be a slice of the request's body.
     fn push(
         &mut self,
         writer: &Writer<'_>,
@@ -265,8 +266,8 @@ impl SendBuffer {
         Ok(())
     }
 
-    /// Updates the scheduling properties of the message at `start`. Returns the system queue in which
-    /// it waits, or `None` if it is due immediately.
+    /// Updates the scheduling properties of the message at `start`. Returns the system queue in
+    /// which it waits, or `None` if it is due immediately.
     fn route_delayed(
         &mut self,
         writer: &Writer<'_>,
@@ -328,14 +329,14 @@ impl SendBuffer {
     }
 }
 
-/// Returns true if the client sends a failed message to a retry topic. Without a backoff, all of the
-/// message's attempts would be used up within a second.
+/// Returns true if the client sends a failed message to a retry topic. Without a backoff, all of
+/// the message's attempts would be used up within a second.
 fn needs_backoff(request: &SendRequest<'_>) -> bool {
     request.reconsume_times > 0 && topic::is_retry(request.topic)
 }
 
-/// Adds the scheduling properties to a message that is not yet due, and returns the system topic and
-/// queue in which it waits. A dead letter is never delayed.
+/// Adds the scheduling properties to a message that is not yet due, and returns the system topic
+/// and queue in which it waits. A dead letter is never delayed.
 fn park(
     writer: &Writer<'_>,
     request: &SendRequest<'_>,

@@ -221,7 +221,7 @@ pub(crate) fn append_all(
         queue(at) != queue(at + 1) || pair[0].queue_offset.0 + 1 == pair[1].queue_offset.0
     };
     let without_gap = locations.windows(2).enumerate().all(follow);
-    assert!(without_gap, "a batch lies in its queue without a gap");
+    assert!(without_gap, "a batch must have consecutive queue offsets");
     then(&locations);
     Ok(Some(locations))
 }

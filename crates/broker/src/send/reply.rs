@@ -84,7 +84,7 @@ async fn push(
     match answer {
         Ok(answer) if answer.response_code() == ResponseCode::SUCCESS => Ok(()),
         other => {
-            tracing::warn!(client, ?other, "a reply did not arrive");
+            tracing::warn!(client, ?other, "failed to push a reply to its requester");
             Err(error(format!("push reply message to {client}fail.")))
         }
     }

@@ -59,13 +59,13 @@ async fn store(
 ) -> Result<SendResponse, Refusal> {
     let Some(_permit) = cx.send_limiter.try_acquire() else {
         let remark = format!(
-            "[OVERLOAD]system busy, start flow control for a while: {} sends at work",
+            "[OVERLOAD]system busy, start flow control for a while: {} sends are in flight",
             cx.config.sends_in_flight_max
         );
         return Err(Refusal::busy(remark, RETRY_AFTER_OVERLOAD_MS));
     };
     if cx.draining.is_stopped() {
-        let remark = "the broker is shutting down; send to another one";
+        let remark = "the broker is shutting down; send to another broker";
         return Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark));
     }
     let header: SendMessageRequestHeader = request.header()?;

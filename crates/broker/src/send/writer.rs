@@ -40,8 +40,8 @@ impl Writer<'_> {
         match self.ack_code(end) {
             ResponseCode::SUCCESS => Ok(()),
             code => {
-                let remark = "the transaction is decided, and this broker alone holds the decision: \
-                              no slave is in sync";
+                let remark = "the commit or rollback is stored only on this broker, because no \
+                              slave is in sync";
                 Err(Refusal::new(code, remark))
             }
         }

@@ -80,13 +80,14 @@ pub(crate) async fn resume(
 ) -> HandlerResult {
     let header: ResumeCheckHalfMessageRequestHeader = request.header()?;
     let refuse = |why: String| Refusal::new(ResponseCode::SYSTEM_ERROR, why);
-    let (_, offset) = message_id::decode(&header.msg_id)
-        .map_err(|error| refuse(format!("{:?} is no offset message id: {error}", header.msg_id)))?;
+    let (_, offset) = message_id::decode(&header.msg_id).map_err(|error| {
+        refuse(format!("{:?} is not an offset message ID: {error}", header.msg_id))
+    })?;
     let found = cx.store.message_at(offset).await.map_err(|error| refuse(error.to_string()))?;
     let is_aside = |view: &View<'_>| view.topic == topic::TRANS_CHECK_MAX_TIME;
     let record = found.filter(|record| View::parse(record).is_ok_and(|view| is_aside(&view)));
     let Some(record) = record else {
-        let why = format!("{} is no message of {}", header.msg_id, topic::TRANS_CHECK_MAX_TIME);
+        let why = format!("{} is not a message in {}", header.msg_id, topic::TRANS_CHECK_MAX_TIME);
         return Err(refuse(why));
     };
     transactions::resume(cx, &record).await?;

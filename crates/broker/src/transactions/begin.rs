@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use message::record::View;
-use message::{PhysicalOffset, TransactionType, property, topic};
+use message::{PhysicalOffset, TransactionType, topic};
 
 use store::{QueueHandle, Store};
 

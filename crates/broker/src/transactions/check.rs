@@ -52,7 +52,7 @@ pub(crate) async fn run_checks(cx: &TransactionContext<'_>) {
             check(cx, queue_offset, half).await;
         }
         let took = cx.clock.monotonic().since(begin);
-        tracing::debug!(count, ?took, "looked at undecided half messages");
+        tracing::debug!(count, ?took, "checked pending transactions");
         runtime::sync::give_way().await;
     }
 }
@@ -65,7 +65,7 @@ async fn check(cx: &TransactionContext<'_>, queue_offset: u64, half: HalfMessage
         Ok(Some(record)) => record,
         Ok(None) if half.physical < cx.store.min_offset().0 => {
             let offset = half.physical;
-            tracing::error!(offset, "an undecided transaction was deleted with its segment");
+            tracing::error!(offset, "retention deleted the half message of a pending transaction");
             return half_messages().forget(queue_offset);
         }
         // The record is not durable yet, or the disk is temporarily failing.
@@ -179,11 +179,11 @@ async fn set_aside(
             tracing::warn!(
                 offset = half.physical,
                 checks = half.checks,
-                "a transaction that nobody decided is set aside in TRANS_CHECK_MAX_TIME_TOPIC"
+                "an unresolved transaction is set aside in TRANS_CHECK_MAX_TIME_TOPIC"
             );
         }
         Err(refusal) => {
-            tracing::debug!(?refusal, "a transaction is set aside later");
+            tracing::debug!(?refusal, "failed to move an unresolved transaction; retrying later");
             release_and_postpone(cx, queue_offset);
         }
     }

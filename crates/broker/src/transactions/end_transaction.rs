@@ -41,14 +41,16 @@ pub(crate) async fn serve(cx: &TransactionContext<'_>, request: &RemotingCommand
         COMMIT => Decision::Commit,
         ROLL_BACK => Decision::RollBack,
         other => {
-            let remark =
-                format!("commitOrRollback={other}: 8 commits, 12 rolls back, 0 is no word");
+            let remark = format!(
+                "commitOrRollback={other} is invalid; use 8 (commit), 12 (rollback) or 0 \
+                     (unknown)"
+            );
             return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
         }
     };
     let offsets = (header.commit_log_offset.try_into(), header.tran_state_table_offset.try_into());
     let (Ok(physical), Ok(queue_offset)) = offsets else {
-        let remark = "a half message has no negative offset";
+        let remark = "the offsets of a half message must not be negative";
         return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
     };
     let (group, unique_key) = (&header.producer_group, &header.msg_id);
@@ -56,7 +58,8 @@ pub(crate) async fn serve(cx: &TransactionContext<'_>, request: &RemotingCommand
     match transactions::resolve(cx, half, decision).await? {
         Resolution::Applied => Ok(success(request).into()),
         Resolution::AlreadyResolved => {
-            let remark = "the transaction was decided before; that decision stands";
+            let remark =
+                "the transaction was decided before; the earlier decision remains in effect";
             tracing::info!(physical, group = header.producer_group, ?decision, remark);
             Ok(success(request).with_remark(remark).into())
         }

@@ -72,8 +72,7 @@ impl HalfMessages {
     }
 
     /// Adds a newly stored half message. Call it under the store's append lock, so that half
-    /// messages are added in order and [`HalfMessages::progress`] never passes one that is still
-    /// missing.
+    /// messages are added in order and [`HalfMessages::progress`] never skips a missing entry.
     pub(crate) fn append(&mut self, queue_offset: u64, half: HalfMessage) {
         self.end = queue_offset + 1;
         self.add(queue_offset, HalfMessage { ops_from: self.ops_end, ..half });
@@ -267,7 +266,7 @@ mod tests {
         assert_eq!(
             half_messages.checks(),
             BTreeMap::from([(7, 1)]),
-            "a power loss may take the decision"
+            "the decision is not yet durable"
         );
         half_messages.progress(100);
         assert_eq!(half_messages.checks(), BTreeMap::new());
@@ -330,7 +329,8 @@ mod tests {
                 half_messages.record_check(at, 0);
             }
             half_messages.producer_connected("g", 0);
-            let found: BTreeSet<u64> = half_messages.take_due(50, 99).iter().map(|(at, _)| *at).collect();
+            let found: BTreeSet<u64> =
+                half_messages.take_due(50, 99).iter().map(|(at, _)| *at).collect();
             prop_assert_eq!(found, open);
         }
     }

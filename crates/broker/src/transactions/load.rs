@@ -70,7 +70,8 @@ pub(crate) fn encode_checks(transactions: &Transactions) -> Vec<u8> {
     serde_json::to_vec(&*transactions.written()).unwrap_or_default()
 }
 
-/// Persists the master's transaction check counts, which take effect if this broker becomes the master.
+/// Persists the master's transaction check counts, which take effect if this broker becomes the
+/// master.
 pub(crate) async fn replace_checks(cx: &TransactionContext<'_>, text: &[u8]) -> io::Result<()> {
     let checks: Checks = serde_json::from_slice(text)?;
     if *cx.transactions.written() != checks {
@@ -160,7 +161,7 @@ pub(super) async fn load(cx: &TransactionContext<'_>) -> bool {
     }
     if !found.is_empty() {
         runtime::sometimes!("broker: a start found undecided half messages");
-        tracing::info!(undecided = found.len(), "transactions wait for their producers");
+        tracing::info!(undecided = found.len(), "loaded pending transactions");
     }
     {
         let mut half_messages = cx.transactions.half_messages();
@@ -172,11 +173,12 @@ pub(super) async fn load(cx: &TransactionContext<'_>) -> bool {
     true
 }
 
-/// Returns the physical offsets of the half messages that the last records of the startup log commit.
+/// Returns the physical offsets of the half messages that the last records of the startup log
+/// commit.
 ///
-/// Replication can stop between a committed message and its op record. Recovery does not report that
-/// message if it precedes the checkpoint of a promoted slave, or if a master fetched it from a slave
-/// after recovery. The transaction would then be committed a second time.
+/// Replication can stop between a committed message and its op record. Recovery does not report
+/// that message if it precedes the checkpoint of a promoted slave, or if a master fetched it from a
+/// slave after recovery. The transaction would then be committed a second time.
 async fn commits_in_log_tail(cx: &TransactionContext<'_>) -> BTreeSet<u64> {
     let (store, log_end) = (cx.store, cx.transactions.log_end_at_startup);
     let mut half_messages = BTreeSet::new();
@@ -215,7 +217,9 @@ async fn complete_commit(
                 runtime::sometimes!("broker: a start completed a commit that a crash had cut");
                 return true;
             }
-            Err(refusal) => tracing::warn!(?refusal, "a commit is completed later"),
+            Err(refusal) => {
+                tracing::warn!(?refusal, "failed to complete an interrupted commit; retrying")
+            }
         }
         let pause = cx.clock.sleep(FAILURE_BACKOFF);
         let Either::Right(()) = race(cx.draining.stopped(), pause).await else { return false };

@@ -50,8 +50,8 @@ pub(crate) enum Resolution {
 /// on different connections.
 ///
 /// # Errors
-/// Returns an error if the ID does not match a half message of that group, or if the decision cannot
-/// be stored. A transaction whose decision was not stored remains pending.
+/// Returns an error if the ID does not match a half message of that group, or if the decision
+/// cannot be stored. A transaction whose decision was not stored remains pending.
 pub(crate) async fn resolve(
     cx: &TransactionContext<'_>,
     half: HalfMessageId<'_>,
@@ -64,8 +64,8 @@ pub(crate) async fn resolve(
         let loaded = transactions.loaded.wait(1);
         let in_time = cx.clock.timeout(cx.config.ack_timeout(), loaded).await;
         if !matches!(in_time, Ok(Ok(()))) {
-            let remark = "the broker has restarted and still reads which transactions are \
-                          undecided; it will ask again";
+            let remark = "the broker is still loading pending transactions after a restart; it \
+                          will check this transaction later";
             return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark));
         }
     }
@@ -80,7 +80,7 @@ pub(crate) async fn resolve(
         }
         Claim::Busy => {
             runtime::sometimes!("broker: two decided about a half message at the same time");
-            let remark = "the transaction is just being decided by another request";
+            let remark = "another request is committing or rolling back this transaction";
             return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark));
         }
     }

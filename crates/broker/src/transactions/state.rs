@@ -88,7 +88,8 @@ impl Transactions {
         if self.loaded.reached() == 0 {
             return;
         }
-        // Op records from before the startup are not tracked individually, and may not be durable yet.
+        // Op records from before the startup are not tracked individually, and may not be durable
+        // yet.
         if durable_to < self.log_end_at_startup {
             return;
         }

@@ -46,7 +46,7 @@ fn permissions_are_enforced_and_file_changes_are_reloaded() {
         let office = scene.signing_client("the-office", "12345678");
         assert_eq!(shop.send("a").await.code, ResponseCode::SUCCESS);
         assert_eq!(office.pull(0).await.bodies(), ["a"]);
-        assert!(office.send("b").await.remark.contains("no right PUB to topic TopicTest"));
+        assert!(office.send("b").await.remark.contains("no PUB permission on topic TopicTest"));
         scene.lay_file(FILE, "accounts: [");
         scene.control.sleep(3 * SECOND).await;
         assert_eq!(
@@ -56,7 +56,7 @@ fn permissions_are_enforced_and_file_changes_are_reloaded() {
         );
         scene.lay_file(FILE, &ACCOUNTS.replace("TopicTest=PUB", "TopicTest=DENY"));
         scene.control.sleep(3 * SECOND).await;
-        assert!(shop.send("d").await.remark.contains("no right PUB"));
+        assert!(shop.send("d").await.remark.contains("no PUB permission"));
         assert_eq!(office.pull(0).await.bodies(), ["a", "c"]);
     });
 }
@@ -85,7 +85,7 @@ fn request(code: RequestCode, fields: &[(&str, &str)]) -> RemotingCommand {
 
 async fn assert_denied(client: &Scene, request: RemotingCommand, right: &str) {
     let remark = client.ask(request.clone()).await.remark.unwrap_or_default();
-    assert!(remark.contains(&format!("no right {right}")), "{request:?}: {remark}");
+    assert!(remark.contains(&format!("no {right}")), "{request:?}: {remark}");
 }
 
 #[test]
@@ -117,12 +117,12 @@ fn access_by_offset_requires_permission_on_the_topic() {
             let direct = [("msgId", &*id), ("consumerGroup", "guests")];
             let direct = request(RequestCode::CONSUME_MESSAGE_DIRECTLY, &direct);
             for request in [view, back, direct] {
-                assert_denied(&guest, request, "SUB to topic TopicTest").await;
+                assert_denied(&guest, request, "SUB permission on topic TopicTest").await;
             }
         }
         let half = shop.send_as(&half_header(""), "half").await;
         let commit = RemotingCommand::request(RequestCode::END_TRANSACTION, &ending(&half, COMMIT));
-        assert_denied(&guest, commit.clone(), "PUB to topic TopicTest").await;
+        assert_denied(&guest, commit.clone(), "PUB permission on topic TopicTest").await;
         assert_eq!(shop.ask(commit).await.remark, None, "it is the first decision");
     });
 }
@@ -132,8 +132,12 @@ fn batch_ack_requires_permission_on_every_group() {
     run_with_acl(706, async |scene| {
         let acks = r#"{"acks":[{"c":"guests","t":"Own"},{"c":"CG","t":"Own"}]}"#;
         let acks = request(RequestCode::BATCH_ACK_MESSAGE, &[]).with_body(acks);
-        assert_denied(&scene.signing_client("the-guest", "12345678"), acks, "SUB to group CG")
-            .await;
+        assert_denied(
+            &scene.signing_client("the-guest", "12345678"),
+            acks,
+            "SUB permission on group CG",
+        )
+        .await;
     });
 }
 
@@ -142,7 +146,7 @@ fn denied_send_back_from_go_client_gets_no_response() {
     run_with_acl(707, async |scene| {
         let back = request(RequestCode::CONSUMER_SEND_MSG_BACK, &[("group", "CG")]);
         let back = RemotingCommand { language: Language::GO, ..back };
-        assert_eq!(scene.try_ask(back).await, None, "it takes any answer for success");
+        assert_eq!(scene.try_ask(back).await, None, "the client treats any response as success");
     });
 }
 
@@ -167,7 +171,7 @@ fn accounts_in_acl_directory_are_loaded_and_edited_in_place() {
         assert_eq!(
             root.send("c").await.code,
             ResponseCode::NO_PERMISSION,
-            "its backup does not count"
+            "the backup file is ignored"
         );
         assert_eq!(scene.control.disk_image(&scene.broker).cache[FILE], ACCOUNTS.as_bytes());
     });

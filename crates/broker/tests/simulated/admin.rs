@@ -151,14 +151,14 @@ struct Consumer(Mutex<Vec<RemotingCommand>>);
 
 impl Consumer {
     fn asked(&self, code: RequestCode) -> Vec<RemotingCommand> {
-        let asked = self.0.lock().expect("nobody panicked");
+        let asked = self.0.lock().expect("the lock is not poisoned");
         asked.iter().filter(|it| it.request_code() == code).cloned().collect()
     }
 }
 
 impl Service for Consumer {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
-        self.0.lock().expect("nobody panicked").push(request.clone());
+        self.0.lock().expect("the lock is not poisoned").push(request.clone());
         Box::pin(async move {
             let status = GetConsumerStatusBody {
                 message_queue_table: [(queue(0), 7)].into(),
@@ -282,7 +282,7 @@ fn offset_reset_notifies_consumers_and_rejects_offline_groups() {
             assert_eq!(body.offset_table[&queue(0)], expected, "{timestamp} {is_force}");
             scene.control.sleep(SECOND).await;
             let ordered = consumer.asked(RequestCode::RESET_CONSUMER_CLIENT_OFFSET);
-            let ordered = ordered.last().expect("the member is told");
+            let ordered = ordered.last().expect("the consumer is notified");
             assert_eq!(ResetOffsetBody::decode(&ordered.body).expect("offsets"), body);
         }
         let clone = CloneGroupOffsetRequestHeader {

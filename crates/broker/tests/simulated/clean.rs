@@ -47,9 +47,9 @@ fn expired_messages_are_deleted_on_request() {
         assert_eq!(pulled.code, ResponseCode::PULL_OFFSET_MOVED);
         assert_eq!(pulled.header.next_begin_offset, first);
         let bodies = scene.pull(60).await.bodies();
-        assert_eq!(bodies, ["young"], "what is young is still there");
+        assert_eq!(bodies, ["young"], "recent messages are retained");
         scene.power_cycle().await;
-        assert_eq!(lowest(&scene).await, first, "and it is so after a power failure");
+        assert_eq!(lowest(&scene).await, first, "the deletion survives a power failure");
     });
 }
 
@@ -66,7 +66,7 @@ fn cleanup_deletes_only_messages_of_unknown_topics() {
         scene.disconnect();
         let _broker = scene.start_broker().await;
         request_ok(&scene, RequestCode::CLEAN_UNUSED_TOPIC).await;
-        assert_eq!(scene.send("new").await.queue_offset(), 1, "the numbers go on");
+        assert_eq!(scene.send("new").await.queue_offset(), 1, "offsets continue");
         assert_eq!(scene.pull(1).await.bodies(), ["new"]);
         let gone = scene.pull(0).await;
         assert_eq!((gone.code, gone.header.min_offset), (ResponseCode::PULL_OFFSET_MOVED, 1));

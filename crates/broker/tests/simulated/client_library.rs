@@ -62,7 +62,7 @@ struct Noted {
 
 impl Notes {
     fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.0.lock().expect("nobody panicked")
+        self.0.lock().expect("the lock is not poisoned")
     }
 
     /// Returns the numbers consumed for one key, in order.
@@ -198,7 +198,7 @@ fn stream_redelivers_dropped_messages_and_commits_completed_ones() {
         let mut stream = MessageStream::start(&client, config.clone(), wanted()).expect("starts");
         let mut seen = Vec::new();
         for failing in [false, true, false, false] {
-            let received = stream.next().await.expect("the client lives");
+            let received = stream.next().await.expect("the client is running");
             seen.push((text(&received.message.message), received.failures));
             if !failing {
                 received.done();
@@ -207,7 +207,7 @@ fn stream_redelivers_dropped_messages_and_commits_completed_ones() {
         let expected = [("a:0", 0), ("a:1", 0), ("a:1", 1), ("a:2", 0)];
         assert_eq!(seen, expected.map(|(body, failures)| (body.to_owned(), failures)));
         // The application holds one message without completing it.
-        let held = stream.next().await.expect("the client lives");
+        let held = stream.next().await.expect("the client is running");
         assert_eq!(text(&held.message.message), "a:3");
         drop(stream);
         scene.control.sleep(10 * SECOND).await;
@@ -215,7 +215,7 @@ fn stream_redelivers_dropped_messages_and_commits_completed_ones() {
         scene.control.sleep(10 * SECOND).await;
         let mut stream = MessageStream::start(&client, config, wanted()).expect("it has left");
         for body in ["a:3", "a:4"] {
-            let received = stream.next().await.expect("the client lives");
+            let received = stream.next().await.expect("the client is running");
             assert_eq!((text(&received.message.message), received.failures), (body.into(), 0));
             received.done();
         }
@@ -244,7 +244,7 @@ fn lite_pull_consumer_resumes_at_committed_offset() {
         let consumer = start();
         let first = consumer.poll(20 * SECOND).await.expect("a message");
         assert_eq!(first.messages.len(), 1);
-        consumer.commit().await.expect("the broker answers");
+        consumer.commit().await.expect("the broker responds");
         assert_eq!(polled(&consumer).await, ["a:1", "a:2", "a:3", "a:4"]);
         consumer.shutdown().await;
         // Only the first message is committed.
@@ -259,7 +259,7 @@ fn lite_pull_consumer_resumes_at_committed_offset() {
         assert!(polled(&consumer).await.is_empty());
         consumer.resume(std::slice::from_ref(&first.queue));
         assert_eq!(polled(&consumer).await, ["a:5"]);
-        consumer.commit().await.expect("the broker answers");
+        consumer.commit().await.expect("the broker responds");
         consumer.shutdown().await;
         let config = PushConfig { auto_commit: true, ..group() };
         let consumer = LitePullConsumer::start(&client, config, wanted()).expect("starts");
@@ -268,7 +268,7 @@ fn lite_pull_consumer_resumes_at_committed_offset() {
         consumer.shutdown().await;
         let consumer = start();
         scene.control.sleep(15 * SECOND).await;
-        assert!(polled(&consumer).await.is_empty(), "asking again said that 6 is done with");
+        assert!(polled(&consumer).await.is_empty(), "the next poll committed message 6");
         consumer.shutdown().await;
     });
 }
@@ -433,7 +433,7 @@ impl MessageListener for Sequences {
         let body = text(&delivery.messages[0].message);
         let (key, number) = body.split_once(':').expect("a key and a number");
         let number = number.parse().expect("a number");
-        let mut all = self.0.lock().expect("nobody panicked");
+        let mut all = self.0.lock().expect("the lock is not poisoned");
         let seen = all.entry(key.to_owned()).or_default();
         // A crash may cause redelivery, but a message must never precede its predecessor.
         let next = seen.iter().max().map_or(0, |max| max + 1);
@@ -490,7 +490,7 @@ fn key_order_survives_consumer_and_broker_crashes() {
             }
             // The locks of killed consumers expire after a minute.
             scene.control.sleep(150 * SECOND).await;
-            for (key, mut numbers) in seen.0.lock().expect("nobody panicked").clone() {
+            for (key, mut numbers) in seen.0.lock().expect("the lock is not poisoned").clone() {
                 numbers.sort_unstable();
                 numbers.dedup();
                 assert_eq!(numbers, Vec::from_iter(0..sent), "key {key}, seed {seed}");
@@ -519,7 +519,7 @@ fn popped_message_is_invisible_until_acknowledged_released_or_expired() {
             let mut all: Vec<Popped> = Vec::new();
             loop {
                 let wanted = Subscription::new(TOPIC, tags);
-                let popped = group.pop(&wanted, &options).await.expect("an answer");
+                let popped = group.pop(&wanted, &options).await.expect("a response");
                 if popped.is_empty() {
                     all.sort_by_key(|popped| text(&popped.message.message));
                     return all;
@@ -539,7 +539,7 @@ fn popped_message_is_invisible_until_acknowledged_released_or_expired() {
         // passed.
         assert_eq!(told(&pop("*").await), [("c".into(), 1)]);
         group.acknowledge(&first[2]).await.expect("late, and without effect");
-        group.keep_for(&mut first[2], SECOND).await.expect_err("somebody else has it");
+        group.keep_for(&mut first[2], SECOND).await.expect_err("the message was redelivered");
         group.keep_for(&mut first[1], Duration::ZERO).await.expect("it is ours");
         let again = pop("*").await;
         assert_eq!(told(&again[..1]), [("b".into(), 1)]);

@@ -77,7 +77,7 @@ struct Notes(Arc<Mutex<Vec<String>>>);
 
 impl Notes {
     fn sorted(&self) -> Vec<String> {
-        let mut bodies = self.0.lock().expect("nobody panicked").clone();
+        let mut bodies = self.0.lock().expect("the lock is not poisoned").clone();
         bodies.sort();
         bodies
     }
@@ -87,7 +87,7 @@ impl MessageListener for Notes {
     fn consume<'a>(&'a self, delivery: &'a Delivery) -> Boxed<'a, ConsumeStatus> {
         let body =
             |it: &message::MessageExt| String::from_utf8_lossy(&it.message.body).into_owned();
-        self.0.lock().expect("nobody panicked").extend(delivery.messages.iter().map(body));
+        self.0.lock().expect("the lock is not poisoned").extend(delivery.messages.iter().map(body));
         Box::pin(async { ConsumeStatus::Success })
     }
 }

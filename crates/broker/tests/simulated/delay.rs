@@ -120,7 +120,7 @@ fn send_to_retry_topic_is_delayed_or_dead_lettered() {
         };
         ask(&dead).await;
         let dead = all(&scene, "%DLQ%CG").await;
-        assert_eq!(dead.len(), 1, "a dead letter waits for nothing");
+        assert_eq!(dead.len(), 1, "a dead letter is not delayed");
         assert_eq!(dead[0].message.properties.get("DELAY"), None);
     });
 }
@@ -185,12 +185,16 @@ fn delay_progress_survives_a_round_trip_through_rocketmq() {
         scene.control.sleep(30 * SECOND).await;
         let text = disk().read(path).await.expect("it was written");
         let progress = DelayOffsetSerializeWrapper::decode(&text).expect("a table").offset_table;
-        assert_eq!((progress[&1], progress[&6]), (2, 0), "what is delivered, and what waits");
+        assert_eq!(
+            (progress[&1], progress[&6]),
+            (2, 0),
+            "level 1 is delivered and level 6 is pending"
+        );
         // Simulate RocketMQ taking over the store and delivering the first message of level 6.
         scene.control.kill(&scene.broker);
         scene.control.restart(&scene.broker);
         let table = b"{\"offsetTable\":{1:2,6:1}}";
-        disk().write(path, table).await.expect("there is room");
+        disk().write(path, table).await.expect("the disk has space");
         scene.disconnect();
         let _running = scene.start_broker().await;
         scene.control.sleep(120 * SECOND).await;
@@ -213,7 +217,7 @@ fn pending_delayed_messages_from_rocketmq_are_delivered() {
             disk.remove_file(&format!("store/delay/{}", file.name)).await.expect("it is there");
         }
         let path = "store/config/delayOffset.json";
-        disk.write(path, b"{\"offsetTable\":{2:1}}").await.expect("there is room");
+        disk.write(path, b"{\"offsetTable\":{2:1}}").await.expect("the disk has space");
         scene.disconnect();
         let _running = scene.start_broker().await;
         scene.control.sleep(40 * SECOND).await;

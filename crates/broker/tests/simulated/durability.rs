@@ -52,14 +52,15 @@ fn nothing_is_acknowledged_or_visible_while_the_disk_does_not_sync() {
         let answered = second.clone();
         scene.control.spawn_on(&scene.client, async move {
             let code = other.ask(ordinary).await.response_code();
-            *answered.lock().expect("nobody panicked") = Some((code, control.elapsed()));
+            *answered.lock().expect("the lock is not poisoned") = Some((code, control.elapsed()));
         });
         let sent = scene.send("stalled").await;
         let took = scene.control.elapsed() - begun;
         assert_eq!(sent.code, ResponseCode::FLUSH_DISK_TIMEOUT);
         assert!(took >= 5 * SECOND && took < 6 * SECOND, "it took {took:?}");
         scene.control.sleep(SECOND).await;
-        let (code, at) = second.lock().expect("nobody panicked").expect("it is answered");
+        let (code, at) =
+            second.lock().expect("the lock is not poisoned").expect("the request has a response");
         assert_eq!(code, ResponseCode::FLUSH_DISK_TIMEOUT);
         assert!(at - begun >= 5 * SECOND);
         assert_eq!(scene.pull(0).await.bodies(), ["made"]);
@@ -141,7 +142,7 @@ fn commits_are_durable_after_flush_interval_or_graceful_shutdown() {
             assert!(kept == 2 || kept == 3, "{kept} was never committed before the failure");
             scene.commit("CG", 4).await;
             let ended = scene.control.on(&scene.broker, async move { broker.shutdown().await });
-            ended.await.expect("the node lives").expect("it ends cleanly");
+            ended.await.expect("the node is running").expect("the shutdown is clean");
             scene.power_cycle().await;
             assert_eq!(scene.committed("CG").await, Ok(4));
         });
@@ -224,11 +225,11 @@ fn pipelined_sends_get_distinct_consecutive_offsets() {
             scene.control.spawn_on(&scene.client, async move {
                 let sent = asking.send(&format!("{number}")).await;
                 assert_eq!(sent.code, ResponseCode::SUCCESS);
-                offsets.lock().expect("nobody panicked").push(sent.queue_offset());
+                offsets.lock().expect("the lock is not poisoned").push(sent.queue_offset());
             });
         }
         scene.control.sleep(2 * SECOND).await;
-        let mut offsets = offsets.lock().expect("nobody panicked").clone();
+        let mut offsets = offsets.lock().expect("the lock is not poisoned").clone();
         offsets.sort_unstable();
         assert_eq!(offsets, (1..=100).collect::<Vec<_>>());
     });

@@ -22,7 +22,7 @@ struct Consumed(Arc<Mutex<BTreeMap<String, u32>>>);
 
 impl MessageListener for Consumed {
     fn consume<'a>(&'a self, delivery: &'a Delivery) -> Boxed<'a, ConsumeStatus> {
-        let mut consumed = self.0.lock().expect("nobody panicked");
+        let mut consumed = self.0.lock().expect("the lock is not poisoned");
         for message in &delivery.messages {
             let body = String::from_utf8_lossy(&message.message.body).into_owned();
             *consumed.entry(body).or_default() += 1;
@@ -33,11 +33,11 @@ impl MessageListener for Consumed {
 
 impl Consumed {
     fn count(&self) -> usize {
-        self.0.lock().expect("nobody panicked").len()
+        self.0.lock().expect("the lock is not poisoned").len()
     }
 
     fn most_often(&self) -> u32 {
-        self.0.lock().expect("nobody panicked").values().copied().max().unwrap_or(0)
+        self.0.lock().expect("the lock is not poisoned").values().copied().max().unwrap_or(0)
     }
 }
 
@@ -124,7 +124,7 @@ impl Failing {
     /// Returns the failure count of each delivery, and asserts that it matches the count in the
     /// record.
     fn failures(&self) -> Vec<u32> {
-        let seen = self.seen.lock().expect("nobody panicked");
+        let seen = self.seen.lock().expect("the lock is not poisoned");
         let each = seen.iter().map(|(topic, failures, recorded)| {
             assert_eq!((topic.as_str(), failures), (TOPIC, recorded));
             *failures
@@ -145,7 +145,7 @@ impl MessageListener for Failing {
     fn consume<'a>(&'a self, delivery: &'a Delivery) -> Boxed<'a, ConsumeStatus> {
         let message = &delivery.messages[0];
         let seen = (message.message.topic.clone(), delivery.failures, message.reconsume_times);
-        self.seen.lock().expect("nobody panicked").push(seen);
+        self.seen.lock().expect("the lock is not poisoned").push(seen);
         Box::pin(async move {
             self.may_end.stopped().await;
             let fails = delivery.failures < self.times;

@@ -59,7 +59,8 @@ impl Group {
         spawn_broker(&self.control, &self.nodes[index], config);
     }
 
-    /// Waits for a leader with two in-sync followers, creates the topic, and returns the leader's index.
+    /// Waits for a leader with two in-sync followers, creates the topic, and returns the leader's
+    /// index.
     async fn await_leader(&self) -> usize {
         for index in (0..HOSTS.len()).cycle().take(600) {
             self.control.sleep(Duration::from_millis(100)).await;

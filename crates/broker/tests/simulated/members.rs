@@ -61,14 +61,14 @@ struct Notifications(Mutex<Vec<i32>>);
 
 impl Service for Notifications {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
-        self.0.lock().expect("nobody panicked").push(request.code);
+        self.0.lock().expect("the lock is not poisoned").push(request.code);
         Box::pin(async { None })
     }
 }
 
 impl Notifications {
     fn take(&self) -> Vec<i32> {
-        std::mem::take(&mut self.0.lock().expect("nobody panicked"))
+        std::mem::take(&mut self.0.lock().expect("the lock is not poisoned"))
     }
 }
 
@@ -118,7 +118,7 @@ fn unreachable_client_expires_after_two_minutes() {
         let answer = scene.control.on(&other, async move {
             asked.request("broker:10911", heartbeat("gone", 1, "*"), 3 * SECOND).await
         });
-        answer.await.expect("the node lives").expect("the broker answers");
+        answer.await.expect("the node is running").expect("the broker responds");
         assert_eq!(members(&scene).await, ["gone"]);
         scene.control.power_fail(&other);
         scene.control.sleep(100 * SECOND).await;
@@ -220,7 +220,11 @@ fn consumers_are_notified_of_a_disconnect_during_a_heartbeat() {
         slow_disk::release(&scene.control, &scene.broker);
         scene.control.sleep(2 * SECOND).await;
         assert_eq!(members(&first).await, ["a"]);
-        assert_eq!(told.take().len() % 2, 0, "who was told that it came is told that it went");
+        assert_eq!(
+            told.take().len() % 2,
+            0,
+            "every join notification has a matching leave notification"
+        );
     });
 }
 
@@ -349,7 +353,7 @@ fn vip_port_serves_requests() {
         let answer = scene.control.on(&scene.client, async move {
             asking.request("broker:10909", heartbeat("vip", 1, "*"), 3 * SECOND).await
         });
-        answer.await.expect("the node lives").expect("the broker answers");
+        answer.await.expect("the node is running").expect("the broker responds");
         assert_eq!(members(&scene).await, ["vip"]);
     });
 }

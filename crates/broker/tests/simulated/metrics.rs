@@ -18,10 +18,10 @@ pub(crate) async fn get(scene: &Scene, path: &str) -> (u16, String) {
         let mut stream = net.connect("broker:5557", SECOND).await.expect("it listens");
         stream.write_all(request.as_bytes()).await.expect("it reads");
         let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("it answers");
+        stream.read_to_string(&mut answer).await.expect("the server responds");
         answer
     });
-    let answer = answer.await.expect("the client lives");
+    let answer = answer.await.expect("the client is running");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     (status.expect("a status"), body.to_owned())
@@ -62,7 +62,7 @@ fn lag_counts_uncommitted_messages() {
         assert!(waited.is_some_and(|ms| (20_000.0..30_000.0).contains(&ms)), "{waited:?}");
         let names = page.lines().filter_map(|line| line.strip_prefix("# HELP "));
         for line in names {
-            assert!(line.contains(' ') && !line.ends_with(' '), "{line} says nothing");
+            assert!(line.contains(' ') && !line.ends_with(' '), "{line} has no help text");
         }
     });
 }
@@ -76,7 +76,7 @@ fn broker_with_failed_store_is_alive_but_not_ready() {
         scene.send("lost").await;
         let (status, cause) = get(&scene, "/readyz").await;
         assert_eq!(status, 503);
-        assert!(cause.contains("takes nothing more"), "{cause}");
+        assert!(cause.contains("the store has failed"), "{cause}");
         assert_eq!(get(&scene, "/healthz").await.0, 200);
         let (_, page) = get(&scene, "/metrics").await;
         assert_eq!(metric(&page, "hotfire_store_failed", ""), Some(1.0));

@@ -29,13 +29,13 @@ fn sends_above_the_limit_are_rejected_as_busy() {
                     assert_eq!(reply.ext_fields.get("retryAfterMs"), Some("100"));
                     assert!(reply.remark.expect("a cause").starts_with("[OVERLOAD]"));
                 }
-                codes.lock().expect("nobody panicked").push(reply.code);
+                codes.lock().expect("the lock is not poisoned").push(reply.code);
             });
         }
         scene.control.sleep(SECOND).await;
-        assert_eq!(*codes.lock().expect("nobody panicked"), [2; 5]);
+        assert_eq!(*codes.lock().expect("the lock is not poisoned"), [2; 5]);
         scene.control.sleep(10 * SECOND).await;
-        assert_eq!(codes.lock().expect("nobody panicked")[5..], [10; 3]);
+        assert_eq!(codes.lock().expect("the lock is not poisoned")[5..], [10; 3]);
         slow_disk::release(&scene.control, &scene.broker);
     });
 }
@@ -51,13 +51,13 @@ fn held_pulls_do_not_count_against_the_limit() {
             let (asking, woken) = (scene.clone(), woken.clone());
             scene.control.spawn_on(&scene.client, async move {
                 assert_eq!(asking.pull_as(held).await.bodies(), ["late"]);
-                *woken.lock().expect("nobody panicked") += 1;
+                *woken.lock().expect("the lock is not poisoned") += 1;
             });
             scene.control.sleep(SECOND / 10).await;
         }
         assert_eq!(scene.pull(0).await.bodies(), ["made"]);
         scene.send("late").await;
         scene.control.sleep(SECOND).await;
-        assert_eq!(*woken.lock().expect("nobody panicked"), 20);
+        assert_eq!(*woken.lock().expect("the lock is not poisoned"), 20);
     });
 }

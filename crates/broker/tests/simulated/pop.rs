@@ -93,7 +93,7 @@ fn message_is_leased_exclusively_and_redelivered_until_acknowledged() {
         }
         let first = pop(&scene).await;
         assert_eq!(bodies(&first), ["a", "b", "c"]);
-        assert!(pop(&scene).await.is_empty(), "they belong to somebody");
+        assert!(pop(&scene).await.is_empty(), "the messages are leased");
         ack(&scene, &first[1]).await;
         scene.control.sleep(10 * SECOND).await;
         let again = pop(&scene).await;
@@ -142,7 +142,7 @@ fn held_pop_wakes_for_new_and_expired_messages() {
             scene.control.clone().spawn_on(&scene.client.clone(), async move {
                 let found = pop_with(&scene, &header).await;
                 let bodies: Vec<_> = found.iter().map(|it| it.body().to_owned()).collect();
-                waited.lock().expect("nobody panicked").push(bodies);
+                waited.lock().expect("the lock is not poisoned").push(bodies);
             });
         };
         ask();
@@ -157,10 +157,10 @@ fn held_pop_wakes_for_new_and_expired_messages() {
         assert_eq!(waiting.polling_num, 1);
         scene.send("b").await;
         scene.control.sleep(SECOND).await;
-        assert_eq!(*waited.lock().expect("nobody panicked"), [["b"]]);
+        assert_eq!(*waited.lock().expect("the lock is not poisoned"), [["b"]]);
         ask();
         scene.control.sleep(8 * SECOND).await;
-        assert_eq!(*waited.lock().expect("nobody panicked"), [["b"], ["a"]]);
+        assert_eq!(*waited.lock().expect("the lock is not poisoned"), [["b"], ["a"]]);
     });
 }
 
@@ -257,7 +257,7 @@ fn request_mode_is_persisted_and_used_in_assignments() {
         let answer = scene.ask(request.with_body(body.encode())).await;
         let answer = QueryAssignmentResponseBody::decode(&answer.body).expect("an assignment");
         let assigned = answer.message_queue_assignments.expect("it is a member");
-        assert_eq!(assigned.len(), 1, "one place stands for all queues of the broker");
+        assert_eq!(assigned.len(), 1, "one entry represents all queues of the broker");
         let only = &assigned[0];
         assert_eq!(
             (only.mode.as_str(), only.message_queue.queue_id),

@@ -210,7 +210,7 @@ fn shutdown_responds_to_held_pulls() {
         scene.control.spawn_on(&scene.client, async move {
             control.sleep(2 * SECOND).await;
             let ended = control.on(&node, async move { broker.shutdown().await }).await;
-            ended.expect("the node lives").expect("it ends cleanly");
+            ended.expect("the node is running").expect("the shutdown is clean");
         });
         let begun = scene.control.elapsed();
         let pulled = scene.pull_as(held(1, "*")).await;

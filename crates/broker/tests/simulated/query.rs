@@ -51,7 +51,7 @@ fn a_message_is_found_by_its_keys_also_after_a_power_failure() {
             assert_eq!(
                 query(&scene, "common", 1, true).await,
                 Ok(newest(32)),
-                "as many as it likes"
+                "a unique key query ignores the limit"
             );
             let none = Err(ResponseCode::QUERY_NOT_FOUND);
             assert_eq!(query(&scene, "nobody", 32, false).await, none);

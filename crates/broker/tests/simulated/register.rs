@@ -25,7 +25,7 @@ async fn route(scene: &Scene, topic: &str) -> Option<TopicRouteData> {
         let client = Client::new(handles, None, ClientConfig::default());
         client.request("namesrv:9876", request, 3 * SECOND).await
     });
-    let reply = answer.await.expect("the node lives").expect("the name server answers");
+    let reply = answer.await.expect("the node is running").expect("the name server responds");
     (reply.response_code() == ResponseCode::SUCCESS)
         .then(|| TopicRouteData::decode(&reply.body).expect("a route"))
 }
@@ -131,7 +131,7 @@ fn broker_unregisters_at_shutdown() {
         let broker = scene.start_broker().await;
         assert!(route(&scene, "TBW102").await.is_some());
         let ended = scene.control.on(&scene.broker, async move { broker.shutdown().await });
-        ended.await.expect("the node lives").expect("it ends cleanly");
+        ended.await.expect("the node is running").expect("the shutdown is clean");
         assert!(route(&scene, "TBW102").await.is_none());
     });
 }
@@ -252,7 +252,7 @@ fn deleted_route_is_restored_while_the_broker_has_the_topic() {
                 async move { client.request("namesrv:9876", request, 3 * SECOND).await },
             )
             .await;
-        deleted.expect("the node lives").expect("the name server answers");
+        deleted.expect("the node is running").expect("the name server responds");
         assert!(route(&scene, "Created").await.is_none());
         scene.control.sleep(31 * SECOND).await;
         assert!(route(&scene, "Created").await.is_some());

@@ -123,13 +123,13 @@ impl Pair {
     /// Returns the reason why the slave is not replicating.
     async fn trouble(&self) -> String {
         self.control.sleep(2 * SECOND).await;
-        let status = self.status(1).await.expect("it answers");
+        let status = self.status(1).await.expect("the server responds");
         status["hotfire"]["trouble"].as_str().unwrap_or_default().to_owned()
     }
 
     async fn promote(&self, at: usize) {
         let request = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
-        let answer = self.ask(at, request).await.expect("it answers");
+        let answer = self.ask(at, request).await.expect("the server responds");
         assert_eq!(answer.response_code(), ResponseCode::SUCCESS, "{:?}", answer.remark);
         self.until_in_sync(at, 0).await;
     }
@@ -145,7 +145,7 @@ impl Pair {
             let header = pull_header(found.keys().next_back().map_or(first, |last| last + 1));
             let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
             let request = RemotingCommand { ..request };
-            let pulled = Pulled::of(self.ask(at, request).await.expect("it answers"));
+            let pulled = Pulled::of(self.ask(at, request).await.expect("the server responds"));
             if pulled.messages.is_empty() {
                 return found;
             }
@@ -197,7 +197,11 @@ fn transaction_commit_is_confirmed_once_replicated() {
         pair.end(1, false);
         pair.control.sleep(SECOND).await;
         assert_eq!(end(&halves[1]).await, ResponseCode::SLAVE_NOT_AVAILABLE);
-        assert_eq!(end(&halves[1]).await, ResponseCode::SLAVE_NOT_AVAILABLE, "it stands");
+        assert_eq!(
+            end(&halves[1]).await,
+            ResponseCode::SLAVE_NOT_AVAILABLE,
+            "the decision remains"
+        );
         assert_eq!(pair.everything(0).await.len(), 2);
         pair.revive(1);
         pair.until_in_sync(0, 1).await;
@@ -344,14 +348,14 @@ fn topic_deletion_survives_failover() {
         pair.until_in_sync(0, 1).await;
         let header = DeleteTopicRequestHeader { topic: TOPIC.to_owned() };
         let request = RemotingCommand::request(RequestCode::DELETE_TOPIC_IN_BROKER, &header);
-        let deleted = pair.ask(0, request).await.expect("it answers");
+        let deleted = pair.ask(0, request).await.expect("the server responds");
         assert_eq!(deleted.response_code(), ResponseCode::SUCCESS, "{:?}", deleted.remark);
         pair.control.sleep(SECOND).await;
         pair.end(0, true);
         pair.promote(1).await;
         assert_eq!(pair.send(1, "c").await.unwrap().queue_offset(), 2);
         let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
-        let pulled = Pulled::of(pair.ask(1, request).await.expect("it answers"));
+        let pulled = Pulled::of(pair.ask(1, request).await.expect("the server responds"));
         assert_eq!((pulled.code, pulled.header.min_offset), (ResponseCode::PULL_OFFSET_MOVED, 2));
         assert_eq!(pair.everything_from(1, 2).await, BTreeMap::from([(2, "c".to_owned())]));
     });
@@ -398,7 +402,7 @@ fn master_that_restarts_during_a_promotion_becomes_a_slave() {
             }
             pair.end(0, true);
             let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
-            pair.ask(1, promote).await.expect("it answers");
+            pair.ask(1, promote).await.expect("the server responds");
             pair.control.sleep(Duration::from_millis(seed * 50)).await;
             pair.revive(0);
             for _ in 0..30 {
@@ -495,19 +499,19 @@ fn a_slave_catches_up_no_faster_than_flow_control_allows() {
         pair.start_as(0, BrokerConfig { slave_catch_up_rate: Some(200_000), ..pair.config(0) });
         pair.control.sleep(10 * SECOND).await;
         for _ in 0..100 {
-            pair.send(0, &"x".repeat(30_000)).await.expect("the master answers");
+            pair.send(0, &"x".repeat(30_000)).await.expect("the master responds");
         }
         pair.revive(1);
         let end = async |at| pair.status(at).await.and_then(|it| it["hotfire"]["end"].as_u64());
         pair.control.sleep(10 * SECOND).await;
-        let copied = end(1).await.expect("the slave answers");
+        let copied = end(1).await.expect("the slave responds");
         assert!((1_000_000..2_100_000).contains(&copied), "{copied}");
         // The rate limiter does not accumulate credit while the master is paused.
         pair.control.pause(&pair.nodes[0]);
         pair.control.sleep(3 * SECOND).await;
         pair.control.resume(&pair.nodes[0]);
         pair.control.sleep(SECOND).await;
-        let more = end(1).await.expect("the slave answers") - copied;
+        let more = end(1).await.expect("the slave responds") - copied;
         assert!(more < 300_000, "{more}");
         pair.control.sleep(10 * SECOND).await;
         assert_eq!(end(1).await, end(0).await);

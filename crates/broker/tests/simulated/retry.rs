@@ -109,7 +109,7 @@ fn client_and_group_settings_control_retries() {
         put_group(&scene, SubscriptionGroupConfig { retry_queue_nums: 0, ..group }).await;
         send_back(&scene, &header(&sent[3])).await;
         scene.control.sleep(20 * SECOND).await;
-        assert_eq!(all(&scene, "%RETRY%CG").await.len(), 1, "the group drops what it fails on");
+        assert_eq!(all(&scene, "%RETRY%CG").await.len(), 1, "the group drops failed messages");
     });
 }
 

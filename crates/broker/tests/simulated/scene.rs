@@ -105,7 +105,7 @@ impl Scene {
                 NamesrvConfig { listen: "namesrv:9876".to_owned(), ..NamesrvConfig::default() };
             Namesrv::start(&runtime, config).await.map(drop)
         });
-        started.await.expect("the node lives").expect("the name server starts");
+        started.await.expect("the node is running").expect("the name server starts");
     }
 
     /// Starts the broker on its node.
@@ -113,7 +113,7 @@ impl Scene {
         let (runtime, config) = (self.control.runtime(&self.broker), self.config.clone());
         let started =
             self.control.on(&self.broker, async move { Broker::start(&runtime, config).await });
-        Arc::new(started.await.expect("the node lives").expect("the broker starts"))
+        Arc::new(started.await.expect("the node is running").expect("the broker starts"))
     }
 
     /// Cuts the broker's power and restarts it.
@@ -136,7 +136,7 @@ impl Scene {
     /// Sends a request to the broker and returns the response.
     pub(crate) async fn ask(&self, request: RemotingCommand) -> RemotingCommand {
         let answer = self.try_ask(request).await;
-        answer.expect("the broker answers")
+        answer.expect("the broker responds")
     }
 
     /// Sends a request to the broker. Returns `None` if no response arrives within 40 s.
@@ -192,7 +192,7 @@ impl Scene {
         let sent = self
             .control
             .on(&self.client, async move { remoting.oneway("broker:10911", commit).await });
-        sent.await.expect("the node lives").expect("it leaves");
+        sent.await.expect("the node is running").expect("it leaves");
     }
 
     /// Writes these requests back to back as oneway requests.
@@ -202,7 +202,7 @@ impl Scene {
             let connection = remoting.connection("broker:10911").await?;
             requests.into_iter().try_for_each(|request| connection.oneway(request))
         });
-        told.await.expect("the node lives").expect("they leave");
+        told.await.expect("the node is running").expect("they leave");
     }
 
     /// Returns the group's committed offset for queue 0 of [`TOPIC`].
@@ -300,7 +300,7 @@ pub(crate) fn pull_header(from: i64) -> PullMessageRequestHeader {
 }
 
 pub(crate) fn header_of<H: CommandHeader>(reply: &RemotingCommand) -> H {
-    reply.header().expect("the answer has its header")
+    reply.header().expect("the response has a header")
 }
 
 /// The response to a send.

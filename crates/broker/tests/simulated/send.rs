@@ -159,8 +159,8 @@ fn drained_broker_rejects_sends_to_ordered_topics() {
         let put = RemotingCommand::request(RequestCode::PUT_KV_CONFIG, &put);
         let remoting = scene.remoting.clone();
         let putting = async move { remoting.request("namesrv:9876", put, SECOND).await };
-        let reply = scene.control.on(&scene.client, putting).await.expect("the node lives");
-        assert_eq!(reply.expect("it answers").response_code(), ResponseCode::SUCCESS);
+        let reply = scene.control.on(&scene.client, putting).await.expect("the node is running");
+        assert_eq!(reply.expect("the server responds").response_code(), ResponseCode::SUCCESS);
         let topic = CreateTopicRequestHeader {
             topic: TOPIC.into(),
             read_queue_nums: 4,
@@ -244,7 +244,7 @@ fn malformed_batch_is_rejected_entirely() {
         let half = SendMessageRequestHeader { batch: true, ..send_header("TRAN_MSG\u{1}true") };
         let request = RemotingCommand::request(RequestCode::SEND_BATCH_MESSAGE, &half);
         let sent = Sent::of(scene.ask(request.with_body(whole.clone())).await);
-        assert_eq!(sent.code, ResponseCode::MESSAGE_ILLEGAL, "it would be delivered undecided");
+        assert_eq!(sent.code, ResponseCode::MESSAGE_ILLEGAL, "a batch cannot be transactional");
         assert_eq!(scene.send("a").await.queue_offset(), 0);
     });
 }

@@ -38,7 +38,7 @@ fn broker_starts_on_a_full_disk_and_accepts_sends_once_space_is_freed() {
         assert_eq!(scene.pull(0).await.bodies(), ["before"]);
         let broker = scene.restart().await;
         let ended = scene.control.on(&scene.broker, async move { broker.shutdown().await });
-        ended.await.expect("the node lives").expect("it ends in order");
+        ended.await.expect("the node is running").expect("the shutdown is clean");
         full_disk::capacity(&scene.control, &scene.broker, 0);
         scene.restart().await;
         let pulled = scene.pull(0).await;

@@ -73,7 +73,7 @@ fn first_decision_wins_and_message_is_delivered_once() {
     run(1, config(FlushMode::Sync), async |scene| {
         let (committed, rolled_back) = (half(&scene, "yes").await, half(&scene, "no").await);
         scene.control.sleep(SECOND).await;
-        assert_eq!(bodies(&scene, TOPIC).await, [""; 0], "nobody sees what is undecided");
+        assert_eq!(bodies(&scene, TOPIC).await, [""; 0], "half messages are invisible");
         let success = (ResponseCode::SUCCESS, String::new());
         assert_eq!(end(&scene, &ending(&committed, COMMIT)).await, success);
         assert_eq!(end(&scene, &ending(&rolled_back, ROLL_BACK)).await, success);
@@ -104,14 +104,17 @@ fn commit_returns_only_once_durable() {
             let command = RemotingCommand::request(RequestCode::END_TRANSACTION, &header);
             scene.control.spawn_on(&scene.client, async move {
                 let code = other.ask(command).await.response_code();
-                answers.lock().expect("nobody panicked").push(code);
+                answers.lock().expect("the lock is not poisoned").push(code);
             });
         }
         scene.control.sleep(7 * SECOND).await;
-        assert!(answers.lock().expect("nobody panicked").is_empty(), "it is not synced yet");
+        assert!(
+            answers.lock().expect("the lock is not poisoned").is_empty(),
+            "it is not synced yet"
+        );
         slow_disk::release(&scene.control, &scene.broker);
         scene.control.sleep(2 * SECOND).await;
-        assert_eq!(*answers.lock().expect("nobody panicked"), [ResponseCode::SUCCESS; 2]);
+        assert_eq!(*answers.lock().expect("the lock is not poisoned"), [ResponseCode::SUCCESS; 2]);
     });
 }
 
@@ -243,11 +246,11 @@ struct Listener {
 
 impl Listener {
     fn say(&self, body: &str, state: TransactionState) {
-        self.states.lock().expect("no test has failed").insert(body.to_owned(), state);
+        self.states.lock().expect("the lock is not poisoned").insert(body.to_owned(), state);
     }
 
     fn asked(&self, body: &str) -> u32 {
-        self.asked.lock().expect("no test has failed").get(body).copied().unwrap_or(0)
+        self.asked.lock().expect("the lock is not poisoned").get(body).copied().unwrap_or(0)
     }
 }
 
@@ -266,8 +269,8 @@ impl TransactionListener for Listener {
     fn check<'a>(&'a self, message: &'a MessageExt) -> Boxed<'a, TransactionState> {
         let body = String::from_utf8_lossy(&message.message.body).into_owned();
         assert_eq!(message.message.topic, TOPIC);
-        *self.asked.lock().expect("no test has failed").entry(body.clone()).or_default() += 1;
-        let state = self.states.lock().expect("no test has failed").get(&body).copied();
+        *self.asked.lock().expect("the lock is not poisoned").entry(body.clone()).or_default() += 1;
+        let state = self.states.lock().expect("the lock is not poisoned").get(&body).copied();
         Box::pin(async move { state.unwrap_or(TransactionState::Unknown) })
     }
 }
@@ -279,7 +282,7 @@ async fn producer(scene: &Scene, listener: &Arc<Listener>) -> Arc<TransactionPro
         let client = Client::start(&runtime, ClientConfig::new(vec!["namesrv:9876".into()]));
         TransactionProducer::start(&client, "PG", ProducerConfig::default(), listener)
     });
-    Arc::new(started.await.expect("the node lives").expect("the group is free"))
+    Arc::new(started.await.expect("the node is running").expect("the group is free"))
 }
 
 async fn send(scene: &Scene, producer: &Arc<TransactionProducer>, body: &'static str) {
@@ -287,7 +290,7 @@ async fn send(scene: &Scene, producer: &Arc<TransactionProducer>, body: &'static
     let sent = scene
         .control
         .on(&scene.client, async move { producer.send(Message::new(TOPIC, body)).await });
-    let sent = sent.await.expect("the node lives").expect("it is stored");
+    let sent = sent.await.expect("the node is running").expect("it is stored");
     assert_eq!(sent.state, TransactionState::Unknown);
 }
 
@@ -374,13 +377,13 @@ fn late_commit_is_reported_as_unconfirmed() {
         let result = sent.clone();
         scene.control.spawn_on(&scene.client, async move {
             let sent = producer.send(Message::new(TOPIC, "slow")).await;
-            *result.lock().expect("nobody panicked") = Some(sent);
+            *result.lock().expect("the lock is not poisoned") = Some(sent);
         });
         scene.control.sleep(20 * SECOND).await;
         assert_eq!(listener.asked("slow"), 1);
         listener.done.stop();
         scene.control.sleep(SECOND).await;
-        let sent = sent.lock().expect("nobody panicked").take();
+        let sent = sent.lock().expect("the lock is not poisoned").take();
         let sent = sent.expect("it has ended").expect("it is stored");
         assert_eq!((sent.state, sent.is_confirmed), (TransactionState::Commit, false));
         assert_eq!(bodies(&scene, TOPIC).await, ["first"]);
