@@ -30,7 +30,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// A metadata file is corrupt.
-    #[error("{path} is damaged: {cause}; repair it, or move it away to start without it")]
+    #[error("{path} is corrupt: {cause}; repair it, or move it away to start without it")]
     Table {
         /// The file.
         path: String,
@@ -38,13 +38,30 @@ pub enum StartError {
         cause: String,
     },
     /// The broker cannot listen on an address.
-    #[error("cannot listen on {address}: {source}; is another broker running there?")]
+    #[error("cannot listen on {address}: {source}; check whether another broker uses the address")]
     Listen {
         /// The configured address.
         address: String,
         /// The underlying I/O error.
         source: io::Error,
     },
+}
+
+/// The reason why [`Broker::run`](crate::Broker::run) ended without a graceful shutdown.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The first startup or a restart failed.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The store failed, and the broker was shut down.
+    #[error("the store failed: {reason}; check the disk and restart the broker")]
+    Failed {
+        /// The store's description of the failure.
+        reason: String,
+    },
+    /// A requested shutdown was not clean.
+    #[error(transparent)]
+    Shutdown(#[from] ShutdownError),
 }
 
 /// The broker stopped, but the shutdown was not clean. The next startup runs recovery.
@@ -54,7 +71,7 @@ pub enum ShutdownError {
     #[error(transparent)]
     Store(#[from] store::ShutdownError),
     /// The final write of a metadata file failed.
-    #[error("{path}: {source}; commits of the last seconds may be consumed again")]
+    #[error("failed to write {path}: {source}; recently consumed messages may be redelivered")]
     Table {
         /// The file.
         path: String,

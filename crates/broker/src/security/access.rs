@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acl::{Acl, AclError, AclFile, AclFiles, EditError};
+use acl::{Acl, AclError, AclFile, AclFiles, EditError, Permission};
 use bytes::Bytes;
 use message::record::View;
 use message::{PhysicalOffset, message_id};
@@ -100,7 +100,7 @@ impl Access {
         };
         let path = path.ok_or_else(|| {
             let known = paths().collect::<Vec<_>>().join(", ");
-            EditError::Refused(format!("no such file of accounts; there are: {known}"))
+            EditError::Refused(format!("no such file; the ACL files are: {known}"))
         })?;
         let before = texts[path].clone();
         let mut file = AclFile::parse(&before)?;
@@ -110,7 +110,7 @@ impl Access {
         let acl = parse(&texts)?;
         disk.replace(&format!("{path}.bak"), &before).await.map_err(refused)?;
         disk.replace(path, &texts[path]).await.map_err(refused)?;
-        tracing::info!(path, "a tool changed the accounts");
+        tracing::info!(path, "an admin request edited the ACL file");
         *self.current() = LoadedAcl { acl: Arc::new(acl), texts: Some(texts) };
         Ok(())
     }
@@ -130,12 +130,13 @@ impl Access {
         store: &Store,
         request: &RemotingCommand,
         peer: IpAddr,
+        permission: Permission,
     ) -> Result<(), Refusal> {
         let acl = self.acl();
         let refuse = |denied: acl::Denied| {
             Refusal::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}"))
         };
-        acl.check(request, peer).map_err(refuse)?;
+        acl.check_permission(request, peer, permission).map_err(refuse)?;
         let Some(offset) = named_message(request) else { return Ok(()) };
         // A follower that forwards the request sees the message slightly later than its leader.
         let _ = self
@@ -169,11 +170,19 @@ impl Access {
         current.texts = texts.ok();
         match parsed {
             Ok(acl) => {
-                tracing::info!(path = self.path, accounts = acl.accounts.len(), "accounts changed");
+                tracing::info!(
+                    path = self.path,
+                    accounts = acl.accounts.len(),
+                    "reloaded the ACL files"
+                );
                 current.acl = Arc::new(acl);
             }
             Err(error) => {
-                tracing::error!(path = self.path, %error, "the accounts stay as they were");
+                tracing::error!(
+                    path = self.path,
+                    %error,
+                    "failed to reload the ACL files; keeping the current accounts"
+                );
             }
         }
     }
@@ -208,7 +217,7 @@ fn parse(texts: &AclSources) -> Result<Acl, AclError> {
 }
 
 fn refused(error: io::Error) -> EditError {
-    EditError::Refused(format!("the accounts are not accessible: {error}"))
+    EditError::Refused(format!("failed to access the ACL files: {error}"))
 }
 
 /// Returns the physical offset of the message that the request refers to, if any.
