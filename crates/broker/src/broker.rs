@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ha::{Election, Ha, Memory};
+use ha::{Election, Ha, ReplicaState};
 use message::{delay, topic};
 use protocol::body::KvTable;
 use remoting::{Client, ClientConfig, Handles, Server, ServerConfig};
@@ -93,9 +93,10 @@ impl Broker {
         }
         loop {
             let mut config = config.clone();
-            let memory = replication::resolve_role(runtime, &mut config, election.as_ref()).await?;
+            let replica_state =
+                replication::resolve_role(runtime, &mut config, election.as_ref()).await?;
             let store = Store::open(store_handles.clone(), config.store.clone()).await?;
-            let opened = (store.clone(), memory);
+            let opened = (store.clone(), replica_state);
             let started = start_on(runtime, config, opened, (advertise, election.clone())).await;
             if let Ok(Some(broker)) = started {
                 return Ok(Broker { election, ..broker });
@@ -275,16 +276,17 @@ async fn listen_on_vip_port(server: &Server, config: &BrokerConfig) {
 async fn start_on(
     runtime: &Runtime,
     config: BrokerConfig,
-    (store, memory): (Store, Option<Memory>),
+    (store, replica_state): (Store, Option<ReplicaState>),
     (advertise, election): (Option<SocketAddr>, Option<Election>),
 ) -> Result<Option<Broker>, StartError> {
     let (config, changed) = update::restore(&runtime.disk, config).await?;
     let config = Arc::new(DynamicConfig::new(config));
     let tables = Arc::new(SlaveTables::default());
-    let ha = match memory {
-        Some(memory) => {
+    let ha = match replica_state {
+        Some(replica_state) => {
             let own = (store.clone(), tables.clone());
-            let Some(ha) = replication::start(runtime, &config, memory, own, election).await?
+            let Some(ha) =
+                replication::start(runtime, &config, replica_state, own, election).await?
             else {
                 return Ok(None);
             };

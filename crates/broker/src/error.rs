@@ -17,7 +17,7 @@ pub enum StartError {
     },
     /// The persisted replication state cannot be read or written.
     #[error(transparent)]
-    Replication(#[from] ha::MemoryError),
+    Replication(#[from] ha::ReplicaStateError),
     /// The store failed to open.
     #[error(transparent)]
     Store(#[from] store::OpenError),

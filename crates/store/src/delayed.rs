@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use message::record::{View, body_crc};
 use message::{PhysicalOffset, SysFlag, property, topic};
-use runtime::sync::give_way as yield_now;
+use runtime::sync::yield_now;
 
 use crate::commit_log::Append;
 use crate::delay::{DelayIndex, Entry, Hold, cause_field};

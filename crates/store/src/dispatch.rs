@@ -13,7 +13,7 @@ use bytes::Bytes;
 use message::delay::Levels;
 use message::record::{RecordError, View};
 use message::{PhysicalOffset, TransactionType, delay, property, tags_code_of, topic};
-use runtime::sync::{Either, Stop, Watermark, give_way as yield_now, race};
+use runtime::sync::{Either, Stop, Watermark, race, yield_now};
 use runtime::{Clock, Monotonic};
 
 use crate::checkpoint::IndexMark;

@@ -12,7 +12,7 @@ use crate::combine::{self, Combined};
 use crate::error::RunnerError;
 
 /// The paths to copy. Building the runner needs nothing else.
-const PARTS: [&str; 9] = [
+const PARTS: [&str; 10] = [
     "Cargo.toml",
     "Cargo.lock",
     ".cargo",
@@ -22,6 +22,7 @@ const PARTS: [&str; 9] = [
     "invariants",
     "ci",
     "seeds",
+    "xtask",
 ];
 
 /// The runner's manifest. Each copy gives the binary a different name.

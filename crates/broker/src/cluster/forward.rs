@@ -297,7 +297,7 @@ async fn forward(
 /// Returns when a different replica becomes the leader.
 async fn leader_replaced(state: &State) {
     match state.ha.as_ref().and_then(|ha| ha.election()) {
-        Some(election) => election.is_replaced().await,
+        Some(election) => election.leader_changed().await,
         None => std::future::pending().await,
     }
 }

@@ -74,7 +74,7 @@ pub(crate) async fn change_members(ha: Option<&Ha>, request: &RemotingCommand) -
     let id = u64::try_from(header.member).unwrap_or_default();
     let change = match (header.change.as_str(), header.address) {
         ("acceptLoss", _) => {
-            election.start_over().await.map_err(refuse)?;
+            election.accept_loss().await.map_err(refuse)?;
             return Ok(success(request).into());
         }
         (change @ ("add" | "learn"), Some(address)) if id > 0 && address.contains(':') => {

@@ -202,7 +202,7 @@ async fn register(
             tracing::warn!(namesrv = %address, "registered with a warning: {remark}");
         }
         if let (Some(ha), Ok(known)) = (cx.ha, reply.header::<RegisterBrokerResponseHeader>()) {
-            ha.hear_of_master(known.ha_server_addr.as_deref().unwrap_or_default());
+            ha.set_master_hint(known.ha_server_addr.as_deref().unwrap_or_default());
         }
         // If name servers disagree about which topics are ordered, the first name server wins.
         if number == 0 && !reply.body.is_empty() {

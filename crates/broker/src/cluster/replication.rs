@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ha::{
-    Election, ElectionConfig, ElectionError, Foreign, Ha, HaConfig, Handles, Memory, Seat, Table,
-    seat_at_start,
+    AssignedRole, Election, ElectionConfig, ElectionError, Foreign, Ha, HaConfig, Handles,
+    ReplicaState, Table, role_at_startup,
 };
 use protocol::body::{ClusterInfo, KvTable};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -23,7 +23,7 @@ use crate::error::StartError;
 use crate::state::State;
 use crate::transactions;
 
-const MEMORY_FILE: &str = "replication.json";
+const REPLICA_STATE_FILE: &str = "replication.json";
 const ELECTION_FILE: &str = "election.json";
 /// The timeout for queries that locate or identify a master.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,13 +66,13 @@ pub(crate) async fn resolve_role(
     runtime: &Runtime,
     config: &mut BrokerConfig,
     election: Option<&Election>,
-) -> Result<Option<Memory>, StartError> {
+) -> Result<Option<ReplicaState>, StartError> {
     if config.ha_listen.is_none() {
         return Ok(None);
     }
-    let path = path(config, MEMORY_FILE);
-    let known = Memory::load(&runtime.disk, &path).await?;
-    let mut memory = known.unwrap_or_default();
+    let path = path(config, REPLICA_STATE_FILE);
+    let known = ReplicaState::load(&runtime.disk, &path).await?;
+    let mut replica_state = known.unwrap_or_default();
     if let (Some(election), Some(peers)) = (election, &config.peers) {
         let leads = election.is_chosen();
         (config.role, config.id) =
@@ -81,35 +81,35 @@ pub(crate) async fn resolve_role(
         (config.ha_heartbeat_ms, config.ha_silence_ms_max) = (peers.tick_ms, 20 * peers.tick_ms);
         config.store.copies = if leads { Copies::Counted } else { Copies::Followed };
         config.store.shows_found = false;
-        return Ok(Some(memory));
+        return Ok(Some(replica_state));
     }
-    let leads = match &memory.seat {
-        Some(seat) => *seat == Seat::Master,
+    let leads = match &replica_state.seat {
+        Some(seat) => *seat == AssignedRole::Master,
         None => config.role != Role::Slave,
     };
     // Skip the search for another master right after a promotion, which an operator has requested.
-    if leads && !memory.promoting {
+    if leads && !replica_state.promoting {
         let own = (config.cluster.as_str(), config.name.as_str(), config.id);
         // A master on a new disk remembers no replicas, although one of them may have replaced it.
-        let mut known = memory.clone();
+        let mut known = replica_state.clone();
         if known.epochs.is_empty() {
             known.peers.extend(registered_master(runtime, config).await);
         }
-        if let Some(seat) = seat_at_start(&handles(runtime), own, &known).await {
+        if let Some(seat) = role_at_startup(&handles(runtime), own, &known).await {
             tracing::warn!("another broker has become the master; starting as its slave");
-            (memory.seat, memory.promoting) = (Some(seat), false);
+            (replica_state.seat, replica_state.promoting) = (Some(seat), false);
             create_root(runtime, config).await?;
-            memory.save(&runtime.disk, &path).await?;
+            replica_state.save(&runtime.disk, &path).await?;
         }
     }
-    match &memory.seat {
-        Some(Seat::Master) => {
+    match &replica_state.seat {
+        Some(AssignedRole::Master) => {
             config.id = 0;
             if config.role == Role::Slave {
-                config.role = if memory.sync { Role::SyncMaster } else { Role::AsyncMaster };
+                config.role = if replica_state.sync { Role::SyncMaster } else { Role::AsyncMaster };
             }
         }
-        Some(Seat::Slave { master, id }) => {
+        Some(AssignedRole::Slave { master, id }) => {
             (config.role, config.id) = (Role::Slave, *id);
             config.ha_master = Some(master.clone());
         }
@@ -120,7 +120,7 @@ pub(crate) async fn resolve_role(
         Role::SyncMaster => Copies::Counted,
         Role::Slave => Copies::Followed,
     };
-    Ok(Some(memory))
+    Ok(Some(replica_state))
 }
 
 /// Creates the store's directory, for files that are written before the store opens.
@@ -174,7 +174,7 @@ fn handles(runtime: &Runtime) -> Handles {
 pub(crate) async fn start(
     runtime: &Runtime,
     config: &BrokerConfig,
-    memory: Memory,
+    replica_state: ReplicaState,
     (store, tables): (Store, Arc<SlaveTables>),
     election: Option<Election>,
 ) -> Result<Option<Ha>, StartError> {
@@ -192,13 +192,13 @@ pub(crate) async fn start(
         ha_address,
         master: config.ha_master.clone(),
         segment_size: config.store.segment_size,
-        path: path(config, MEMORY_FILE),
+        path: path(config, REPLICA_STATE_FILE),
         behind_max: config.slave_behind_bytes_max,
         catch_up_rate: config.slave_catch_up_rate.filter(|_| config.role != Role::Slave),
         heartbeat: Duration::from_millis(config.ha_heartbeat_ms),
         silence_max: Duration::from_millis(config.ha_silence_ms_max),
     };
-    let ha = Ha::new(handles(runtime), config, store, tables, (memory, election));
+    let ha = Ha::new(handles(runtime), config, store, tables, (replica_state, election));
     let started = async {
         if let Some(address) = listen {
             match ha.listen(&address).await {

@@ -15,7 +15,7 @@ use protocol::header::{
     QueryConsumeTimeSpanRequestHeader, QueryCorrectionOffsetRequestHeader, TopicRequestHeader,
 };
 use protocol::{RemotingCommand, ResponseCode};
-use runtime::sync::give_way;
+use runtime::sync::yield_now;
 use store::{QueueHandle, Store};
 
 use crate::clients::registry::ClientRegistry;
@@ -82,7 +82,7 @@ pub(crate) async fn all_groups(cx: &OffsetContext<'_>, request: &RemotingCommand
         }
         all.consume_stats_list.push([(group, by_topic)].into());
         // There may be thousands of groups, so let other tasks on this thread run.
-        give_way().await;
+        yield_now().await;
     }
     Ok(success(request).with_body(all.encode()).into())
 }

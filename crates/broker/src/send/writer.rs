@@ -26,7 +26,7 @@ impl Writer<'_> {
     /// SLAVE_NOT_AVAILABLE if a synchronous master has no in-sync slave.
     pub(crate) fn ack_code(&self, end: u64) -> ResponseCode {
         match self.ha {
-            Some(ha) if !ha.hold(end) => {
+            Some(ha) if !ha.is_replicated(end) => {
                 runtime::sometimes!("broker: no slave was there for a send");
                 ResponseCode::SLAVE_NOT_AVAILABLE
             }

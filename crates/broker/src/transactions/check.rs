@@ -53,7 +53,7 @@ pub(crate) async fn run_checks(cx: &TransactionContext<'_>) {
         }
         let took = cx.clock.monotonic().since(begin);
         tracing::debug!(count, ?took, "checked pending transactions");
-        runtime::sync::give_way().await;
+        runtime::sync::yield_now().await;
     }
 }
 

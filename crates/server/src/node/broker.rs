@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig};
-use ha::Election;
+use broker::{Broker, BrokerConfig, RunError, StartAttempt, StartError, Supervisor};
 use runtime::Runtime;
 use runtime::sync::{Either, race};
 use runtime_tokio::raise_open_files;
@@ -31,7 +30,9 @@ impl RunningBroker {
         config: BrokerConfig,
         control: &Control,
     ) -> Result<Option<Self>, Failure> {
-        let broker = start_broker(&runtime, config.clone(), None, control).await?;
+        let supervisor = ServerSupervisor { runtime: &runtime, control };
+        let started = supervisor.start(StartAttempt::first(&runtime, config.clone())).await;
+        let broker = started.map_err(|error| to_failure(error.into()))?;
         Ok(broker.map(|broker| Self { runtime, config, broker }))
     }
 
@@ -43,93 +44,63 @@ impl RunningBroker {
     /// Runs the broker until it fails or a stop is requested, then shuts it down. The broker is
     /// restarted whenever its replication role changes.
     pub(crate) async fn run(self, control: &Control) -> Result<(), Failure> {
-        let Self { runtime, config, mut broker } = self;
-        loop {
-            match race(broker.changed(), wait_for_stop(&broker, control)).await {
-                Either::Right(result) => return result.and(stop_broker(broker).await),
-                Either::Left(()) => {
-                    tracing::info!("replication role changed; restarting the broker");
-                }
-            }
-            let mut election = broker.election();
-            if let Err(error) = broker.stop().await {
-                tracing::warn!(%error, "failed to stop cleanly; the store will be recovered");
-                if let Some(election) = election.take() {
-                    // The unclean stop may have lost data that this replica had acknowledged.
-                    election.shutdown(false).await;
-                }
-            }
-            drop(broker);
-            match start_broker(&runtime, config.clone(), election, control).await? {
-                Some(started) => broker = started,
-                None => return Ok(()),
-            }
-        }
+        let Self { runtime, config, broker } = self;
+        let supervisor = ServerSupervisor { runtime: &runtime, control };
+        broker.supervise(&runtime, &config, &supervisor).await.map_err(to_failure)
     }
 
     /// Shuts down the broker gracefully.
     pub(crate) async fn shutdown(self) -> Result<(), Failure> {
-        stop_broker(self.broker).await
+        self.broker.shutdown().await.map_err(|error| to_failure(error.into()))
     }
 }
 
-/// Starts a broker, reusing `election` after a role change. Returns `None` if a stop request
-/// interrupted its recovery.
-async fn start_broker(
-    runtime: &Runtime,
-    mut config: BrokerConfig,
-    election: Option<Election>,
-    control: &Control,
-) -> Result<Option<Broker>, Failure> {
-    let (bar, watch) = RecoveryBar::watch(runtime, control.owns_terminal());
-    config.store.recovery = watch;
-    if let Ok(limit) = raise_open_files() {
-        open_files::share(limit, &mut config);
+/// Connects a broker's lifecycle to stop requests and the terminal.
+struct ServerSupervisor<'a> {
+    runtime: &'a Runtime,
+    control: &'a Control,
+}
+
+impl Supervisor for ServerSupervisor<'_> {
+    async fn stop_requested(&self) {
+        let signal = self.control.stop_requested().await;
+        tracing::info!(signal, "stopping");
     }
-    let starting = async {
-        match election {
-            Some(election) => Broker::start_in(runtime, config, Some(election)).await,
-            None => Broker::start(runtime, config).await,
+
+    async fn start(&self, mut attempt: StartAttempt<'_>) -> Result<Option<Broker>, StartError> {
+        let (bar, watch) = RecoveryBar::watch(self.runtime, self.control.owns_terminal());
+        attempt.config.store.recovery = watch;
+        if let Ok(limit) = raise_open_files() {
+            open_files::share(limit, &mut attempt.config);
         }
-    };
-    let mut starting = std::pin::pin!(starting);
-    let started = match race(starting.as_mut(), control.stop_requested()).await {
-        Either::Left(started) => Some(started),
-        Either::Right(signal) => {
-            tracing::info!(signal, "stopping before the broker is ready");
-            runtime.clock.timeout(INTERRUPTED_START_MAX, starting).await.ok()
-        }
-    };
-    bar.finish().await;
-    match started {
-        Some(Ok(broker)) => Ok(Some(broker)),
-        Some(Err(error)) => Err(Failure::from_error("failed to start the broker", &error)),
-        None => {
+        let mut starting = std::pin::pin!(attempt.run());
+        let started = match race(starting.as_mut(), self.control.stop_requested()).await {
+            Either::Left(started) => Some(started),
+            Either::Right(signal) => {
+                tracing::info!(signal, "stopping before the broker is ready");
+                self.runtime.clock.timeout(INTERRUPTED_START_MAX, starting).await.ok()
+            }
+        };
+        bar.finish().await;
+        if started.is_none() {
             tracing::warn!("recovery was interrupted; it will run again at the next startup");
-            Ok(None)
         }
+        started.transpose()
+    }
+
+    async fn failed(&self, reason: &str) {
+        tracing::error!(reason, "the broker failed");
     }
 }
 
-/// Waits for a stop request. Returns an error if the broker fails first.
-async fn wait_for_stop(broker: &Broker, control: &Control) -> Result<(), Failure> {
-    match race(broker.failed(), control.stop_requested()).await {
-        Either::Left(reason) => {
-            tracing::error!(reason, "the broker failed");
-            Err(Failure::new("the broker failed and stopped")
-                .because(reason)
-                .remedy("check the disk, then restart the broker to recover acknowledged messages"))
-        }
-        Either::Right(signal) => {
-            tracing::info!(signal, "stopping");
-            Ok(())
+fn to_failure(error: RunError) -> Failure {
+    match error {
+        RunError::Start(error) => Failure::from_error("failed to start the broker", &error),
+        RunError::Failed { reason } => Failure::new("the broker failed and stopped")
+            .because(reason)
+            .remedy("check the disk, then restart the broker to recover acknowledged messages"),
+        RunError::Shutdown(error) => {
+            Failure::from_error("failed to stop the broker cleanly", &error)
         }
     }
-}
-
-async fn stop_broker(broker: Broker) -> Result<(), Failure> {
-    broker
-        .shutdown()
-        .await
-        .map_err(|error| Failure::from_error("failed to stop the broker cleanly", &error))
 }

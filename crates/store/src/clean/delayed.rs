@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use message::record::View;
 use message::{TransactionType, property, topic};
-use runtime::sync::give_way as yield_now;
+use runtime::sync::yield_now;
 
 use super::task::Cleaner;
 use crate::commit_log::{Append, Appender, BadRecord, valid_record_at};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::sync::{Closed, Either, Stop, give_way as yield_now, race};
+use runtime::sync::{Closed, Either, Stop, race, yield_now};
 
 use super::log::CommitLog;
 use super::pool::Filled;

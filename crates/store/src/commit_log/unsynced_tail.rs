@@ -2,7 +2,7 @@
 
 use std::io;
 
-use runtime::sync::give_way as yield_now;
+use runtime::sync::yield_now;
 
 use crate::segment_set::{Segment, SegmentSet};
 

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use runtime::sync::give_way as yield_now;
+use runtime::sync::yield_now;
 
 use super::log::CommitLog;
 use super::read::{BadRecord, Found, next_at};

@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use runtime::Disk;
-use runtime::sync::{Closed, Either, Stop, Watermark, give_way as yield_now, race};
+use runtime::sync::{Closed, Either, Stop, Watermark, race, yield_now};
 
 use super::entry::Entry;
 use super::index::{DelayIndex, Scan};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use broker::{Broker, BrokerConfig, RunError, StartAttempt, StartError, Supervisor};
-use ha::{Memory, Seat};
+use ha::{AssignedRole, ReplicaState};
 use invariants::disk::NodeDisk;
 use invariants::history::{Standing, What};
 use invariants::ledger::Fault;
@@ -139,10 +139,11 @@ pub(crate) fn is_master(control: &Control, server: &Server) -> bool {
         return false;
     }
     let images = control.disk_image(&server.node);
-    let memory = images.cache.get("store/replication.json");
-    let memory: Option<Memory> = memory.and_then(|text| serde_json::from_slice(text).ok());
-    match memory.and_then(|memory| memory.seat) {
-        Some(seat) => seat == Seat::Master,
+    let replica_state = images.cache.get("store/replication.json");
+    let replica_state: Option<ReplicaState> =
+        replica_state.and_then(|text| serde_json::from_slice(text).ok());
+    match replica_state.and_then(|replica_state| replica_state.seat) {
+        Some(seat) => seat == AssignedRole::Master,
         None => config.role != broker::Role::Slave,
     }
 }
