@@ -456,7 +456,8 @@ fn new_group_starts_at_the_requested_position() {
     let mut late = consume("late", "last", "1");
     // This log line shows that the consumer has resolved its start offset.
     let mut printed = BufReader::new(late.stderr.take().unwrap()).lines();
-    let begins = |line: String| line.contains("begins queue=demo@") && line.contains(":0 ");
+    let begins =
+        |line: String| line.contains("consuming the queue queue=demo@") && line.contains(":0 ");
     assert!(printed.any(|line| begins(line.unwrap() + " ")), "the consumer never started");
     std::thread::spawn(move || printed.for_each(drop));
     let arguments = ["produce", "-n", &server.namesrv, "-t", "demo", "--queue", "0"];
