@@ -30,6 +30,9 @@ pub struct Probes {
 #[derive(Default)]
 struct State {
     buggify: bool,
+    /// Whether failed assertions are recorded instead of panicking.
+    records_assertions: bool,
+    failed_assertion: Option<String>,
     goals: BTreeMap<&'static str, ProbeCount>,
     sites: BTreeMap<&'static str, Site>,
 }
@@ -54,6 +57,17 @@ impl Probes {
         self.state.borrow_mut().buggify = on;
     }
 
+    /// Makes failed `always!` assertions continue instead of panicking. The caller must check
+    /// [`Probes::failed_assertion`] at the end of the run.
+    pub fn record_assertions(&self) {
+        self.state.borrow_mut().records_assertions = true;
+    }
+
+    /// Returns the message of the first `always!` assertion that failed.
+    pub fn failed_assertion(&self) -> Option<String> {
+        self.state.borrow().failed_assertion.clone()
+    }
+
     /// Returns the counts of the `sometimes!` probes reached so far, by name.
     pub fn goals(&self) -> BTreeMap<&'static str, ProbeCount> {
         self.state.borrow().goals.clone()
@@ -74,6 +88,13 @@ impl Observer for Probes {
         if held {
             self.control.reach_probe(name);
         }
+    }
+
+    fn assertion_failed(&self, message: &str) -> bool {
+        let mut state = self.state.borrow_mut();
+        let at = self.control.elapsed().as_secs_f64();
+        state.failed_assertion.get_or_insert_with(|| format!("at {at:.3} s: {message}"));
+        state.records_assertions
     }
 
     fn buggify(&self, name: &'static str) -> bool {

@@ -12,6 +12,10 @@ pub trait Observer {
     fn sometimes(&self, name: &'static str, held: bool);
     /// Returns true if the `buggify!` site `name` should take its rare path this time.
     fn buggify(&self, name: &'static str) -> bool;
+    /// Records a failed `always!` assertion and returns true, or returns false to make it panic.
+    fn assertion_failed(&self, _message: &str) -> bool {
+        false
+    }
 }
 
 thread_local! {
@@ -34,6 +38,17 @@ pub fn report(name: &'static str, held: bool) {
 /// [`buggify!`](crate::buggify).
 pub fn misbehave(name: &'static str) -> bool {
     OBSERVER.with(|slot| slot.borrow().clone()).is_some_and(|observer| observer.buggify(name))
+}
+
+/// Reports a failed assertion. Called by [`always!`](crate::always).
+///
+/// # Panics
+/// Panics unless the current thread's observer records the failure.
+#[track_caller]
+pub fn fail(message: std::fmt::Arguments<'_>) {
+    let message = format!("{message} ({})", std::panic::Location::caller());
+    let observer = OBSERVER.with(|slot| slot.borrow().clone());
+    assert!(observer.is_some_and(|observer| observer.assertion_failed(&message)), "{message}");
 }
 
 /// Marks a situation that at least one simulated run must reach. The coverage report counts these
@@ -59,10 +74,16 @@ macro_rules! buggify {
     };
 }
 
-/// Asserts an invariant. The assertion is disabled in release builds.
+/// Asserts an invariant. The assertion is disabled in release builds. A simulated run records a
+/// failure and continues, so that its report also shows the consequences for clients.
 #[macro_export]
 macro_rules! always {
     ($condition:expr, $($message:tt)+) => {
-        debug_assert!($condition, $($message)+)
+        if cfg!(debug_assertions) {
+            let holds: bool = $condition;
+            if !holds {
+                $crate::probe::fail(format_args!($($message)+));
+            }
+        }
     };
 }

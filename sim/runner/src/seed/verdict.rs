@@ -30,11 +30,13 @@ pub(crate) fn outcome(
     let mut violations = watch.violations();
     // List the earliest violation first, because the others may be its consequences.
     violations.sort_by_key(|violation| failed.is_none_or(|(_, first)| violation.id != first));
-    let has_failed = !violations.is_empty() || !stalls.is_empty();
+    let assertion = failed_assertion(world);
+    let has_failed = !violations.is_empty() || !stalls.is_empty() || assertion.is_some();
     let culprit = has_failed.then(|| diagnosis::of(director, log, violations.first()));
     let mut broken: Vec<BrokenInvariant> =
         violations.iter().map(|violation| format_violation(director, violation)).collect();
     broken.extend(stalls);
+    broken.extend(assertion);
     broken.extend(check_probe_counter(world));
     let checks = watch.found().map(|found| (found.claim().id.to_owned(), found.checks())).collect();
     let goals = world.probes().goals().into_iter();
@@ -75,6 +77,16 @@ fn observed(watch: &invariants::Watch) -> invariants::world::World<'_> {
 fn harm(watch: &invariants::Watch) -> BTreeMap<String, u64> {
     let harm = invariants::harm::of(&observed(watch));
     harm.into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect()
+}
+
+/// Returns the first `always!` assertion of the product that failed.
+fn failed_assertion(world: &World) -> Option<BrokenInvariant> {
+    Some(BrokenInvariant {
+        id: "RUN".to_owned(),
+        sentence: "No assertion in the product fails.".to_owned(),
+        details: world.probes().failed_assertion()?,
+        events: Vec::new(),
+    })
 }
 
 /// X5: checks the probe counter itself. The `NEVER` probe in `phases.rs` is always false, so it
