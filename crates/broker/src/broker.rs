@@ -105,9 +105,7 @@ impl Broker {
                 tracing::warn!(%error, "failed to close the store after an aborted startup");
             }
             started?;
-            tracing::info!(
-                "another broker became the master during startup; restarting as its slave"
-            );
+            tracing::info!("the role or the log changed during startup; reopening the store");
         }
     }
 
@@ -271,8 +269,8 @@ async fn listen_on_vip_port(server: &Server, config: &BrokerConfig) {
     }
 }
 
-/// Continues startup once the store is open. Returns `None` if another broker has become the master
-/// in the meantime.
+/// Continues startup once the store is open. Returns `None` if the role or the log has changed
+/// and the store must be reopened.
 async fn start_on(
     runtime: &Runtime,
     config: BrokerConfig,
@@ -468,6 +466,7 @@ async fn open_state(
         draining: Stop::new(),
         ha,
         slave_commits: Locked::default(),
+        offset_flush_wanted: tokio::sync::Notify::new(),
         config,
     })
 }

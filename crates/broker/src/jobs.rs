@@ -25,7 +25,8 @@ pub(crate) async fn flush_offsets(state: Arc<State>) {
     // The file corresponds to change 0, so offsets that were lowered during startup are written
     // too.
     let mut written = 0;
-    while sleep_unless_stopped(&state, interval).await {
+    let due = || race(sleep_unless_stopped(&state, interval), state.offset_flush_wanted.notified());
+    while due().await != Either::Left(false) {
         state
             .transactions
             .note_progress(state.store.flushed().reached(), &mut state.offsets.lock());

@@ -63,6 +63,8 @@ pub(crate) struct State {
     pub(crate) ha: Option<Ha>,
     /// On a slave, the local offset commits that the master may not have yet.
     pub(crate) slave_commits: Locked<SlaveCommits>,
+    /// Wakes the job that flushes the offsets before its interval has elapsed.
+    pub(crate) offset_flush_wanted: tokio::sync::Notify,
     /// The files that keep the store compatible with RocketMQ.
     pub(crate) compat_files: CompatFiles,
     /// The connected producers and consumers.

@@ -93,6 +93,11 @@ impl Epochs {
         ELECTION + term
     }
 
+    /// Returns the start offset of the epoch with this number.
+    pub(crate) fn start_of(&self, number: u64) -> Option<u64> {
+        self.0.iter().find(|epoch| epoch.number == number).map(|epoch| epoch.start)
+    }
+
     /// Returns the newest epoch that a log ending at `end` reaches. A slave learns its master's
     /// epochs before it has replicated them, so the result may be older than the last epoch.
     pub(crate) fn reached(&self, end: u64) -> Option<Epoch> {

@@ -276,32 +276,39 @@ impl Ha {
         let Self(shared) = self;
         let (store, clock) = (&shared.store, &shared.handles.clock);
         let from = &mut BufReader::new(from);
+        let mut has_offsets = false;
         while to.is_none_or(|to| store.copied_to() < to) {
             let received = clock.timeout(shared.config.silence_max, frame::read(from)).await;
-            let latest_commit_point =
-                match received.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
-                    Frame::Data { from, next, commit_point, bytes } => {
-                        self.append(Part::Records { from, bytes, next }).await?;
-                        commit_point
+            let latest_commit_point = match received
+                .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?
+            {
+                Frame::Data { from, next, commit_point, bytes } => {
+                    self.append(Part::Records { from, bytes, next }).await?;
+                    commit_point
+                }
+                Frame::Damaged { from, to } => {
+                    self.append(Part::Damaged { from, to }).await?;
+                    continue;
+                }
+                Frame::Heartbeat { commit_point, end } => {
+                    if to.is_some() && store.copied_to() >= end {
+                        return Ok(());
                     }
-                    Frame::Damaged { from, to } => {
-                        self.append(Part::Damaged { from, to }).await?;
-                        continue;
+                    commit_point
+                }
+                Frame::Table { table, text } if to.is_none() => {
+                    self.apply_table(table, text).await?;
+                    if table == Table::Offsets as u8 && !std::mem::replace(&mut has_offsets, true) {
+                        // The saved offsets may be arbitrarily old after an outage or a restore.
+                        // If this replica crashed and then became the leader, it would use them.
+                        shared.tables.flush_offsets();
                     }
-                    Frame::Heartbeat { commit_point, end } => {
-                        if to.is_some() && store.copied_to() >= end {
-                            return Ok(());
-                        }
-                        commit_point
-                    }
-                    Frame::Table { table, text } if to.is_none() => {
-                        self.apply_table(table, text).await?;
-                        runtime::sometimes!("ha: a slave saved a table");
-                        continue;
-                    }
-                    Frame::Table { .. } => continue,
-                    _ => return Err(FollowError::Broken(io::ErrorKind::InvalidData.into())),
-                };
+                    runtime::sometimes!("ha: a slave saved a table");
+                    continue;
+                }
+                Frame::Table { .. } => continue,
+                _ => return Err(FollowError::Broken(io::ErrorKind::InvalidData.into())),
+            };
             commit_point.fetch_max(latest_commit_point, Ordering::AcqRel);
             store.agree(latest_commit_point);
             // This task also sends the acknowledgements, so yield even while more data is
@@ -361,6 +368,10 @@ impl Ha {
                 }
                 if !is_complete && commit_point >= target && held >= commit_point {
                     is_complete = true;
+                    runtime::always!(
+                        store.held().reached() >= target,
+                        "a follower became a voter without the leader's log"
+                    );
                     runtime::sometimes!("ha: a follower caught up");
                     election.mark_complete();
                 }

@@ -24,6 +24,8 @@ const PART_LEN: u64 = 256 << 10;
 /// The maximum batch size while a slave's catch-up is throttled. It is smaller because sends may
 /// wait for the thread that checksums a frame.
 const PACED_PART_LEN: u64 = 32 << 10;
+/// The batch size with which the simulator stretches a catch-up over many frames.
+const BUGGIFIED_PART_LEN: u64 = 1 << 10;
 /// The maximum delay that a throttled slave may make up for at full speed.
 const CREDIT_MAX: Duration = Duration::from_millis(2);
 /// The minimum interval between two transfers of the consumer offsets.
@@ -261,7 +263,11 @@ impl Ha {
         loop {
             let readable = store.readable().reached();
             let is_paced = shared.config.catch_up_rate.is_some() && at < from + initial_lag;
-            let len = if is_paced { PACED_PART_LEN } else { PART_LEN };
+            let len = match is_paced {
+                _ if runtime::buggify!("ha: a batch of records is small") => BUGGIFIED_PART_LEN,
+                true => PACED_PART_LEN,
+                false => PART_LEN,
+            };
             // A slave that received a corrupt record reconnects and requests that record first, so
             // the first batch is verified.
             let part = match at == from {

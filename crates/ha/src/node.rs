@@ -59,6 +59,9 @@ pub trait Tables: Send + Sync {
     /// Replaces `table` with the master's version. Every table except the offsets is durable on
     /// return.
     fn take<'a>(&'a self, table: Table, text: Bytes) -> Boxed<'a, Result<(), String>>;
+    /// On a slave, starts to flush the offsets that [`Tables::take`] has applied, without waiting
+    /// for the next periodic flush.
+    fn flush_offsets(&self) {}
     /// On a slave, returns the locally committed offsets that have not been sent to the master. If
     /// `again` is true, also returns offsets that were sent but that the master does not have yet.
     fn commits(&self, again: bool) -> Option<Bytes>;
@@ -195,7 +198,8 @@ impl Ha {
 
     /// Prepares a master or leader to accept messages, and must be called before any append. A
     /// replicated master recovers its lost log tail from its slaves and starts an epoch. Returns
-    /// false if another broker has taken over, in which case this broker must restart as its slave.
+    /// false if the broker must reopen its store and start again, because another broker has taken
+    /// over or because a log tail was recovered.
     ///
     /// Call [`Ha::listen`] first, so that two masters that start at the same time detect each
     /// other.
@@ -208,8 +212,12 @@ impl Ha {
         }
         let is_copied = !self.state().epochs.is_empty();
         if self.0.config.leads && is_copied {
+            let end = self.0.store.copied_to();
             self.recover_tail().await;
-            if self.0.changed.is_stopped() {
+            // The broker derives its pending transactions and queue ends from the store's recovery,
+            // which has not seen the records that were just fetched.
+            let has_grown = self.0.store.copied_to() > end;
+            if has_grown || self.0.changed.is_stopped() {
                 return Ok(false);
             }
             self.begin_epoch().await?;
@@ -563,6 +571,10 @@ impl Candidate for Ha {
     fn position(&self) -> LogPosition {
         let end = self.0.store.copied_to();
         let epoch = self.state().epochs.reached(end).map_or(0, |epoch| epoch.number);
+        runtime::always!(
+            self.state().epochs.start_of(epoch).is_none_or(|start| start <= end),
+            "a member reported epoch {epoch}, which its log does not reach"
+        );
         LogPosition { epoch, end }
     }
 

@@ -268,19 +268,22 @@ impl Replicas {
             _ => return self.store.agree(u64::MAX),
         };
         let now = self.clock.monotonic();
-        let (mut held, in_sync) = {
-            let followers = self.followers();
-            let followers = followers.values().filter(|it| self.is_voter(it));
-            let held: Vec<u64> = followers.clone().map(|follower| follower.held).collect();
-            let in_sync = followers.filter(|it| self.is_in_sync(it, now)).count();
-            (held, in_sync)
-        };
+        let connected = self.followers();
+        let followers = connected.values().filter(|it| self.is_voter(it));
+        let mut held: Vec<u64> = followers.clone().map(|follower| follower.held).collect();
+        let in_sync = followers.filter(|it| self.is_in_sync(it, now)).count();
         held.sort_unstable_by(|one, other| other.cmp(one));
         let replicated = match others.checked_sub(1) {
             Some(last) => held.get(last).copied().unwrap_or(0),
             // This member is the only voter.
             None => self.store.held().reached(),
         };
+        let has_replicated = |it: &&Follower| it.held >= replicated && self.is_voter(it);
+        runtime::always!(
+            replicated == 0 || connected.values().filter(has_replicated).count() >= others,
+            "the commit point {replicated} has no quorum of voters"
+        );
+        drop(connected);
         // Update the replicated offset first, so that a task that sees the new commit point also
         // sees whether it is replicated.
         self.replicated.fetch_max(replicated, Ordering::AcqRel);

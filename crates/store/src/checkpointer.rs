@@ -120,6 +120,11 @@ impl Checkpointer {
                 self.log.poison(&format!("failed to fsync an IndexFile: {error}")).into()
             }
         })?;
+        runtime::sometimes!("store: the queues were fsynced for a checkpoint");
+        runtime::always!(
+            now.position <= self.log.flushed().reached(),
+            "a checkpoint covers log data that is not durable"
+        );
         let index = IndexMark { timestamp, ..now.index };
         let page = Checkpoint {
             durable_to: now.position,

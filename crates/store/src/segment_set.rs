@@ -184,6 +184,7 @@ impl SegmentSet {
         let path = join(&self.directory, &segment_name(base));
         let file = disk.create_growing(&path, len, allocated).await;
         let file = file.map_err(CreateError::Create)?;
+        runtime::sometimes!("store: a segment was created but not yet fsynced");
         file.sync(0..len).await.map_err(CreateError::Sync)?;
         disk.sync_dir(&self.directory).await.map_err(CreateError::Sync)?;
         self.write().insert(base, file.clone());
@@ -197,6 +198,7 @@ impl SegmentSet {
             disk.remove_file(&join(&self.directory, &segment_name(last.base))).await?;
             disk.sync_dir(&self.directory).await?;
             self.write().remove(&last.base);
+            runtime::sometimes!("store: a segment was removed from the end of the log");
         }
         Ok(())
     }

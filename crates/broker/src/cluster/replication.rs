@@ -170,7 +170,7 @@ fn handles(runtime: &Runtime) -> Handles {
 }
 
 /// Starts replication on an open store. When this returns, a master has begun its epoch. Returns
-/// `None` if another broker has become the master in the meantime.
+/// `None` if the role or the log has changed and the store must be reopened.
 pub(crate) async fn start(
     runtime: &Runtime,
     config: &BrokerConfig,
@@ -358,6 +358,12 @@ impl ha::Tables for SlaveTables {
                 }
             }
         })
+    }
+
+    fn flush_offsets(&self) {
+        if let Some(state) = self.state() {
+            state.offset_flush_wanted.notify_one();
+        }
     }
 
     fn commits(&self, again: bool) -> Option<Bytes> {

@@ -121,6 +121,10 @@ impl Leases {
     /// Returns the offset to commit, if it has changed.
     pub(crate) fn commit(&mut self) -> Option<i64> {
         let ceiling = self.in_flight.keys().next().copied().unwrap_or(self.next) as i64;
+        runtime::always!(
+            self.in_flight.keys().all(|offset| *offset as i64 >= ceiling),
+            "a POP offset passes an unacknowledged message"
+        );
         (ceiling != self.committed).then(|| {
             self.committed = ceiling;
             ceiling

@@ -362,7 +362,7 @@ async fn read(
         true => store.get_where(&request, &|record| filter.matches_record(record)).await,
         false => store.get(&request).await,
     };
-    if result.status == GetStatus::ReadFailed {
+    if result.status == GetStatus::ReadFailed || runtime::buggify!("broker: a POP read fails") {
         let remark = format!("failed to read the messages at offset {from} from the disk");
         return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
     }

@@ -6,6 +6,7 @@
 
 use protocol::ResponseCode;
 use runtime::sync::{Either, Watermark, race};
+use store::{FlushMode, Store};
 
 use crate::response::Refusal;
 use crate::send::writer::Writer;
@@ -13,6 +14,13 @@ use crate::send::writer::Writer;
 /// Returns true if the record that ends at `end` may be acknowledged.
 pub(crate) fn is_reached(end: u64, promised: &Watermark) -> bool {
     end <= promised.reached()
+}
+
+/// Asserts that the record that ends at `end` is as durable as its flush mode requires. Call it
+/// before every response that acknowledges a record.
+pub(crate) fn assert_durable(store: &Store, flush: FlushMode, end: u64) {
+    let durable = if flush == FlushMode::Sync { store.flushed() } else { store.appended() };
+    runtime::always!(end <= durable.reached(), "a record was acknowledged before it was durable");
 }
 
 /// Waits, up to the configured timeout, until the record that ends at `end` may be acknowledged.
@@ -24,10 +32,14 @@ pub(crate) fn is_reached(end: u64, promised: &Watermark) -> bool {
 pub(crate) async fn wait(writer: &Writer<'_>, end: u64) -> Result<ResponseCode, Refusal> {
     let promised = writer.store.promised();
     if is_reached(end, promised) {
+        assert_durable(writer.store, writer.config.store.flush, end);
         return Ok(writer.ack_code(end));
     }
     match race(promised.wait(end), writer.clock.sleep(writer.config.ack_timeout())).await {
-        Either::Left(Ok(())) => Ok(writer.ack_code(end)),
+        Either::Left(Ok(())) => {
+            assert_durable(writer.store, writer.config.store.flush, end);
+            Ok(writer.ack_code(end))
+        }
         Either::Left(Err(closed)) => Err(store_failed(&closed.reason)),
         Either::Right(()) => {
             runtime::sometimes!("broker: an ordinary send was not flushed in time");

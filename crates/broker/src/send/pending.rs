@@ -137,7 +137,11 @@ impl PendingResponses {
     pub(crate) fn respond_acknowledged(&mut self, out: &mut Outbox) -> bool {
         let state = self.state.clone();
         let is_reached = |pending: &PendingResponse| {
-            ack::is_reached(pending.location.end, state.store.promised())
+            let is_reached = ack::is_reached(pending.location.end, state.store.promised());
+            if is_reached {
+                ack::assert_durable(&state.store, state.config.store.flush, pending.location.end);
+            }
+            is_reached
         };
         let late = self.late.len();
         while let Some(pending) = self.late.pop_front_if(|pending| is_reached(pending)) {

@@ -154,6 +154,7 @@ pub(crate) async fn put_and_wait(
     let stored = put_then(writer, messages, true, then).await?;
     let end = stored.locations.last().map_or(0, |last| last.end);
     ack::wait_indefinitely(end, writer.store.promised()).await?;
+    ack::assert_durable(writer.store, writer.config.store.flush, end);
     Ok(end)
 }
 

@@ -86,6 +86,9 @@ pub(crate) async fn resolve(
     }
     let mut claim = ClaimGuard { cx, queue_offset: Some(half.queue_offset) };
     let view = View::parse(&record).map_err(|_| no_half(half))?;
+    if runtime::buggify!("broker: a transaction decision cannot be stored") {
+        return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, "the store is busy"));
+    }
     let records = Records::new(cx, half, decision, view)?;
     let end = put::put_and_wait(&cx.writer, &records.puts(), claim.mark_resolved()).await?;
     cx.writer.check_replicated(end)?;
@@ -160,6 +163,9 @@ fn prepare<'a>(
 ) -> Option<Ready<'a>> {
     let transactions = cx.transactions;
     if half.queue_offset < transactions.half_end_at_startup && transactions.loaded.reached() == 0 {
+        return None;
+    }
+    if runtime::buggify!("broker: a transaction decision takes the ordinary path") {
         return None;
     }
     let view = View::parse(record).ok()?;

@@ -389,6 +389,27 @@ fn master_recovers_lost_messages_from_its_slave() {
     }
 }
 
+#[test]
+fn half_message_that_a_master_recovers_from_its_slave_can_be_committed() {
+    for seed in 0..8 {
+        run(seed, (FlushMode::Async, Role::SyncMaster), async |pair| {
+            pair.control.sleep(SECOND).await;
+            pair.until_in_sync(0, 1).await;
+            let request = send_request(&half_header("\u{2}UNIQ_KEY\u{1}U"), "committed");
+            let half = Sent::of(pair.ask(0, request).await.unwrap());
+            pair.end(0, true);
+            pair.revive(0);
+            pair.until_in_sync(0, 1).await;
+            pair.control.sleep(SECOND).await;
+            let commit =
+                RemotingCommand::request(RequestCode::END_TRANSACTION, &ending(&half, COMMIT));
+            assert_eq!(pair.ask(0, commit).await.unwrap().response_code(), ResponseCode::SUCCESS);
+            let bodies = pair.everything(0).await;
+            assert!(bodies.values().any(|body| body == "committed"), "seed {seed}");
+        });
+    }
+}
+
 /// The promoted slave and the old master start concurrently, and each probes the other.
 #[test]
 fn master_that_restarts_during_a_promotion_becomes_a_slave() {

@@ -567,6 +567,10 @@ impl Driver {
             self.save().await;
             self.send_raft_messages(ready.take_persisted_messages());
             runtime::always!(self.raft.store().is_saved(), "a vote was sent before it was durable");
+            runtime::always!(
+                !self.raft.store().persistent.is_closed,
+                "a running member is recorded as shut down"
+            );
             runtime::sometimes!("ha: a vote or a Raft entry was persisted");
             let mut light = self.raft.advance(ready);
             if let Some(commit) = light.commit_index() {

@@ -65,6 +65,7 @@ impl CommitLog {
                 );
             }
         }
+        runtime::always!(to <= self.committed.reached(), "unwritten data was marked as flushed");
         self.flushed.raise_to(to);
         Ok(())
     }

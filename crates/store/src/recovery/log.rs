@@ -126,6 +126,7 @@ pub(super) async fn truncate_and_sync(
 ) -> Result<Opened, OpenError> {
     let directory = segments.directory().to_owned();
     let failed = |error| OpenError::disk(&directory, error);
+    runtime::always!(end.offset >= durability.durable_to, "recovery truncated checkpointed data");
     let from = durability.durable_to.min(end.offset);
     let tail = match segments.find(end.offset) {
         Some(tail) => {
@@ -185,6 +186,7 @@ async fn clear(tail: &Segment, end: u64, durability: &Durability) -> io::Result<
     let written_to = (tail.base + tail.file.data_end()?).max(end).min(tail.end());
     tail.file.allocate(written_to - tail.base).await?;
     if tail.zero(end..written_to, in_doubt)? {
+        runtime::sometimes!("store: the log tail was zeroed but not yet fsynced");
         tail.sync(end..tail.end()).await?;
     }
     Ok(())
