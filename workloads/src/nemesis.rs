@@ -133,6 +133,13 @@ pub enum NemesisKind {
     /// A broker is killed, loses power or stalls at a probe in the product code, such as just after it has
     /// persisted a vote or truncated its log.
     AtProbe,
+    /// All other members of the broker's group lose their disks. An operator runs `accept-loss`, and
+    /// the others later return with empty stores.
+    AcceptLoss,
+    /// A group member is replaced by an empty member with the same name at another address.
+    ChangeAddress,
+    /// The process is killed, and the last page of its log is temporarily unreadable.
+    UnreadableTail,
 }
 
 impl NemesisKind {

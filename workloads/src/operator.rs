@@ -1,5 +1,5 @@
-//! Operator actions for replicated brokers: promoting a slave after its master is lost, like
-//! `hotfire promote`, and removing and adding the members of a replica group.
+//! Operator actions for replicated brokers, like `hotfire promote` and `hotfire replica`: promoting
+//! a slave, changing the members of a replica group, and accepting the loss of a majority.
 
 use std::time::Duration;
 
@@ -27,11 +27,13 @@ struct Status {
     end: u64,
     members: Vec<Member>,
     number: Option<u64>,
+    trouble: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
 struct Member {
     id: u64,
+    address: String,
     standing: Option<String>,
 }
 
@@ -107,6 +109,49 @@ pub async fn leave_until(
     }
     client.shutdown().await;
     was_out
+}
+
+/// Adds member `number` at its new `address` to the replica group at `brokers`. Returns once the
+/// leader reports the member as a voter at that address.
+pub async fn change_address(stage: &Stage, brokers: &[String], (number, address): (u64, String)) {
+    let client = start(stage);
+    let add = MemberChange::Add { number, address: address.clone(), learner: false };
+    loop {
+        let found = query_status(&client, brokers).await;
+        let leader = found.iter().filter(|(it, _)| it.leads).max_by_key(|(it, _)| it.epoch);
+        let is_added = |member: &Member| {
+            (member.id, &member.address) == (number, &address)
+                && member.standing.as_deref() == Some("member")
+        };
+        if let Some((status, broker)) = leader {
+            if status.number == Some(number) || status.members.iter().any(is_added) {
+                break;
+            }
+            // The leader rejects the request while another change is in progress.
+            let _ = client.change_members(broker, &add).await;
+        }
+        stage.runtime.clock.sleep(PAUSE).await;
+    }
+    client.shutdown().await;
+}
+
+/// Makes the member at `survivor` continue alone after the others have lost their disks. Returns
+/// false if the group has a quorum again without that.
+pub async fn accept_loss(stage: &Stage, survivor: &String) -> bool {
+    let client = start(stage);
+    let accepted = loop {
+        // The member rejects the request while it still believes that the group has a quorum.
+        stage.runtime.clock.sleep(TRY_FOR).await;
+        if client.change_members(survivor, &MemberChange::AcceptLoss).await.is_ok() {
+            break true;
+        }
+        let found = query_status(&client, std::slice::from_ref(survivor)).await;
+        if found.iter().any(|(status, _)| status.trouble.is_none()) {
+            break false;
+        }
+    };
+    client.shutdown().await;
+    accepted
 }
 
 /// Promotes the member with the longest log in the newest epoch, and returns its address. Returns

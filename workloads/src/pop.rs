@@ -19,7 +19,8 @@ use crate::smaller::{Number, Planned, retain};
 use crate::stage::{Stage, Workload};
 
 /// The probes of this workload that at least one run must reach.
-pub const GOALS: [&str; 3] = [
+pub const GOALS: [&str; 4] = [
+    "a consumer used an expired handle",
     "a popped message was forgotten",
     "a popped message was given back",
     "a member asked for more time",
@@ -27,6 +28,9 @@ pub const GOALS: [&str; 3] = [
 
 /// The backoff after a pop that fails or returns no messages.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// The probability that a consumer stalls until its lease has expired before it changes the lease.
+const STALL_CHANCE: f64 = 0.25;
 
 /// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
@@ -253,7 +257,7 @@ impl Session<'_> {
                     }
                     popped.iter().for_each(|it| self.note(it, asked_ms));
                     for one in popped {
-                        self.finish(one).await;
+                        self.finish(one, asked_ms).await;
                     }
                 }
                 // Record the error and retry after a backoff.
@@ -291,7 +295,8 @@ impl Session<'_> {
     }
 
     /// Processes a popped message and acknowledges it, or simulates a failure.
-    async fn finish(&self, mut popped: Popped) {
+    /// The pop was requested at `popped_ms`.
+    async fn finish(&self, mut popped: Popped, popped_ms: u64) {
         let (clock, recorder) = (&self.stage.runtime.clock, &self.stage.recorder);
         let takes_ms = self.rng.below(self.plan.takes_ms_max + 1);
         clock.sleep(Duration::from_millis(takes_ms)).await;
@@ -305,8 +310,19 @@ impl Session<'_> {
             if way == 0 {
                 return;
             }
-            // From this point the broker may deliver the message to another consumer.
-            recorder.record(What::Released { group: group.clone(), queue: queue.clone(), offset });
+            let expires_ms = popped_ms + self.plan.lasts_ms;
+            if self.rng.chance(STALL_CHANCE) {
+                let stall = expires_ms.saturating_sub(recorder.now_ms()) + self.rng.below(3_000);
+                race(self.stage.quiet.stopped(), clock.sleep(Duration::from_millis(stall))).await;
+            }
+            // From this point the broker may deliver the message to another consumer. A request
+            // with an expired handle releases nothing, because the lease may belong to another
+            // consumer.
+            sometimes!("a consumer used an expired handle", recorder.now_ms() >= expires_ms);
+            if recorder.now_ms() < expires_ms {
+                let (group, queue) = (group.clone(), queue.clone());
+                recorder.record(What::Released { group, queue, offset });
+            }
             let lasts_ms = if way == 1 { 0 } else { self.plan.lasts_ms };
             let asked_ms = recorder.now_ms();
             let lasts = Duration::from_millis(lasts_ms);

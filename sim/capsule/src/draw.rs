@@ -26,6 +26,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         buggify: rng.stream("buggify").chance(0.5),
         probes: rng.stream("probes").chance(0.5),
         skips: rng.stream("skips").chance(0.9),
+        starts_directly: rng.stream("starts_directly").chance(0.5),
         cut_ms: None,
         together: false,
         phases,

@@ -113,8 +113,8 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
         _ => 0,
     };
     let lasts = match kind {
-        // The disk must stay slow until the node has finished its startup.
-        NemesisKind::SlowStart => lasts + SLOW_START_MIN,
+        // The fault must last until the node attempts its startup.
+        NemesisKind::SlowStart | NemesisKind::UnreadableTail => lasts + SLOW_START_MIN,
         NemesisKind::StalledDisk => lasts + STALL_MIN,
         NemesisKind::Absence => ABSENCE_MIN + lasts * 3,
         NemesisKind::PartialPartition => PARTIAL_PARTITION_MIN + halved(halved(lasts)),
@@ -162,7 +162,7 @@ fn halved(duration: Duration) -> Duration {
 }
 
 /// The `sometimes!` probes that mark a narrow window in which a crash or a stall is dangerous.
-const PROBES: [&str; 7] = [
+const PROBES: [&str; 11] = [
     "ha: a vote or a Raft entry was persisted",
     "ha: a leader began its epoch",
     "ha: a slave's log was cut",
@@ -170,6 +170,10 @@ const PROBES: [&str; 7] = [
     "ha: a follower caught up",
     "ha: a member was elected",
     "ha: a slave saved a table",
+    "store: the log tail was zeroed but not yet fsynced",
+    "store: a segment was created but not yet fsynced",
+    "store: a segment was removed from the end of the log",
+    "store: the queues were fsynced for a checkpoint",
 ];
 
 /// Path fragments that select the files slowed down by a `SlowFiles` fault.

@@ -27,6 +27,10 @@ pub struct Plan {
     /// waiting for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips: bool,
+    /// Whether brokers restart directly from their disks, as in production. Otherwise the runner
+    /// first recovers each store alone, so that the recovery invariants can inspect it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub starts_directly: bool,
     /// The simulated time in ms at which the run is stopped early, if any. The run then does not
     /// settle, and only violations seen up to that time count.
     #[serde(default)]

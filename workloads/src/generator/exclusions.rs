@@ -35,6 +35,8 @@ const LONG_OUTAGE: AnyOf = &[
     Fault(Kind::Refuse),
     Fault(Kind::SlowReader),
     Fault(Kind::StalledDisk),
+    Fault(Kind::UnreadableTail),
+    Fault(Kind::BadSector),
     Fault(Kind::FullDisk),
     Fault(Kind::RemoveMember),
     Fault(Kind::ClockJump),

@@ -132,7 +132,8 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(Kind::PowerFailInRecovery, Target::Broker, 2, span(1, 3)),
     fault(Kind::PowerFailAmid, Target::Broker, 3, span(1, 3)),
     fault(Kind::PowerFailInDanger, Target::Broker, 3, span(1, 3)),
-    fault(Kind::AtProbe, Target::Broker, 5, span(1, 3)).requires(REPLICATED),
+    fault(Kind::AtProbe, Target::Broker, 5, span(1, 3)),
+    fault(Kind::UnreadableTail, Target::Broker, 3, span(1, 2)),
     fault(Kind::Absence, Target::Broker, 1, span(1, 1)),
     // Operators and lost disks.
     fault(Kind::Promote, Target::Broker, 6, span(1, 2)).requires(PAIRS),

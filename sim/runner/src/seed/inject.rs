@@ -73,7 +73,17 @@ pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
             let for_ms = strike.lasts.as_millis() as u64;
             Some(vec![Fault::Network { what: format!("Removed for {for_ms} ms"), for_ms }])
         }
-        NemesisKind::Restore | NemesisKind::Convert | NemesisKind::AtProbe => Some(Vec::new()),
+        NemesisKind::UnreadableTail => {
+            alive(life)?;
+            control.kill(&node);
+            make_log_tail_unreadable(control, &node);
+            Some(vec![Fault::ProcessKill])
+        }
+        NemesisKind::Restore
+        | NemesisKind::Convert
+        | NemesisKind::AtProbe
+        | NemesisKind::AcceptLoss
+        | NemesisKind::ChangeAddress => Some(Vec::new()),
         NemesisKind::Stop | NemesisKind::PowerFailAmid | NemesisKind::PowerFailInDanger => {
             alive(life)?;
             Some(Vec::new())
@@ -162,6 +172,16 @@ fn add_bad_sector(control: &Control, node: &Node, place: u64) -> bool {
     }
 }
 
+/// Makes the page with the last byte of the CommitLog unreadable, if the log is not empty.
+fn make_log_tail_unreadable(control: &Control, node: &Node) {
+    let image = control.disk_image(node).cache;
+    let mut segments = image.iter().rev().filter(|(path, _)| path.contains("/commitlog/"));
+    let last_byte = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0);
+    if let Some((path, at)) = segments.find_map(|(path, bytes)| Some((path, last_byte(bytes)?))) {
+        bad_sector::page(control, node, path, at as u64);
+    }
+}
+
 /// A crash that is injected when a condition on the node's disk is met.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CrashTrigger {
@@ -245,7 +265,7 @@ pub(crate) fn undo(control: &Control, strike: &Strike) {
         NemesisKind::WritebackError => sync_error::in_background(control, &node, 0.0),
         NemesisKind::ReadError => io_error::reads(control, &node, 0.0),
         NemesisKind::WriteError => io_error::writes(control, &node, 0.0),
-        NemesisKind::BadSector => bad_sector::mend(control, &node),
+        NemesisKind::BadSector | NemesisKind::UnreadableTail => bad_sector::mend(control, &node),
         _ => {}
     }
 }

@@ -52,6 +52,7 @@ fn between(control: &Control, (node, other): (&Node, &Node), strike: &Strike) {
                         let tail = Some(Latency::between(delay, TAIL_MAX));
                         latency::one_way(control, from, to, tail);
                     }
+                    // One packet in `percent` is lost. Saved reproducers depend on that meaning.
                     NemesisKind::Loss => loss::one_way(control, from, to, Some(strike.percent)),
                     NemesisKind::Refuse => {
                         let chance = strike.percent as f64 / 100.0;

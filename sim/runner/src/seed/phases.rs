@@ -42,6 +42,7 @@ const LEAVE_MAX: Duration = Duration::from_secs(120);
 /// Runs `plan` in `world`, which must have the plan's seed, and returns the outcome.
 pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     world.probes().set_buggify(plan.buggify);
+    world.probes().record_assertions();
     world.trace().allow(EVENTS_MAX);
     runtime::sometimes!("runner: a goal that cannot hold", plan.seed != world.seed());
     let control = world.control();
@@ -144,6 +145,7 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
     let observer = Observer::new(control.clone(), recorder.clone(), watch, policy);
     let mut director = Director::new(control.clone(), observer, recorder);
     director.namesrv = addresses;
+    director.starts_directly = plan.starts_directly;
     director.has_accounts = plan.brokers.iter().any(|broker| broker.accounts);
     for node in namesrvs {
         director.add_server(Server::new(node, Role::Namesrv));

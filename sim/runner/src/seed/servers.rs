@@ -148,23 +148,29 @@ pub(crate) fn is_master(control: &Control, server: &Server) -> bool {
     }
 }
 
-/// Starts a server on its idle node and reports its events to `to`. Returns once the server's task
-/// is spawned, recovery has failed, or the node has died.
-///
-/// A broker's recovery is observed separately before it starts, because otherwise the data that one
-/// recovery truncated could not be accounted for after the next. `twice` repeats the recovery
-/// without traffic. A running broker shuts down when `stop` is signalled.
+/// How often the runner recovers a store alone and inspects it before the broker starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Inspections {
+    /// The broker starts directly from its disk.
+    None,
+    Once,
+    /// The second recovery must change nothing.
+    Twice,
+}
+
+/// Starts a server on an idle node and reports its lifecycle as [`News`]. Returns once the startup
+/// has begun or the node has died. A broker shuts down gracefully when `stop` is raised.
 pub(crate) async fn start(
     control: Control,
     server: Server,
-    (twice, stop): (bool, Stop),
+    (inspections, stop): (Inspections, Stop),
     to: UnboundedSender<News>,
 ) {
     let node = server.node.clone();
     match server.role {
         Role::Namesrv => start_namesrv(&control, node, to).await,
         Role::Broker(config) => {
-            start_broker(&control, node, (*config, server.served), (twice, stop), to).await
+            start_broker(&control, node, (*config, server.served), (inspections, stop), to).await
         }
     }
 }
@@ -190,7 +196,7 @@ async fn start_broker(
     control: &Control,
     node: Node,
     (config, served): (BrokerConfig, LastServed),
-    (twice, stop): (bool, Stop),
+    (inspections, stop): (Inspections, Stop),
     to: UnboundedSender<News>,
 ) {
     let before = control.disk_image(&node);
@@ -207,7 +213,8 @@ async fn start_broker(
             let laid = control.lay_file(&node, path, text.as_bytes());
             laid.expect("the path is a constant below the root");
         }
-    } else if !is_cut && !is_elected {
+    } else if !is_cut && !is_elected && inspections != Inspections::None {
+        let twice = inspections == Inspections::Twice;
         let seen = watch_recovery(control, &node, &config.store, before, twice).await;
         let Some(seen) = seen else {
             return;

@@ -22,7 +22,7 @@ use workloads::{Recorder, Stage, Workload};
 use super::availability::{self, Served};
 use super::inject::CrashTrigger;
 use super::observer::Observer;
-use super::servers::{self, DOWN, News, Server};
+use super::servers::{self, DOWN, Inspections, News, Server};
 use super::{class, inject};
 
 /// How long a broker may accept messages before its startup call returns, in ms.
@@ -67,6 +67,8 @@ pub(crate) struct Director {
     pub(crate) namesrv: Vec<String>,
     /// Whether the brokers have access control enabled.
     pub(crate) has_accounts: bool,
+    /// Whether brokers restart without an inspection of their recovery.
+    pub(crate) starts_directly: bool,
     /// Signals producers to stop sending.
     pub(crate) quiet: Stop,
     /// Signals clients to shut down.
@@ -125,6 +127,7 @@ impl Director {
             recorder,
             namesrv: Vec::new(),
             has_accounts: false,
+            starts_directly: false,
             quiet: Stop::new(),
             leave: Stop::new(),
             servers: BTreeMap::new(),
@@ -382,6 +385,8 @@ impl Director {
             NemesisKind::Promote => self.promote_slave_of(&node),
             NemesisKind::RemoveMember => self.remove_for(&node, strike.lasts),
             NemesisKind::Convert => self.convert(&strike),
+            NemesisKind::AcceptLoss => self.lose_majority(&node, strike.lasts),
+            NemesisKind::ChangeAddress => self.change_address(&node),
             NemesisKind::AtProbe => self.wait_at_probe(&strike),
             _ => {}
         }
@@ -544,11 +549,15 @@ impl Director {
             if servers::is_master(&self.control, &server) {
                 self.starting_masters.insert(node.clone(), self.control.now_true_ms());
             }
-            let twice = self.rng.chance(0.5);
+            let inspections = match self.rng.chance(0.5) {
+                _ if self.starts_directly => Inspections::None,
+                true => Inspections::Twice,
+                false => Inspections::Once,
+            };
             let stop = Stop::new();
             self.stops.insert(node.clone(), stop.clone());
             let (control, to) = (self.control.clone(), self.news.0.clone());
-            let start = servers::start(control, server, (twice, stop), to);
+            let start = servers::start(control, server, (inspections, stop), to);
             self.control.spawn_on(&self.stagehand, start);
             if let Some(crash_trigger) = self.recovery_crashes.remove(node) {
                 self.crash_when_triggered(node, crash_trigger);

@@ -1,6 +1,7 @@
-//! Faults that take several steps: backup and restore, converting a single broker to a group, and
-//! faults that wait at a probe.
+//! Faults that take several steps: backup and restore, converting a single broker to a group,
+//! accepting the loss of a majority, address changes, and faults that wait at a probe.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use invariants::ledger::Fault;
@@ -17,7 +18,66 @@ use super::{Director, Operations, Step};
 /// restored replica is safe only while the others are reachable.
 const RESTART_DOWNTIME: Duration = Duration::from_millis(500);
 
+/// The distance between a replica's old and new ports after an address change.
+const PORT_STEP: u16 = 100;
+
 impl Director {
+    /// Destroys the disks of all other members of `survivor`'s group, and lets an operator run
+    /// `accept-loss`. The other members return with empty stores after `downtime`.
+    pub(super) fn lose_majority(&mut self, survivor: &Node, downtime: Duration) {
+        let Some((_, address)) = self.broker_of(survivor) else { return };
+        for member in self.group_of(survivor.name()).iter().filter(|it| *it != survivor) {
+            self.lose_disk(member);
+            self.ended_for(member, downtime);
+        }
+        let stage = self.stage(&self.stagehand);
+        self.operate(async move {
+            let accepted = workloads::operator::accept_loss(&stage, &address).await;
+            runtime::sometimes!("runner: the loss of a majority was accepted", accepted);
+        });
+    }
+
+    /// Replaces a group member with an empty one on other ports, and lets an operator add the new
+    /// address under the old name.
+    pub(super) fn change_address(&mut self, node: &Node) {
+        let Some(Role::Broker(config)) = self.servers.get_mut(node).map(|it| &mut it.role) else {
+            return;
+        };
+        let (Some(peers), Some(ha_listen)) = (&mut config.peers, &mut config.ha_listen) else {
+            return;
+        };
+        (config.listen, *ha_listen) = (next_port(&config.listen), next_port(ha_listen));
+        peers.addresses.insert(peers.own, ha_listen.clone());
+        let member = (peers.own, ha_listen.clone());
+        self.lose_disk(node);
+        self.ended(node);
+        let group = self.group_of(node.name());
+        let brokers: Vec<String> =
+            group.iter().filter_map(|it| self.broker_of(it)).map(|(_, listen)| listen).collect();
+        let stage = self.stage(&self.stagehand);
+        self.operate(async move {
+            workloads::operator::change_address(&stage, &brokers, member).await;
+            runtime::sometimes!("runner: a member voted at a new address");
+        });
+    }
+
+    fn lose_disk(&mut self, node: &Node) {
+        self.log(node, "loses its disk");
+        self.control.power_fail(node);
+        wiped_disk::wipe(&self.control, node);
+        self.observer.fault(node.name(), Fault::DiskLost);
+    }
+
+    /// Runs an operator's action in the background. The run does not settle before it completes.
+    fn operate(&self, action: impl Future<Output = ()> + Send + 'static) {
+        let pending = self.removed_replicas.clone();
+        pending.fetch_add(1, Ordering::Relaxed);
+        self.control.spawn_on(&self.stagehand, async move {
+            action.await;
+            pending.fetch_sub(1, Ordering::Relaxed);
+        });
+    }
+
     /// Adds and starts the brokers. A group that is converted later starts as a single broker.
     pub(crate) fn add_brokers(&mut self, brokers: Vec<Server>, strikes: &[Strike]) {
         let group_of = |server: &Server| match &server.role {
@@ -134,4 +194,11 @@ impl Director {
         };
         self.servers.keys().filter(|at| name(at).as_ref() == Some(&wanted)).cloned().collect()
     }
+}
+
+/// Returns `address` with a higher port.
+fn next_port(address: &str) -> String {
+    let mut address: std::net::SocketAddr = address.parse().expect("the runner built the address");
+    address.set_port(address.port() + PORT_STEP);
+    address.to_string()
 }
