@@ -83,6 +83,8 @@ struct Source<'a> {
 /// A cursor over one queue.
 struct Queue<'a> {
     files: &'a QueueFiles,
+    /// The queue offset below which a topic deletion removed the messages.
+    deleted_below: u64,
     /// The next expected queue offset. `None` until the log has had a record of this queue.
     next: Option<u64>,
     /// The first queue offset and the bytes of the most recently read block.
@@ -108,7 +110,8 @@ impl<'a> Queues<'a> {
     ) -> Self {
         let mut queues: BTreeMap<&str, BTreeMap<u32, Queue<'_>>> = BTreeMap::new();
         for files in files {
-            let queue = Queue { files, next: None, at: 0, bytes: Bytes::new() };
+            let deleted_below = deleted.first(&files.topic, files.queue_id);
+            let queue = Queue { files, deleted_below, next: None, at: 0, bytes: Bytes::new() };
             queues.entry(&files.topic).or_default().insert(files.queue_id, queue);
         }
         let count = files.len() as u64;
@@ -274,6 +277,11 @@ impl Reporter<'_> {
                 return self.add(queue, Kind::Unread, queue_offset, error.to_string());
             }
             Slot::Nothing => return,
+            // The record of a deleted message is skipped, but its entry can remain in the file.
+            Slot::Entry(_) if queue_offset < queue.deleted_below => {
+                self.counts.gone += 1;
+                return;
+            }
             Slot::Garbage => format!("entry {queue_offset} is invalid"),
             Slot::Entry(entry) if entry.is_filler() => {
                 format!("entry {queue_offset} is a filler, but no later message is in the log")

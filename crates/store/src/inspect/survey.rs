@@ -125,6 +125,8 @@ impl Survey {
             // The delay index is not checked, because it can be rebuilt from the log.
             ("delay", true) => {}
             ("commitlog" | "consumequeue", true) | ("checkpoint" | "lock" | "queues", false) => {}
+            // Truncated records, work that is pending for the next startup, and an empty ring.
+            ("cut", true) | ("cut-to" | "rebuild-queues" | "ring.unused", false) => {}
             ("ring", false) => self.has_ring = true,
             ("abort", false) => self.unclean = true,
             // If the index is configured to be elsewhere, a directory at the default path is not

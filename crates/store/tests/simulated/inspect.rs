@@ -211,6 +211,22 @@ fn checkpoint_tables_and_stray_files_are_checked() {
 }
 
 #[test]
+fn entries_of_deleted_messages_are_not_dangling() {
+    finds(&[], |image| {
+        image.files.insert("deleted.json".into(), br#"{"topics":{"Orders":{"0":2}}}"#.to_vec());
+    });
+}
+
+#[test]
+fn files_of_truncation_and_direct_io_belong_to_a_store() {
+    finds(&[], |image| {
+        for path in ["cut/00000000000000000000", "cut-to", "rebuild-queues", "ring.unused"] {
+            image.files.insert(path.into(), b"0".to_vec());
+        }
+    });
+}
+
+#[test]
 fn torn_tail_after_an_unclean_shutdown_is_not_an_error() {
     let report = found_in(|image| {
         image.files.insert("abort".into(), Vec::new());
