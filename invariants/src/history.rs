@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use message::{Message, MessageExt, MessageQueue, PhysicalOffset, QueueOffset, property};
 
+pub use crate::administered::{Administered, Basis, Mismatch};
 use crate::digest::Digest;
 pub use crate::due::Delay;
 use crate::identity::Identity;
@@ -446,6 +447,8 @@ pub enum What {
     Asked(Asked),
     /// A client received the response to a query by key.
     Queried(Queried),
+    /// An operator ran a procedure of administrative requests.
+    Administered(Administered),
     /// A broker acknowledged the creation of a topic or consumer group.
     Created {
         /// The broker that created the entry.

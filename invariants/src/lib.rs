@@ -15,6 +15,8 @@
 //!
 //! `README.md` lists all invariants. Each family of invariants has its own directory.
 
+mod admin;
+mod administered;
 mod consumer;
 mod data_loss;
 mod delay;
@@ -88,6 +90,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         pop::all(),
         transactions::all(),
         name_servers::all(),
+        admin::all(),
         liveness::all(),
     ];
     families.into_iter().flatten().collect()

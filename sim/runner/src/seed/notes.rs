@@ -79,6 +79,7 @@ fn kind(what: &What) -> &'static str {
         What::Asked(_) => "asked",
         What::ReadBack { .. } => "read-back",
         What::Queried(_) => "queried",
+        What::Administered(_) => "administered",
         What::Created { .. } => "created",
         What::Listed { .. } => "listed",
         What::ReadAgain { .. } => "read-again",

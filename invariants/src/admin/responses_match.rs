@@ -1,0 +1,141 @@
+//! A1: administrative responses are well formed and agree with the operator's earlier requests.
+
+use std::collections::BTreeSet;
+
+use crate::disk::NodeDisk;
+use crate::history::{Administered, Basis, Event, What};
+use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::{Entry, Fault};
+use crate::promise::Replication;
+use crate::world::World;
+
+/// The time after which a broker may expire a client's registration or lease.
+const PROCEDURE_MS_MAX: u64 = 60_000;
+/// The maximum time between the start of a shutdown or failover and its entry in the fault log.
+const LOGGED_WITHIN_MS: u64 = 15_000;
+
+/// Checks A1; see [`Invariant::claim`] for its statement.
+#[derive(Debug, Default)]
+pub(crate) struct ResponsesMatch;
+
+/// The statement of A1.
+const CLAIM: Claim = Claim {
+    id: "A1",
+    sentence: "An administrative response is well formed and agrees with what the operator changed \
+        or sent before, and an invalid request is rejected.",
+    source: "docs/guarantees.md, and RocketMQ's responses as described in protocol.md",
+    limits: "The workload computes the expected responses, and a timeout ends its procedure without \
+        a result. A disk fault excuses all later mismatches of its broker, except malformed \
+        responses and accepted invalid requests. A failover excuses the loss of topics, groups, \
+        offsets and POP state.",
+};
+
+impl Invariant for ResponsesMatch {
+    fn claim(&self) -> &'static Claim {
+        &CLAIM
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        check(world, event, found, |basis| basis.is_none_or(|basis| basis == Basis::Request));
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+        // A fault that excuses a mismatch can be logged after the mismatch.
+        for event in world.history.events() {
+            check(world, event, found, |basis| basis.is_some_and(|basis| basis != Basis::Request));
+        }
+    }
+}
+
+/// Checks `event` if it is a procedure and `is_due` accepts the basis of its mismatch.
+fn check(world: &World<'_>, event: &Event, found: &mut Found, is_due: fn(Option<Basis>) -> bool) {
+    let What::Administered(run) = &event.what else { return };
+    let basis = run.mismatch.as_ref().map(|mismatch| mismatch.basis);
+    if !is_due(basis) || basis.is_some_and(|basis| is_excused(world, run, event.at_ms, basis)) {
+        return;
+    }
+    found.check(run.mismatch.is_none(), [event.index], || {
+        let details = run.mismatch.as_ref().map_or("", |mismatch| &mismatch.details);
+        format!("{} on {}: {details}", run.procedure, run.broker_name)
+    });
+}
+
+/// Returns true if a fault may have changed the state on which the expected response was based.
+fn is_excused(world: &World<'_>, run: &Administered, ended_ms: u64, basis: Basis) -> bool {
+    let Some(broker) = world.cluster.get(&run.broker_name) else { return false };
+    let entries: Vec<&Entry> = (broker.copies.iter())
+        .flat_map(|replica| world.ledger.of(&replica.node))
+        .filter(|entry| entry.at_ms <= ended_ms + LOGGED_WITHIN_MS)
+        .collect();
+    let first_master = broker.copies.first().filter(|_| broker.replication != Replication::Raft);
+    let elected = entries.iter().filter(|entry| matches!(entry.fault, Fault::Leads { .. }));
+    let leaders: BTreeSet<&String> =
+        elected.map(|entry| &entry.node).chain(first_master.map(|it| &it.node)).collect();
+    let has_failed_over = leaders.len() > 1;
+    let has_lost_files =
+        entries.iter().any(|it| it.fault == Fault::DiskLost || it.fault.damage().is_some());
+    let is_disturbed = ended_ms - run.started_ms > PROCEDURE_MS_MAX
+        || entries.iter().any(|entry| disturbs(entry, run.started_ms, ended_ms));
+    match basis {
+        Basis::Request => false,
+        Basis::Process => is_disturbed,
+        Basis::Leader => is_disturbed || has_failed_over,
+        Basis::Disk => has_lost_files,
+        Basis::Tables => has_lost_files || has_failed_over,
+    }
+}
+
+/// Returns true if a fault can make a valid request fail, or can remove the procedure's state.
+fn disturbs(entry: &Entry, started_ms: u64, ended_ms: u64) -> bool {
+    match &entry.fault {
+        // A broker that is shutting down still responds, although its store is closing.
+        Fault::Stopped | Fault::GaveUp => started_ms <= entry.at_ms,
+        Fault::Deleted(_) | Fault::Clock { .. } => (started_ms..=ended_ms).contains(&entry.at_ms),
+        fault => {
+            let is_of_disk =
+                fault.is_disk_error() || fault.damage().is_some() || *fault == Fault::NoSpace;
+            is_of_disk && entry.at_ms <= ended_ms
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Mismatch;
+    use crate::promise::Flush;
+    use crate::testing::{Run, queue};
+
+    /// Runs a procedure after `fault`, and returns the run and the procedure's event.
+    fn administer(fault: Fault, basis: Option<Basis>) -> (Run, usize) {
+        let mut run = Run::new(ResponsesMatch, Flush::Sync);
+        run.fault(fault);
+        run.pass(1_000);
+        let mismatch = basis.map(|basis| Mismatch { basis, details: "a wrong value".to_owned() });
+        let (procedure, broker_name) = ("Settings".to_owned(), queue().broker_name);
+        let result = Administered { procedure, broker_name, started_ms: run.now_ms(), mismatch };
+        let event = run.event(What::Administered(result));
+        run.quiet(&[]);
+        (run, event)
+    }
+
+    #[test]
+    fn a_procedure_without_a_mismatch_passes() {
+        administer(Fault::ProcessKill, None).0.assert_green();
+    }
+
+    #[test]
+    fn a_restart_does_not_excuse_a_mismatch() {
+        for basis in [Basis::Request, Basis::Process, Basis::Leader, Basis::Disk, Basis::Tables] {
+            let (run, event) = administer(Fault::PowerLoss, Some(basis));
+            run.assert_red(&[event]);
+        }
+    }
+
+    #[test]
+    fn a_lost_disk_excuses_a_lost_setting_but_not_a_malformed_response() {
+        administer(Fault::DiskLost, Some(Basis::Disk)).0.assert_no_violation();
+        let (run, event) = administer(Fault::DiskLost, Some(Basis::Request));
+        run.assert_red(&[event]);
+    }
+}
