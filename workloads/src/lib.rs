@@ -1,9 +1,10 @@
 //! Client workloads, one traffic pattern per module, and the scenarios that combine them with
 //! faults.
 //!
-//! *Invariant:* a workload accesses the cluster only through `hotfire_client`, so the same code can
-//! drive a real cluster. Workloads record what they observe and leave all checking to `invariants`.
+//! *Invariant:* a workload accesses the cluster only over the network, so the same code can drive
+//! a real cluster. Workloads record what they observe, and `invariants` determines the violations.
 
+pub mod admin;
 mod attempts;
 mod body;
 pub mod consume;

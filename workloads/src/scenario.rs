@@ -282,6 +282,11 @@ pub enum Run {
         /// The number of topics and groups that each client creates.
         creations: Span,
     },
+    /// An operator who administers and monitors the brokers, and sends invalid requests.
+    Admin {
+        /// The number of procedures that the operator runs.
+        procedures: Span,
+    },
     /// Operators that poll the name servers for the broker list.
     Watch {
         /// The number of operators.

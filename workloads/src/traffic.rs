@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::scenario::{Run, Scenario, Span};
 use crate::smaller::{Number, Planned};
 use crate::stage::Workload;
-use crate::{consume, create, delay, delete, lookup, pop, produce, resend, transact, watch};
+use crate::{admin, consume, create, delay, delete, lookup, pop, produce, resend, transact, watch};
 
 /// The number of topics if the scenario does not specify it.
 const TOPICS: Span = Span { low: 1, high: 2 };
@@ -64,6 +64,8 @@ traffic! {
     Delay(delay::Plan),
     /// Producers of transactional messages.
     Transact(transact::Plan),
+    /// An operator who administers and monitors the brokers.
+    Admin(admin::Plan),
     /// Operators that poll the name servers.
     Watch(watch::Plan),
 }
@@ -182,6 +184,9 @@ pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
                 Traffic::Consume(consume::plan(&rng, &knobs))
             }
             Run::Resend => Traffic::Resend(resend::plan(&rng, number(at), &topics[0], lasts_ms)),
+            Run::Admin { procedures } => {
+                Traffic::Admin(admin::plan(&rng, number(at), procedures, lasts_ms))
+            }
             Run::Watch { watchers } => Traffic::Watch(watch::plan(&rng, number(at), watchers)),
             Run::Pop { groups, members } => {
                 let knobs = pop::Knobs { first: number(at), groups, members, topics };

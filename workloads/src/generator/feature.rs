@@ -32,6 +32,7 @@ pub(super) enum Feature {
     Create,
     Delete,
     Watch,
+    Admin,
     Consume,
     Ordered,
     OffsetResets,

@@ -62,6 +62,7 @@ pub(super) const OPERATORS: &[WorkloadRow] = &[
     (Create, 6, &[], Run::Create { creators: FEW, creations: span(5, 15) }),
     (Delete, 6, &[], Run::Delete { operators: ONE, deletions: span(2, 5) }),
     (Watch, 6, &[], Run::Watch { watchers: ONE }),
+    (Feature::Admin, 15, &[], Run::Admin { procedures: span(6, 14) }),
 ];
 
 const fn produce(odd: bool) -> Run {
