@@ -2,14 +2,16 @@
 
 use broker::{BrokerConfig, Peers};
 use hotfire_client::Credentials;
+use runtime::Rng;
 use sim::Node;
 use sim_capsule::{BrokerPlan, Flush, Replication};
 use store::{Copies, FlushMode, Hours, PoolConfig, Retention, StoreConfig};
+use workloads::admin::METRICS_PORT;
 
 /// The port of every name server.
 pub(crate) const NAMESRV_PORT: u16 = 9876;
 /// The port of every broker.
-const BROKER_PORT: u16 = 10_911;
+pub(crate) const BROKER_PORT: u16 = 10_911;
 
 /// The replication port of every broker.
 pub(crate) const SLAVES_PORT: u16 = 10_912;
@@ -47,16 +49,18 @@ fn pool(plan: &BrokerPlan) -> PoolConfig {
 
 /// The path of the ACL file on brokers that have access control enabled.
 pub(crate) const ACL_FILE: &str = "accounts.yml";
-/// The contents of the ACL file. All clients share one account.
+/// The contents of the ACL file. All clients except the `admin` workload share one account.
 pub(crate) const ACCOUNTS: &str = "accounts:
 - {accessKey: everybody, secretKey: 12345678, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}
+- {accessKey: operator, secretKey: 12345678, admin: true, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}
 ";
 
 /// Returns a client's credentials. The first producer gets a wrong secret key, so none of its
 /// messages may be stored.
 pub(crate) fn credentials(client: &str) -> Credentials {
     let secret_key = if client == "producer-0" { "87654321" } else { "12345678" };
-    Credentials { access_key: "everybody".to_owned(), secret_key: secret_key.to_owned() }
+    let access_key = if client.starts_with("admin-") { "operator" } else { "everybody" };
+    Credentials { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() }
 }
 
 /// Returns a broker's configuration. `master` is the node of the first broker with the same broker
@@ -125,6 +129,16 @@ pub(crate) fn broker_config(
             .unwrap_or(usual.transaction_check_interval_ms),
         ..usual
     }
+}
+
+/// Opens a broker's HTTP endpoints, and enables a random subset of the features that change no
+/// guarantee. Only runs with the `admin` workload use this configuration.
+pub(crate) fn enable_optional_features(config: &mut BrokerConfig, node: &Node, rng: &Rng) {
+    config.metrics_listen = Some(format!("{}:{METRICS_PORT}", node.ip()));
+    config.advertise = rng.chance(0.3).then(|| config.listen.clone());
+    config.store.warm = rng.chance(0.3);
+    config.store_replies = rng.chance(0.7);
+    config.trace_topic = rng.chance(0.3);
 }
 
 /// Configures a broker as a member of a replica group. `own` is the broker's node, and `all` are

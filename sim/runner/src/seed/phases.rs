@@ -23,7 +23,7 @@ use super::director::{Client, Director};
 use super::log::Log;
 use super::observer::Observer;
 use super::servers::{Role, Server};
-use super::{notes, verdict};
+use super::{newcomer, notes, offline, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The node of the client that waits for consumers to drain and reads all queues back.
@@ -59,6 +59,10 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         }
         director.observer.catch_up();
         stalls.extend(director.outage().map(|outage| verdict::stall(&outage, &director)));
+        if plan.cut_ms.is_none() && stalls.is_empty() && director.observer.failed().is_none() {
+            stalls.extend(offline::inspect(&director).await);
+            stalls.extend(newcomer::join(&director).await);
+        }
         (director, stalls)
     };
     let (director, stalls) = log.watch(|| world.block_on(played));
@@ -116,6 +120,13 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
             let members = plan.brokers.iter().filter(|other| other.name() == broker.name());
             let members: Vec<Node> = members.map(|other| control.node(&other.node)).collect();
             super::config::elect(&mut config, &node, &members, broker.preferred_leader);
+        }
+        if plan.traffic.iter().any(|traffic| matches!(traffic, Traffic::Admin(_))) {
+            super::config::enable_optional_features(
+                &mut config,
+                &node,
+                &control.stream("features"),
+            );
         }
         if let Some(bytes) = broker.disk_bytes {
             sim::fault::full_disk::capacity(control, &node, bytes);
