@@ -32,7 +32,8 @@ pub(crate) enum Command {
     CheckDeterminism(DeterminismOptions),
     /// Merge the reports of several shards; exit 1 if they contain a failure
     Merge(MergeOptions),
-    /// List faults, probes and invariants that were exercised too rarely; exit 1 if there are any
+    /// List faults, probes and invariants that were exercised too rarely, or measure line coverage;
+    /// exit 1 if a floor is missed
     Coverage(CoverageOptions),
     /// Run the mutants (deliberate bugs) and show which invariant kills each, after how many seeds
     Mutants(MutantOptions),
@@ -126,8 +127,27 @@ pub(crate) struct MergeOptions {
 #[derive(Args)]
 pub(crate) struct CoverageOptions {
     /// Report files written by `cargo sim run --json` or `cargo sim merge`, evaluated as one run
-    #[arg(required = true)]
+    #[arg(required_unless_present = "lines", conflicts_with_all = ["lines", "runner", "jobs", "json"])]
     pub(crate) reports: Vec<PathBuf>,
+    /// Run this many seeds of the default mix and report line coverage by crate
+    #[arg(long, value_name = "SEEDS")]
+    pub(crate) lines: Option<u64>,
+    #[command(flatten)]
+    pub(crate) of_lines: LinesOptions,
+}
+
+/// The options that apply only to `coverage --lines`.
+#[derive(Args)]
+pub(crate) struct LinesOptions {
+    /// With --lines, use this instrumented runner instead of building a runner
+    #[arg(long, value_name = "RUNNER")]
+    pub(crate) runner: Option<PathBuf>,
+    /// With --lines, run this many processes in parallel [default: one per CPU]
+    #[arg(long)]
+    pub(crate) jobs: Option<usize>,
+    /// With --lines, write the line counts of each crate and file to this file as JSON
+    #[arg(long, value_name = "FILE")]
+    pub(crate) json: Option<PathBuf>,
 }
 
 /// Selects a run, either by scenario and seed or by file.

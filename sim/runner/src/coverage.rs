@@ -37,6 +37,8 @@ pub(crate) struct Floors {
     harm: BTreeMap<String, u64>,
     /// The `sometimes!` probes that the simulator cannot reach, each with the reason.
     goals_elsewhere: BTreeMap<String, String>,
+    /// The minimum percentage of each crate's lines that `coverage --lines` must execute.
+    lines: BTreeMap<String, f64>,
 }
 
 impl Floors {
@@ -127,6 +129,9 @@ impl Floors {
 /// # Errors
 /// Returns an error if a report or the threshold file cannot be read.
 pub(crate) fn coverage(options: &CoverageOptions) -> Result<bool, RunnerError> {
+    if let Some(seeds) = options.lines {
+        return crate::lines::measure(seeds, &options.of_lines, &Floors::read()?.lines);
+    }
     let report = Report::read(&options.reports)?;
     let missed = evaluate(&report.totals)?;
     if let Some(words) = &missed {
@@ -198,6 +203,7 @@ mod tests {
             faults: [("kill".to_owned(), 20)].into(),
             harm: [("delivered_again".to_owned(), 5_000)].into(),
             goals_elsewhere: [("a far goal".to_owned(), "needs a real disk".to_owned())].into(),
+            lines: BTreeMap::new(),
         }
     }
 

@@ -29,6 +29,14 @@ pub(crate) enum RunnerError {
         /// A description of the problem.
         problem: String,
     },
+    /// An external program is missing or failed.
+    #[error("failed to run {program}: {problem}")]
+    Tool {
+        /// The program.
+        program: String,
+        /// A description of the problem.
+        problem: String,
+    },
     /// A canary failure was not reported, so a passing run cannot be trusted.
     #[error("FAILURE DETECTION IS BROKEN: {0}; the results cannot be trusted")]
     CanaryMissed(String),

@@ -18,6 +18,7 @@ mod failure;
 mod fingerprint;
 mod host;
 mod job;
+mod lines;
 mod meter;
 mod mutant_builder;
 mod mutants;
