@@ -352,6 +352,9 @@ impl Ha {
         // Resend the pending offset commits first, because the previous connection may have been to
         // another master.
         let (mut again, mut is_complete) = (true, false);
+        if runtime::buggify!("ha: the first acknowledgement is late") {
+            shared.handles.clock.sleep(BACKOFF).await;
+        }
         loop {
             let held = store.held().reached();
             // Read `appended` after `held`, so that `held <= appended`.
@@ -379,6 +382,10 @@ impl Ha {
             runtime::always!(
                 held <= appended,
                 "a slave acknowledged {held} but appended only {appended}"
+            );
+            runtime::always!(
+                held <= store.held().reached(),
+                "a slave acknowledged data before it was durable"
             );
             frame::write(to, &Frame::Ack { appended, held }).await?;
             if let Some(commits) = shared.tables.commits(std::mem::take(&mut again)) {

@@ -284,6 +284,10 @@ impl Replicas {
             "the commit point {replicated} has no quorum of voters"
         );
         drop(connected);
+        runtime::always!(
+            replicated <= self.store.appended().reached(),
+            "the commit point {replicated} is beyond the leader's log"
+        );
         // Update the replicated offset first, so that a task that sees the new commit point also
         // sees whether it is replicated.
         self.replicated.fetch_max(replicated, Ordering::AcqRel);
@@ -296,10 +300,6 @@ impl Replicas {
                 if let Some(lead) = self.leadership().as_mut() {
                     lead.is_settled = true;
                 }
-                runtime::always!(
-                    replicated <= self.store.appended().reached(),
-                    "the commit point {replicated} is beyond the leader's log"
-                );
                 self.store.agree(replicated);
             }
             return;

@@ -41,6 +41,8 @@ struct Mutant {
     /// The first seed to try.
     #[serde(default = "one")]
     from: u64,
+    /// A reproducer to run instead of seeds, as a path from the workspace root.
+    reproducer: Option<PathBuf>,
     /// Where such a bug was seen, or why it is plausible.
     source: String,
 }
@@ -53,6 +55,9 @@ impl Mutant {
 
     /// Returns the runs that may be used to kill the mutant.
     fn jobs(&self) -> Result<Vec<Job>, RunnerError> {
+        if let Some(path) = &self.reproducer {
+            return Ok(vec![Job::Capsule(workspace_root().join(path))]);
+        }
         match &self.scenario {
             None => schedule::mix(self.from, self.budget),
             Some(scenario) => {
