@@ -15,6 +15,8 @@ use crate::stage::Stage;
 
 /// The time limit of each request.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(8);
+/// How often a pop is retried after a failed read, which a `buggify!` site can cause at any time.
+const POP_RETRIES_MAX: usize = 12;
 
 /// The responses of a broker that is temporarily unable to serve, or to confirm, a valid request.
 const TRANSIENT: [ResponseCode; 5] = [
@@ -154,7 +156,14 @@ impl Session {
 
     /// Sends a request and returns the response, unless the response reports a transient failure.
     pub(super) async fn call(&self, request: RemotingCommand) -> Step<Response> {
-        let response = self.call_as(self.stage.credentials.as_ref(), request).await?;
+        let mut response = self.call_as(self.stage.credentials.as_ref(), request.clone()).await?;
+        for _ in 0..POP_RETRIES_MAX {
+            let remark = response.command.remark.as_deref().unwrap_or_default();
+            if response.request != RequestCode::POP_MESSAGE || !remark.ends_with("from the disk") {
+                break;
+            }
+            response = self.call_as(self.stage.credentials.as_ref(), request.clone()).await?;
+        }
         match response.is_transient() {
             true => Err(response.interrupted()),
             false => Ok(response),
