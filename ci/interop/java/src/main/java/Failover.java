@@ -74,7 +74,11 @@ public class Failover {
         BufferedReader marks = new BufferedReader(new InputStreamReader(System.in));
         while (marks.readLine() != null) {
             if (!consumes) {
-                // The topic exists by now.
+                // On a busy machine, the first sends can time out and close the connection to the name server.
+                // That would fail the consumer's startup, so wait until a send has succeeded.
+                while (acknowledged.isEmpty()) {
+                    Thread.sleep(100);
+                }
                 consumer.start();
                 consumes = true;
             }
