@@ -189,7 +189,15 @@ async fn kill_leader(args: DrillArgs) -> Result<(), Failure> {
         cluster.members[leader] = Some(cluster.spawn_member(leader)?);
         rounds.push(round);
     }
-    let missing = missing(&tool, acknowledged.clone()).await?;
+    let clock = &tool.runtime.clock;
+    let deadline = clock.monotonic() + READY_MAX;
+    let missing = loop {
+        match missing(&tool, acknowledged.clone()).await {
+            // The client's cached route may still name the leader that was killed last.
+            Err(_) if clock.monotonic() < deadline => clock.sleep(STEADY_PERIOD).await,
+            result => break result?,
+        }
+    };
     producer.shutdown().await;
     tool.client.shutdown().await;
     let rows = rounds.iter().map(|round| {
