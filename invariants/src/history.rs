@@ -588,7 +588,7 @@ pub struct Event {
     pub what: What,
 }
 
-/// One send attempt, from its start to its outcome.
+/// One send attempt and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sent {
     /// The identity of the attempt.

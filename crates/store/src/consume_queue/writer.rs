@@ -70,7 +70,7 @@ impl Writer {
     }
 
     /// Resets a queue whose files were deleted, so that it continues at offset `next`. Returns the
-    /// number of discarded buffered entries and how far the end offset advanced.
+    /// number of discarded buffered entries and the increase of the end offset.
     pub(super) fn strip(&mut self, next: u64) -> (u64, u64) {
         let (buffered, end) = (self.buffered_count(), self.buffered_end());
         (self.end, self.buffered_from, self.synced) = (next, next, next);

@@ -149,7 +149,7 @@ impl<'a> LogView<'a> {
     }
 
     /// Returns true if the log is corrupt at the checkpointed `offset`, in which case an entry that
-    /// points there may be correct. Scans the segment from its start, the only known record
+    /// points there may be correct. Scans the segment from byte 0, the only known record
     /// boundary, and scans each part only once.
     fn is_damaged(&self, offset: u64) -> io::Result<bool> {
         let Some(segment) = self.log.find(offset) else { return Ok(true) };

@@ -29,7 +29,7 @@ async fn filled(world: &World, node: &Node) {
     world.restart(node);
 }
 
-/// Deletes one queue's files, which makes recovery read the log from its start.
+/// Deletes one queue's files, which makes recovery read the whole log.
 async fn forget_queues(world: &World, node: &Node) {
     let disk = world.runtime(node).disk;
     for file in disk.list("store/consumequeue/Orders/1").await.unwrap() {
