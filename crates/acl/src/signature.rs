@@ -56,11 +56,15 @@ pub fn remove_signature(request: &mut RemotingCommand) {
     request.ext_fields.remove(SIGNATURE);
 }
 
+/// Returns the state of a signature before any content is added.
+pub(crate) fn keyed(secret_key: &str) -> Hmac<Sha1> {
+    Hmac::new_from_slice(secret_key.as_bytes()).expect("HMAC accepts keys of any length")
+}
+
 /// Computes the HMAC-SHA1 of the field values, sorted by field name, followed by the body.
 /// `signs_query` selects whether [`UNIQUE_KEY_QUERY`] is included.
 fn mac(secret_key: &str, request: &RemotingCommand, signs_query: bool) -> Hmac<Sha1> {
-    let mac = Hmac::<Sha1>::new_from_slice(secret_key.as_bytes());
-    let mut mac = mac.expect("HMAC accepts keys of any length");
+    let mut mac = keyed(secret_key);
     let is_signed =
         |(name, _): &(&str, &str)| *name != SIGNATURE && (signs_query || *name != UNIQUE_KEY_QUERY);
     let mut fields: Vec<_> = request.ext_fields.iter().filter(is_signed).collect();

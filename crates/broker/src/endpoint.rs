@@ -8,7 +8,7 @@ use acl::{Acl, Denied};
 use grpc::proto::Method;
 use grpc::{Host, Leader, Server, ServerConfig};
 use protocol::RemotingCommand;
-use runtime::{Runtime, Stream};
+use runtime::{Runtime, Stream, Tasks};
 
 use crate::error::StartError;
 use crate::service::BrokerService;
@@ -55,9 +55,9 @@ struct BrokerHost<A> {
     accept: A,
 }
 
-impl<A: Fn(Stream) + Send + Sync + 'static> Host for BrokerHost<A> {
-    fn accept(&self, stream: Stream) {
-        (self.accept)(stream);
+impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
+    fn accept(&self, stream: Stream, tasks: &Tasks) {
+        (self.accept)(stream, tasks);
     }
 
     fn leader(&self) -> Option<Leader> {

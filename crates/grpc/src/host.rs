@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use acl::{Acl, Denied};
 use protocol::RemotingCommand;
-use runtime::Stream;
+use runtime::{Stream, Tasks};
 
 use crate::proto::Method;
 
@@ -21,8 +21,8 @@ pub enum Leader {
 
 /// The broker in whose process the endpoint runs.
 pub trait Host: Send + Sync + 'static {
-    /// Serves `stream` as a remoting connection.
-    fn accept(&self, stream: Stream);
+    /// Serves `stream` as a remoting connection, whose task is spawned on `tasks`.
+    fn accept(&self, stream: Stream, tasks: &Tasks);
 
     /// Returns the leader of the host's broker name, if the host knows a leader.
     fn leader(&self) -> Option<Leader>;

@@ -26,6 +26,7 @@ mod handles;
 mod headers;
 mod host;
 mod link;
+mod local_tasks;
 mod loopback;
 mod methods;
 mod pipeline;

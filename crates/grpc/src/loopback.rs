@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use runtime::{Boxed, Listener, Net, NetBackend, Stream, StreamBackend};
+use runtime::{Boxed, Listener, Net, NetBackend, Stream, StreamBackend, Tasks};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 
 use crate::host::Host;
@@ -25,6 +25,8 @@ const PIPE_LEN: usize = 256 << 10;
 pub(crate) struct Loopback {
     pub(crate) net: Net,
     pub(crate) host: Arc<dyn Host>,
+    /// Runs the broker's end of the in-memory connection.
+    pub(crate) tasks: Tasks,
     /// The address of the gRPC client.
     pub(crate) peer: SocketAddr,
     /// The address on which the host serves remoting clients.
@@ -42,7 +44,8 @@ impl NetBackend for Loopback {
                 return self.net.connect(address, timeout).await;
             }
             let (near, far) = tokio::io::duplex(PIPE_LEN);
-            self.host.accept(Stream::new(Pipe { io: far, local: self.broker, peer: self.peer }));
+            let far = Pipe { io: far, local: self.broker, peer: self.peer };
+            self.host.accept(Stream::new(far), &self.tasks);
             Ok(Stream::new(Pipe { io: near, local: self.peer, peer: self.broker }))
         })
     }

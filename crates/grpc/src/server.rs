@@ -14,6 +14,7 @@ use crate::budget::Budget;
 use crate::connection;
 use crate::host::Host;
 use crate::link::{Endpoint, Link, Turn};
+use crate::local_tasks::LocalTasks;
 use crate::loopback::Loopback;
 use crate::methods::transaction::Checks;
 use crate::routes::Routes;
@@ -136,8 +137,9 @@ impl Acceptor {
         let sessions = Arc::new(Sessions::default());
         let checks = Checks { host: host.clone(), sessions: sessions.clone(), turn: 0.into() };
         let (net, broker) = (self.handles.net.clone(), self.config.broker_addr);
-        let net = Net::new(Loopback { net, host: host.clone(), peer, broker });
-        let handles = Handles { net, ..self.handles.clone() };
+        let local = LocalTasks::default();
+        let net = Loopback { net, host: host.clone(), tasks: local.handle(), peer, broker };
+        let handles = Handles { net: Net::new(net), tasks: local.handle(), ..self.handles.clone() };
         let turn = || Turn(self.rng.below(1 << 32).into());
         let link = Link {
             endpoint: self.endpoint.clone(),
@@ -158,10 +160,13 @@ impl Acceptor {
             closed: Stop::new(),
         };
         let open = self.connections.subscribe();
-        self.handles.tasks.detach("grpc.connection", async move {
-            connection::serve(stream, &link).await;
-            link.upstream.shutdown().await;
-            drop(open);
-        });
+        self.handles.tasks.detach(
+            "grpc.connection",
+            local.run(async move {
+                connection::serve(stream, &link).await;
+                link.upstream.shutdown().await;
+                drop(open);
+            }),
+        );
     }
 }

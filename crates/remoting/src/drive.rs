@@ -5,6 +5,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use protocol::RemotingCommand;
 use protocol::fast::peek;
@@ -31,6 +32,12 @@ const SLICES_MAX: usize = 136;
 /// Bodies up to this length are copied out of the read buffer, so that a long-lived request, such
 /// as a suspended pull, does not pin the whole buffer.
 const BODY_COPIED_MAX: usize = 1024;
+
+/// A read or write of at least this many bytes enlarges the connection's buffers.
+const BURST_LEN: usize = 4 << 10;
+
+/// The buffers are freed when the connection has been idle for this long after a burst.
+const RELEASE_AFTER: Duration = Duration::from_secs(5);
 
 /// Why a connection ended.
 #[derive(Debug)]
@@ -116,6 +123,8 @@ struct Driver {
     unflushed: bool,
     /// True if a frame has exceeded a limit. Only the first such frame of a connection is logged.
     has_rejected: bool,
+    /// True from a burst until the buffers are freed.
+    has_grown: bool,
     active_at: Monotonic,
     /// The idle timer. It is re-armed only when it fires, not on every read or write.
     idle: Boxed<'static, ()>,
@@ -154,6 +163,7 @@ impl Driver {
             out: Outbox::new(),
             unflushed: false,
             has_rejected: false,
+            has_grown: false,
             active_at,
             idle,
         }
@@ -186,7 +196,11 @@ impl Driver {
                 return Err(End::Requested(cause.clone()));
             }
         };
-        let wrote = self.write(context)?;
+        let wrote = self.write(context);
+        if wrote.is_err() && !draining {
+            self.serve_received(context);
+        }
+        let wrote = wrote?;
         if draining {
             self.end_if_drained(&status, context)?;
             return Ok(collected || wrote);
@@ -196,16 +210,49 @@ impl Driver {
         Ok(collected || wrote || read)
     }
 
+    /// Serves the requests that arrived before a write failed, and discards their responses. The peer
+    /// may have sent oneway requests just before it closed the connection.
+    fn serve_received(&mut self, context: &mut Context<'_>) {
+        for _ in 0..ROUNDS_MAX {
+            self.out = Outbox::new();
+            if !self.poll_budget(context) || !matches!(self.read(context), Ok(true)) {
+                return;
+            }
+        }
+    }
+
     /// Returns true if the idle timeout has expired.
     fn is_idle(&mut self, context: &mut Context<'_>) -> bool {
         let idle_max = self.shared.limits.idle_max;
         while self.idle.as_mut().poll(context).is_ready() {
-            if self.shared.clock.monotonic().since(self.active_at) >= idle_max {
+            let idle_for = self.shared.clock.monotonic().since(self.active_at);
+            if idle_for >= idle_max {
                 return true;
             }
-            self.idle = self.shared.clock.sleep_until(self.active_at + idle_max);
+            if self.has_grown && idle_for >= RELEASE_AFTER {
+                self.release_memory();
+            }
+            let timeout = if self.has_grown { idle_max.min(RELEASE_AFTER) } else { idle_max };
+            self.idle = self.shared.clock.sleep_until(self.active_at + timeout);
         }
         false
+    }
+
+    /// Records a read or write of `len` bytes. The first burst advances the idle timer.
+    fn note_transfer(&mut self, len: usize, context: &mut Context<'_>) {
+        if len >= BURST_LEN && !std::mem::replace(&mut self.has_grown, true) {
+            self.idle = Box::pin(std::future::ready(()));
+            context.waker().wake_by_ref();
+        }
+    }
+
+    fn release_memory(&mut self) {
+        self.has_grown = false;
+        self.read_buffer.release_memory();
+        self.out.release_memory();
+        self.shared.release_memory();
+        (self.frames, self.responses) = (Vec::new(), Vec::new());
+        self.fast.iter_mut().for_each(|fast| fast.release_memory());
     }
 
     /// Returns true if reading must pause for back-pressure, because too many bytes are queued or
@@ -258,10 +305,18 @@ impl Driver {
             let mut slots = [io::IoSlice::new(&[]); SLICES_MAX];
             let count = self.out.slices(&mut slots);
             let stream = Pin::new(&mut self.stream);
-            match stream.poll_write_vectored(context, &slots[..count]) {
+            // `send` skips the file layer that `writev` passes through.
+            let written = match &slots[..count] {
+                [only] => stream.poll_write(context, only),
+                several => stream.poll_write_vectored(context, several),
+            };
+            match written {
                 Poll::Pending => break,
                 Poll::Ready(Ok(0)) => return Err(End::Io(io::ErrorKind::WriteZero.into())),
-                Poll::Ready(Ok(len)) => self.out.advance(len),
+                Poll::Ready(Ok(len)) => {
+                    self.out.advance(len);
+                    self.note_transfer(len, context);
+                }
                 Poll::Ready(Err(error)) => return Err(End::Io(error)),
             }
             (wrote, self.unflushed) = (true, true);
@@ -286,7 +341,10 @@ impl Driver {
             Poll::Ready(Ok(0)) => {
                 return Err(End::Peer { partial_bytes: self.read_buffer.partial_bytes() });
             }
-            Poll::Ready(Ok(_)) => {}
+            Poll::Ready(Ok(len)) => {
+                // A large frame also enlarges the buffer if it arrives in small pieces.
+                self.note_transfer(len.max(self.read_buffer.partial_bytes()), context);
+            }
             Poll::Ready(Err(error)) => return Err(End::Io(error)),
         }
         self.active_at = self.shared.clock.monotonic();

@@ -93,6 +93,13 @@ impl Outbox {
         self.len_bytes() == 0
     }
 
+    /// Frees the buffers, unless data is queued.
+    pub(crate) fn release_memory(&mut self) {
+        if self.is_empty() {
+            *self = Self::new();
+        }
+    }
+
     /// Moves all data from `other` to the end of this outbox.
     pub(crate) fn append(&mut self, other: &mut Outbox) {
         if self.is_empty() {

@@ -71,6 +71,13 @@ impl ReadBuffer {
         self.buffer.starts_with(b"PRI ")
     }
 
+    /// Returns to the initial size, unless part of a frame has been received.
+    pub(crate) fn release_memory(&mut self) {
+        if self.buffer.is_empty() {
+            *self = Self::new(self.read_bytes_max);
+        }
+    }
+
     fn reserve(&mut self) {
         let room = self.buffer.capacity() - self.buffer.len();
         let missing = self.missing().min(AHEAD_BYTES_MAX);

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use runtime::sync::{Either, Stop, race};
-use runtime::{Listener, Stream, Task};
+use runtime::{Listener, Stream, Task, Tasks};
 
 use crate::config::{Limits, ServerConfig};
 use crate::connection::Connection;
@@ -75,13 +75,13 @@ impl Server {
         Ok(local_addr)
     }
 
-    /// Returns a function that serves a stream as if a listener had accepted it. After the shutdown,
-    /// the function closes the stream.
-    pub fn acceptor(&self) -> impl Fn(Stream) + Send + Sync + use<> {
+    /// Returns a function that serves a stream as if a listener had accepted it, in a task that it
+    /// spawns on the given handle. After the shutdown, the function closes the stream.
+    pub fn acceptor(&self) -> impl Fn(Stream, &Tasks) + Send + Sync + use<> {
         let inner = self.inner.clone();
-        move |stream| {
+        move |stream, tasks| {
             if !inner.stop.is_stopped() {
-                inner.start_connection(stream);
+                inner.start_connection(stream, tasks);
             }
         }
     }
@@ -135,7 +135,7 @@ impl Inner {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn start_connection(self: &Arc<Self>, stream: Stream) {
+    fn start_connection(self: &Arc<Self>, stream: Stream, tasks: &Tasks) {
         let peer = stream.peer_addr();
         let count = self.connections().len();
         if count >= self.config.connections_max {
@@ -153,7 +153,7 @@ impl Inner {
         let (connection, driven) = open(stream, with);
         let (inner, id) = (self.clone(), connection.id());
         self.connections().insert(id, connection);
-        self.handles.tasks.detach("connection", async move {
+        tasks.detach("connection", async move {
             driven.await;
             inner.connections().remove(&id);
         });
@@ -168,7 +168,7 @@ async fn accept(inner: Arc<Inner>, listener: Listener) {
             Either::Right(accepted) => accepted,
         };
         match accepted {
-            Ok(stream) => inner.start_connection(stream),
+            Ok(stream) => inner.start_connection(stream, &inner.handles.tasks),
             Err(error) => {
                 // The listener is still usable after errors such as too many open files, so back
                 // off and retry.

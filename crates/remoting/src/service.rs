@@ -90,6 +90,9 @@ pub trait FastPath: Send {
     /// connection stops reading. A graceful shutdown waits for this number to reach 0.
     fn unanswered(&self) -> usize;
 
+    /// Frees the buffers that grew during a burst. It is called when the connection has become idle.
+    fn release_memory(&mut self) {}
+
     /// Receives the *response* frames of one read that [`FastPath::serve`] left, in order. Removes
     /// the responses to requests that this fast path wrote to `out`; the rest go to the callers of
     /// [`Connection::request`]. Pipelining clients use this. The default removes nothing.

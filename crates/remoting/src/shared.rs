@@ -157,6 +157,11 @@ impl Shared {
         Ok(())
     }
 
+    /// Frees the queue's buffers, unless data is queued.
+    pub(crate) fn release_memory(&self) {
+        self.state().queue.release_memory();
+    }
+
     /// Returns true if queued data is waiting for [`Shared::refill`].
     pub(crate) fn has_queued(&self) -> bool {
         !self.state().queue.is_empty()

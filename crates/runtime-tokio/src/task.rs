@@ -26,6 +26,10 @@ impl TaskBackend for TokioTasks {
     fn spawn_syncing(&self, name: &'static str, task: Boxed<'static, ()>) {
         self.0.spawn(sync_thread::run(Box::pin(logging_panics(name, task))));
     }
+
+    fn yield_to_ready(&self) -> Boxed<'static, ()> {
+        Box::pin(tokio::task::yield_now())
+    }
 }
 
 fn logging_panics(name: &'static str, mut task: Boxed<'static, ()>) -> impl Future<Output = ()> {

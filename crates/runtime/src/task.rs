@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::Boxed;
-use crate::sync::{Stop, race};
+use crate::sync::{Stop, race, yield_now};
 
 /// The interface that a runtime implementation provides for [`Tasks`].
 pub trait TaskBackend: Send + Sync {
@@ -14,6 +14,11 @@ pub trait TaskBackend: Send + Sync {
     /// Like `spawn`, for a task that was started through [`Tasks::syncing`].
     fn spawn_syncing(&self, name: &'static str, task: Boxed<'static, ()>) {
         self.spawn(name, task);
+    }
+
+    /// See [`Tasks::yield_to_ready`].
+    fn yield_to_ready(&self) -> Boxed<'static, ()> {
+        Box::pin(yield_now())
     }
 }
 
@@ -40,6 +45,12 @@ impl Tasks {
     #[must_use]
     pub fn syncing(&self) -> Self {
         Self::new(Syncing(self.0.clone()))
+    }
+
+    /// Returns a future that completes after the ready tasks have had a chance to run. In production,
+    /// that includes the tasks whose sockets have just become readable, and no other thread is woken.
+    pub fn yield_to_ready(&self) -> Boxed<'static, ()> {
+        self.0.yield_to_ready()
     }
 
     /// Spawns a detached task. `name` identifies it in logs and traces.

@@ -15,6 +15,11 @@ use crate::term::{logging, output};
 /// How long the exiting process waits for abandoned blocking system calls.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The maximum number of sockets that a worker takes from the kernel at a time. It takes more only
+/// after it has polled each of their tasks twice. With tokio's defaults, a thousand busy connections
+/// overflow the worker's queue, and the tasks that overflow wait several times longer than the rest.
+const IO_EVENTS_MAX: usize = 64;
+
 /// Runs the `hotfire` command with the arguments of this process, and returns its exit code.
 ///
 /// This function exists for the binary and is not a stable API.
@@ -53,6 +58,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
     let threads = tokio::runtime::Builder::new_multi_thread()
         .thread_name("hotfire")
         .enable_all()
+        .max_io_events_per_tick(IO_EVENTS_MAX)
+        .event_interval(2 * IO_EVENTS_MAX as u32)
         .build()
         .map_err(|error| Failure::from_error("failed to start the worker threads", &error))?;
     // Run the command on a worker. Polling it on the main thread would cause cross-thread wakeups.

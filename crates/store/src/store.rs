@@ -341,6 +341,19 @@ impl Store {
         self.0.log.appender().during(&self.1)
     }
 
+    /// Releases the append lock like dropping `appender`. If other writers are active, the records
+    /// are written shortly afterwards, together with theirs. The watermarks advance only then.
+    ///
+    /// Returns the end of the log, which the caller passes as `previous_end` in its next call.
+    pub fn release_combining(&self, appender: Appender<'_>, previous_end: u64) -> u64 {
+        self.0.log.release_combining(appender, previous_end, &self.0.tasks)
+    }
+
+    /// Returns the total time for which appends have held the append lock.
+    pub fn append_lock_time(&self) -> std::time::Duration {
+        self.0.log.held_total()
+    }
+
     /// Waits until an append that failed with `SegmentNotReady` is worth retrying.
     ///
     /// # Errors
@@ -404,6 +417,12 @@ impl Store {
             Either::Left(reached) => reached,
             Either::Right(closed) => Err(closed),
         }
+    }
+
+    /// Returns true if the whole log that this role started with meets the durability guarantee.
+    /// [`QueueHandle::known_end`] is then final, even if dispatch has not reached it yet.
+    pub fn is_recovered_log_visible(&self) -> bool {
+        self.visible().reached() >= self.found_to()
     }
 
     /// Subscribes to the corrupt ranges that readers find, so that the caller can repair them from
@@ -570,6 +589,7 @@ impl Store {
         self.0.truncation_pending.store(true, Ordering::Release);
         let directory = layout.cut();
         disk.create_dir(&directory).await?;
+        log.drain_pool().await?;
         let mut at = to;
         while let Some(part) = log.part(at, CUT_LEN_MAX).await? {
             if let Part::Records { from, bytes, .. } = &part {

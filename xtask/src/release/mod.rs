@@ -1,7 +1,7 @@
 //! `cargo xtask release`: builds static binaries, and packs them into tarballs and Debian packages.
 //!
 //! The task runs on Debian or Ubuntu. It links glibc statically instead of using musl, so that a
-//! release has the same allocator, string functions and resolver as the builds that are tested.
+//! release has the same string functions and resolver as the builds that are tested.
 
 mod architecture;
 mod build;

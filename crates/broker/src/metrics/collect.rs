@@ -150,6 +150,7 @@ fn broker_metrics(state: &State, page: &mut Page) {
         ("hotfire_grpc_connections", state.grpc.get().map_or(0, |it| (it.connections)()) as f64),
         ("hotfire_store_damaged_ranges", store.quarantined().len() as f64),
         ("hotfire_store_repairs_total", store.repairs() as f64),
+        ("hotfire_store_append_lock_seconds_total", store.append_lock_time().as_secs_f64()),
         ("hotfire_store_failed", f64::from(u8::from(store.poisoned().is_some()))),
         ("hotfire_disk_full", f64::from(u8::from(store.disk_full().is_some()))),
     ] {

@@ -110,6 +110,11 @@ const HELP: &[(&str, &str)] = &[
         "hotfire_store_damaged_ranges",
         "Number of corrupt CommitLog ranges whose messages are skipped.",
     ),
+    (
+        "hotfire_store_append_lock_seconds_total",
+        "Time for which appends have held the CommitLog's lock. A rate near 1 means that more CPUs \
+         cannot raise the throughput.",
+    ),
     ("hotfire_store_failed", "1 if a failed fsync or write has stopped all appends, otherwise 0."),
     (
         "hotfire_store_repairs_total",

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use acl::SendVerifier;
 use message::{property, topic};
 use protocol::fast::{LastSend, SendView, end_transaction};
 use protocol::frame::Frame;
@@ -54,6 +55,9 @@ pub(crate) struct FastSendPath {
     /// The half message queue, cached on first use.
     half_messages: Option<QueueHandle>,
     last: LastSend,
+    verifier: Option<Box<SendVerifier>>,
+    /// The end of the log after this connection's last append.
+    log_end: u64,
     /// The sends of the current read that are ready to be appended.
     sends: Vec<FastSend>,
     /// The indexes in `frames` of the requests that the fast path has appended or rejected.
@@ -115,6 +119,8 @@ impl FastSendPath {
             buffer: SendBuffer::new(BUFFER_MAX),
             half_messages: None,
             last: LastSend::default(),
+            verifier: None,
+            log_end: 0,
             sends: Vec::new(),
             appended: Vec::new(),
             pending: PendingResponses::new(state.clone(), hosts.store),
@@ -137,13 +143,17 @@ impl FastSendPath {
 
     /// Removes and returns the frames that fail the ACL check or need further checks. The ordinary
     /// path authorizes them again.
-    fn take_denied(&self, frames: &mut Vec<Frame>) -> Vec<Frame> {
+    fn take_denied(&mut self, frames: &mut Vec<Frame>) -> Vec<Frame> {
         let Some(access) = &self.state.access else { return Vec::new() };
         let (acl, peer) = (access.acl(), self.hosts.born.ip());
-        let is_denied = |frame: &mut Frame| match frame.decode() {
-            Ok(command) if command.is_response() => false,
-            Ok(request) => !allows_fast_path(&acl, &request, peer),
-            Err(_) => true,
+        let verifier = self.verifier.get_or_insert_default();
+        let is_denied = |frame: &mut Frame| {
+            !verifier.allows(&acl, frame, peer)
+                && match frame.decode() {
+                    Ok(command) if command.is_response() => false,
+                    Ok(request) => !allows_fast_path(&acl, &request, peer),
+                    Err(_) => true,
+                }
         };
         frames.extract_if(.., is_denied).collect()
     }
@@ -239,8 +249,11 @@ impl FastSendPath {
 
     /// Appends the prepared sends under one lock acquisition. Sends that cannot be appended now are
     /// left to the ordinary path.
-    fn append(&mut self, frames: &[Frame], out: &mut Outbox) {
-        let state = self.state.clone();
+    ///
+    /// # Errors
+    /// Returns the response for all sends if flow control rejects them.
+    fn append(&mut self, frames: &[Frame], out: &mut Outbox) -> Result<(), Refusal> {
+        let state = &*self.state;
         let due = state.clock.monotonic() + state.config.ack_timeout();
         let queues =
             self.sends.iter().filter_map(|it| it.queue(&self.targets, &self.half_messages));
@@ -248,9 +261,9 @@ impl FastSendPath {
         let admitted = state.store.admit();
         let mut appender = match admitted.and_then(|it| it.has_room(0).map(|()| it)) {
             Ok(appender) => appender,
-            Err(busy @ AppendError::Busy { .. }) => return self.refuse(&put::refuse(&busy), out),
+            Err(busy @ AppendError::Busy { .. }) => return Err(put::refuse(&busy)),
             // The ordinary path reports a store that has already failed.
-            Err(_) => return,
+            Err(_) => return Ok(()),
         };
         let (mut must_wake, mut unwaited) = (false, Vec::new());
         for send in &self.sends {
@@ -318,11 +331,16 @@ impl FastSendPath {
                 }
             }
         }
-        drop(appender);
+        // A `WAIT=false` response and a deduplication check both need the record to be written.
+        match unwaited.is_empty() && state.deduplicator.is_none() {
+            true => self.log_end = state.store.release_combining(appender, self.log_end),
+            false => drop(appender),
+        }
         unwaited.into_iter().for_each(|pending| self.pending.respond_appended(pending, out));
         if must_wake {
             state.transactions.wake();
         }
+        Ok(())
     }
 
     /// Returns the kind of response for the message stored at `location`.
@@ -427,7 +445,9 @@ impl FastPath for FastSendPath {
         }
         if !self.sends.is_empty() {
             let (decoded, before) = (self.state.clock.monotonic(), self.pending.len());
-            self.append(frames, out);
+            if let Err(refusal) = self.append(frames, out) {
+                self.refuse(&refusal, out);
+            }
             let appended = self.state.clock.monotonic();
             self.pending.time(self.pending.len() - before, Stages { read, decoded, appended });
             self.sends.clear();
@@ -454,6 +474,13 @@ impl FastPath for FastSendPath {
             return Poll::Ready(());
         }
         self.pending.poll(context, out)
+    }
+
+    fn release_memory(&mut self) {
+        self.buffer = SendBuffer::new(BUFFER_MAX);
+        (self.sends, self.appended) = (Vec::new(), Vec::new());
+        (self.last, self.verifier) = (LastSend::default(), None);
+        self.pending.release_memory();
     }
 
     fn unanswered(&self) -> usize {

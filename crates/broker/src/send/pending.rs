@@ -105,6 +105,13 @@ impl PendingResponses {
         self.queue.len() + self.late.len()
     }
 
+    /// Frees the unused capacity of the queues.
+    pub(crate) fn release_memory(&mut self) {
+        self.queue.shrink_to_fit();
+        self.late.shrink_to_fit();
+        self.reads.shrink_to_fit();
+    }
+
     /// Queues a response until its message may be acknowledged.
     pub(crate) fn push(&mut self, pending: PendingResponse) {
         let in_order =
@@ -139,8 +146,10 @@ impl PendingResponses {
     /// Writes a batch of responses for messages that can now be acknowledged. Returns true if it
     /// wrote any.
     pub(crate) fn respond_acknowledged(&mut self, out: &mut Outbox) -> bool {
-        let state = self.state.clone();
-        let is_reached = |pending: &PendingResponse| {
+        if self.len() == 0 && self.reads.is_empty() {
+            return false;
+        }
+        let is_reached = |state: &State, pending: &PendingResponse| {
             let is_reached = ack::is_reached(pending.location.end, state.store.promised());
             if is_reached {
                 ack::assert_durable(&state.store, state.config.store.flush, pending.location.end);
@@ -148,7 +157,7 @@ impl PendingResponses {
             is_reached
         };
         let late = self.late.len();
-        while let Some(pending) = self.late.pop_front_if(|pending| is_reached(pending)) {
+        while let Some(pending) = self.late.pop_front_if(|it| is_reached(&self.state, it)) {
             self.put(pending, ResponseCode::SUCCESS, out);
         }
         self.respond_while(ResponseCode::SUCCESS, out, is_reached) | (self.late.len() < late)
@@ -205,9 +214,9 @@ impl PendingResponses {
             }
             self.timer = None;
             let now = self.state.clock.monotonic();
-            if self
-                .respond_while(ResponseCode::FLUSH_DISK_TIMEOUT, out, |pending| pending.due <= now)
-            {
+            if self.respond_while(ResponseCode::FLUSH_DISK_TIMEOUT, out, |_, pending| {
+                pending.due <= now
+            }) {
                 runtime::sometimes!("broker: a fast send was not flushed in time");
                 return Poll::Ready(());
             }
@@ -223,11 +232,11 @@ impl PendingResponses {
         &mut self,
         code: ResponseCode,
         out: &mut Outbox,
-        is_due: impl Fn(&PendingResponse) -> bool,
+        is_due: impl Fn(&State, &PendingResponse) -> bool,
     ) -> bool {
         let (mut count, mut last_code) = (0, code);
         while count < BATCH_MAX
-            && let Some(pending) = self.queue.pop_front_if(|pending| is_due(pending))
+            && let Some(pending) = self.queue.pop_front_if(|pending| is_due(&self.state, pending))
         {
             // Refine the code with the replication state. Commits and rollbacks check replication
             // later.

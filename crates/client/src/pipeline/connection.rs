@@ -4,7 +4,7 @@ use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
-use acl::Credentials;
+use acl::Signer;
 use bytes::{Buf, BytesMut};
 use protocol::Frame;
 use protocol::frame::next_frame;
@@ -22,30 +22,19 @@ pub(super) struct BufferedConnection {
     received: BytesMut,
     /// The number of bytes reserved in the read buffer before each read.
     read_size: usize,
-    /// The credentials used to sign requests, if any.
-    pub(super) credentials: Option<Credentials>,
+    /// Present if requests are signed.
+    pub(super) signer: Option<Signer>,
 }
 
 impl BufferedConnection {
     pub(super) fn new(stream: Stream, read_size: usize) -> Self {
-        Self {
-            stream,
-            out: BytesMut::new(),
-            received: BytesMut::new(),
-            read_size,
-            credentials: None,
-        }
+        Self { stream, out: BytesMut::new(), received: BytesMut::new(), read_size, signer: None }
     }
 
     /// Signs the request that starts at offset `start` in the write buffer, if credentials are set.
     pub(super) fn sign(&mut self, start: usize) {
-        let Some(credentials) = &self.credentials else { return };
-        let mut request = self.out.split_off(start);
-        if let Ok(Some(frame)) = next_frame(&mut request)
-            && let Ok(mut command) = frame.decode()
-        {
-            credentials.sign(&mut command);
-            command.encode(&mut self.out);
+        if let Some(signer) = &mut self.signer {
+            signer.sign(&mut self.out, start);
         }
     }
 

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use acl::Credentials;
+use acl::{Credentials, Signer};
 use bytes::Bytes;
 use message::QueueOffset;
 use protocol::body::SubscriptionData;
@@ -109,7 +109,7 @@ impl PullPipeline {
     /// Sets the credentials used to sign requests, for brokers that have ACL enabled.
     #[must_use]
     pub fn signed(mut self, credentials: Option<Credentials>) -> Self {
-        self.connection.credentials = credentials;
+        self.connection.signer = credentials.map(Signer::new);
         self
     }
 

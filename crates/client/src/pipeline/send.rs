@@ -1,10 +1,11 @@
 //! Sends messages with many requests in flight on one connection.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use acl::Credentials;
+use acl::{Credentials, Signer};
 use message::{SysFlag, topic};
 use protocol::fast::{LastReply, SendForm, SendRequest, encode_send_request};
 use protocol::{Frame, RemotingCommand, ResponseCode, SerializeType};
@@ -87,6 +88,8 @@ pub struct SendPipeline {
     form: Option<((SysFlag, bool), SendForm)>,
     last_reply: LastReply,
     keys: Option<Keys>,
+    /// The topics that replace the configured topic, and the index of the first request's topic.
+    topics: Option<(Arc<[String]>, usize)>,
 }
 
 #[derive(Clone, Copy)]
@@ -121,13 +124,14 @@ impl SendPipeline {
             form: None,
             last_reply: LastReply::default(),
             keys: None,
+            topics: None,
         })
     }
 
     /// Sets the credentials used to sign requests, for brokers that have ACL enabled.
     #[must_use]
     pub fn signed(mut self, credentials: Option<Credentials>) -> Self {
-        self.connection.credentials = credentials;
+        self.connection.signer = credentials.map(Signer::new);
         self
     }
 
@@ -137,6 +141,12 @@ impl SendPipeline {
     pub fn with_unique_keys(mut self, prefix: u64) -> Self {
         self.keys = Some(Keys::new(prefix));
         self
+    }
+
+    /// Sends to each of `topics` in turn instead of the configured topic, starting at index `first`.
+    /// An empty list restores the configured topic.
+    pub fn rotate_topics(&mut self, topics: Arc<[String]>, first: usize) {
+        self.topics = (!topics.is_empty()).then_some((topics, first));
     }
 
     /// Sends the messages produced by `next` until it returns `None` and every request has a
@@ -209,7 +219,9 @@ impl SendPipeline {
                 oneway: false,
                 serialize_type: self.config.serialize_type,
                 group: &self.config.group,
-                topic: &self.config.topic,
+                topic: self.topics.as_ref().map_or(&self.config.topic, |(topics, first)| {
+                    &topics[first.wrapping_add(self.sent as usize) % topics.len()]
+                }),
                 default_topic: topic::AUTO_CREATE,
                 default_topic_queue_nums: self.config.default_topic_queue_nums as i32,
                 queue_id: message.queue_id as i32,

@@ -35,7 +35,7 @@ pub(crate) fn decode(header: &[u8]) -> Result<Head, DecodeError> {
 }
 
 /// Decodes the compact JSON that clients usually send, without allocating per name and value.
-/// Returns `None` if the header has whitespace, escapes, nulls or unknown members, which need the
+/// Returns `None` if the header has escapes, nulls or unknown members, which need the
 /// full parser.
 fn decode_compact(header: &[u8]) -> Option<Head> {
     let all = std::str::from_utf8(header).ok()?;

@@ -1,5 +1,5 @@
-//! A scanner for the compact JSON that clients send. It is not a full parser, and rejects
-//! whitespace, nested values and `null`.
+//! A scanner for the JSON that clients send. It is not a full parser, and rejects nested values
+//! and `null`. It looks for whitespace only after a mismatch, so compact JSON pays nothing for it.
 
 use std::ops::Range;
 
@@ -69,8 +69,8 @@ impl<'a> Scan<'a> {
         mut member: impl FnMut(&'a [u8], &mut Self) -> Option<()>,
     ) -> Option<()> {
         self.take(b'{')?;
-        if self.rest.first() == Some(&b'}') {
-            return self.take(b'}');
+        if self.take(b'}').is_some() {
+            return Some(());
         }
         loop {
             member(self.key()?, self)?;
@@ -80,24 +80,24 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Consumes `byte` if it is the next byte.
+    /// Consumes `byte` if it is the next byte after any whitespace.
     #[inline]
     fn take(&mut self, byte: u8) -> Option<()> {
-        let (first, rest) = self.rest.split_first()?;
-        (*first == byte).then(|| self.rest = rest)
+        loop {
+            match self.rest.split_first()? {
+                (first, rest) if *first == byte => break self.rest = rest,
+                (first, rest) if is_space(*first) => self.rest = rest,
+                _ => return None,
+            }
+        }
+        Some(())
     }
 
     /// Consumes the delimiter after an object member. Returns true for a comma and false for the
     /// closing brace.
     #[inline]
     fn more(&mut self) -> Option<bool> {
-        let (first, rest) = self.rest.split_first()?;
-        self.rest = rest;
-        match first {
-            b',' => Some(true),
-            b'}' => Some(false),
-            _ => None,
-        }
+        self.take(b',').map(|()| true).or_else(|| self.take(b'}').map(|()| false))
     }
 
     /// Consumes a key without escapes, and the colon after it.
@@ -113,8 +113,7 @@ impl<'a> Scan<'a> {
         }
         self.take(b'"')?;
         let (key, rest) = self.rest.split_at_checked(string_stop(self.rest)?.at)?;
-        self.rest = rest;
-        self.take(b'"')?;
+        self.rest = rest.strip_prefix(b"\"")?;
         self.take(b':')?;
         Some(key)
     }
@@ -133,12 +132,16 @@ impl<'a> Scan<'a> {
                 self.rest = rest;
                 self.text()
             }
-            _ => self.bare(),
+            _ => self.spaced_or_bare(),
         }
     }
 
-    fn bare(&mut self) -> Option<Raw<'a>> {
-        let end = self.rest.iter().position(|byte| matches!(byte, b',' | b'}'))?;
+    fn spaced_or_bare(&mut self) -> Option<Raw<'a>> {
+        if self.take(b'"').is_some() {
+            return self.text();
+        }
+        let is_end = |byte: &u8| matches!(byte, b',' | b'}') || is_space(*byte);
+        let end = self.rest.iter().position(is_end)?;
         let (bare, rest) = self.rest.split_at(end);
         self.rest = rest;
         (bare == b"true" || bare == b"false" || is_integer(bare))
@@ -166,10 +169,15 @@ impl<'a> Scan<'a> {
         Some(Raw { bytes: &start[..length], traits })
     }
 
-    /// Returns true if only line terminators remain. C++ clients append a newline to the header.
+    /// Returns true if only whitespace remains. C++ clients append a newline to the header.
     pub(crate) fn is_at_end(&self) -> bool {
-        self.rest.iter().all(|byte| *byte == b'\n' || *byte == b'\r')
+        self.rest.iter().copied().all(is_space)
     }
+}
+
+#[inline]
+fn is_space(byte: u8) -> bool {
+    matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
 }
 
 /// Returns the range that the subslice `part` occupies within `text`.

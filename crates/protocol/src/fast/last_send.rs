@@ -10,6 +10,9 @@ use crate::frame::Frame;
 use crate::serialize_type::SerializeType;
 use crate::swar::string_stop;
 
+/// The slot number of the ACL signature, which the decoder skips.
+const SIGNATURE: usize = OPAQUE - 1;
+
 /// A per-connection decoder for send requests.
 ///
 /// Consecutive sends usually differ only in their topic, queue, timestamp, properties and `opaque`.
@@ -45,11 +48,8 @@ impl<'a> VariableFields<'a> {
             OPAQUE => self.opaque = take_number(rest)?,
             QUEUE_ID => self.queue_id = take_number(rest)?,
             BORN_TIMESTAMP => self.born_timestamp = take_number(rest)?,
-            TOPIC => {
-                let end =
-                    string_stop(rest).filter(|stop| stop.is_ascii && rest[stop.at] == b'"')?;
-                (self.topic, *rest) = rest.split_at(end.at);
-            }
+            TOPIC => self.topic = take_ascii(rest)?,
+            SIGNATURE => take_ascii(rest).map(drop)?,
             _ => (self.properties, self.is_unescaped) = take_properties(rest, scratch)?,
         }
         Some(())
@@ -79,7 +79,11 @@ impl LastSend {
         let view = send_view(frame, scratch)?;
         if is_json {
             let changes = [TOPIC, QUEUE_ID, BORN_TIMESTAMP, PROPERTIES];
-            if pattern.learn(frame, |name| slot(name).filter(|slot| changes.contains(slot))) {
+            let number = |name: &[u8]| match name {
+                b"Signature" => Some(SIGNATURE),
+                _ => slot(name).filter(|slot| changes.contains(slot)),
+            };
+            if pattern.learn(frame, number) {
                 *rest = view.without_strings();
                 *group = range_of(view.group, &frame.header);
                 *default_topic = range_of(view.default_topic, &frame.header);
@@ -87,6 +91,13 @@ impl LastSend {
         }
         Some(view)
     }
+}
+
+/// Consumes a string of ASCII characters without escapes, up to its closing quote.
+#[inline]
+fn take_ascii<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let end = string_stop(rest).filter(|stop| stop.is_ascii && rest[stop.at] == b'"')?;
+    rest.split_off(..end.at)
 }
 
 /// Consumes the properties string up to its closing quote. If it has escapes, it is unescaped into

@@ -3,7 +3,7 @@
 //!
 //! Headers are scanned in place, and requests and responses are written directly into a buffer. The
 //! decoders handle only the common cases. They return `None` for anything unusual, such as a
-//! repeated key, an escape, whitespace, or a missing or unknown field, and the caller then uses the
+//! repeated key, an escape, or a missing or unknown field, and the caller then uses the
 //! ordinary path ([`crate::Frame::decode`]). Tests verify that both paths agree whenever the fast
 //! path returns a result.
 
@@ -19,6 +19,7 @@ mod reply_view;
 mod request;
 mod send_form;
 mod send_view;
+mod signed;
 pub(crate) mod walk;
 
 pub use end_transaction::{EndTransaction, end_transaction};
@@ -31,4 +32,5 @@ pub use reply_view::{half_reply_view, send_reply_view};
 pub use request::{SendRequest, encode_end_transaction, encode_send_request};
 pub use send_form::SendForm;
 pub use send_view::{SendView, send_view};
+pub use signed::{SignedView, insert_fields, signed_view};
 pub use walk::Peeked;

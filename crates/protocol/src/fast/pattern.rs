@@ -89,8 +89,9 @@ impl Pattern {
         const NAME: &[u8] = b"\"opaque\":";
         let opaque = header.windows(NAME.len()).position(|name| name == NAME);
         let (Some(_), Some(opaque)) = (walked, opaque) else { return self.changing.clear() };
-        let from = opaque + NAME.len();
-        let len = header[from..].iter().take_while(|byte| !b",}".contains(byte)).count();
+        let value = header[opaque + NAME.len()..].trim_ascii_start();
+        let from = header.len() - value.len();
+        let len = value.iter().take_while(|byte| matches!(byte, b'-' | b'0'..=b'9')).count();
         self.changing.push((OPAQUE, from..from + len));
         self.changing.sort_by_key(|(_, place)| place.start);
         self.header.extend_from_slice(header);

@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 
 use crate::codec::json::put_escaped;
-use crate::fast::fields::{BORN_TIMESTAMP, PROPERTIES, QUEUE_ID, slot};
+use crate::fast::fields::{BORN_TIMESTAMP, PROPERTIES, QUEUE_ID, TOPIC, slot};
 use crate::fast::pattern::{OPAQUE, Pattern};
 use crate::fast::request::{SendRequest, encode_send_request};
 use crate::frame::next_frame;
@@ -11,8 +11,8 @@ use crate::number::put_integer;
 use crate::prefix::{self, PREFIX_SIZE};
 use crate::serialize_type::SerializeType;
 
-/// A template for send requests with JSON headers that differ only in their `opaque`, queue,
-/// timestamp, properties and body. Using it costs a fifth of [`encode_send_request`].
+/// A template for send requests with JSON headers that differ only in their `opaque`, topic,
+/// queue, timestamp, properties and body. Using it costs a fifth of [`encode_send_request`].
 pub struct SendForm {
     pattern: Pattern,
     /// The most recently written properties, in raw and in JSON-escaped form.
@@ -28,7 +28,7 @@ impl SendForm {
         encode_send_request(&SendRequest { body: &[], ..*request }, &mut bytes);
         let frame = next_frame(&mut bytes).ok().flatten();
         let frame = frame.filter(|frame| frame.serialize_type == SerializeType::Json)?;
-        let changes = [QUEUE_ID, BORN_TIMESTAMP, PROPERTIES];
+        let changes = [TOPIC, QUEUE_ID, BORN_TIMESTAMP, PROPERTIES];
         pattern.set(&frame, |name| slot(name).filter(|slot| changes.contains(slot)));
         (!pattern.header().is_empty()).then(|| Self {
             pattern,
@@ -48,6 +48,7 @@ impl SendForm {
         to.put_bytes(0, PREFIX_SIZE);
         self.pattern.write(to, |number, to| match number {
             OPAQUE => put_integer(i64::from(request.opaque), to),
+            TOPIC => put_escaped(request.topic.as_bytes(), to),
             QUEUE_ID => put_integer(i64::from(request.queue_id), to),
             BORN_TIMESTAMP => {
                 put_integer(i64::try_from(request.born_timestamp).unwrap_or(i64::MAX), to);

@@ -109,12 +109,17 @@ pub fn send_view<'a>(frame: &'a Frame, scratch: &'a mut Vec<u8>) -> Option<SendV
 
 fn properties<'a>(raw: Raw<'a>, scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     let text = raw.utf8()?;
-    if raw.has_escapes() { unescape(text, scratch) } else { Some(text) }
+    if !raw.has_escapes() {
+        return Some(text);
+    }
+    scratch.clear();
+    unescape(text, scratch)?;
+    Some(scratch)
 }
 
-/// Unescapes the property separators `\u0001` and `\u0002`. Returns `None` for any other escape.
-fn unescape<'a>(text: &[u8], scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
-    scratch.clear();
+/// Appends `text` to `scratch`, and unescapes the property separators `\u0001` and `\u0002`. Returns
+/// `None` for any other escape.
+pub(super) fn unescape(text: &[u8], scratch: &mut Vec<u8>) -> Option<()> {
     scratch.reserve(text.len());
     let mut rest = text;
     while let Some(stop) = string_stop(rest) {
@@ -127,5 +132,5 @@ fn unescape<'a>(text: &[u8], scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
         rest = after;
     }
     scratch.extend_from_slice(rest);
-    Some(scratch)
+    Some(())
 }

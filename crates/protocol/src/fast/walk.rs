@@ -22,9 +22,18 @@ pub(crate) fn walk<'a>(
     frame: &'a Frame,
     field: impl FnMut(&'a [u8], Raw<'a>) -> Option<()>,
 ) -> Option<Peeked> {
-    match frame.serialize_type {
-        SerializeType::Json => walk_json(&frame.header, field),
-        SerializeType::RocketMq => walk_binary(&frame.header, field),
+    walk_header(frame.serialize_type, &frame.header, field)
+}
+
+/// Like [`walk`], for a header that is not part of a [`Frame`].
+pub(crate) fn walk_header<'a>(
+    serialize_type: SerializeType,
+    header: &'a [u8],
+    field: impl FnMut(&'a [u8], Raw<'a>) -> Option<()>,
+) -> Option<Peeked> {
+    match serialize_type {
+        SerializeType::Json => walk_json(header, field),
+        SerializeType::RocketMq => walk_binary(header, field),
     }
 }
 

@@ -173,12 +173,34 @@ fn unusual_sends_fall_back_to_the_ordinary_path() {
         ("\"version\":409", "\"version\":409,\"more\":1"),
         ("\"version\":409}", "\"version\":409} x"),
         ("\"version\":409}", "\"version\":409"),
-        ("\"flag\"", " \"flag\""),
+        ("\"flag\":0", "\"flag\":0 0"),
+        ("\"flag\"", "\u{c}\"flag\""),
     ];
     for (part, instead) in unusual {
         assert!(usual.contains(part));
         let text = usual.replace(part, instead);
         assert!(!view_of(&text, &mut scratch), "{text}");
+    }
+}
+
+#[test]
+fn spaced_and_signed_sends_use_the_fast_path() {
+    let compact = |number: u32| {
+        unfold(&format!(
+            r#"{{"code":310,"extFields":{{"a":"g","b":"t{number}","c":"d","d":4,"e":"{number}","f":"0",
+            "g":"1","h":"0","i":"k\u0001v","AccessKey":"k","Signature":"{number}+/="}},"flag":0,
+            "opaque":{number},"version":409}}"#,
+        ))
+    };
+    for (colon, comma, edge) in [(":", ",", ""), (": ", ", ", ""), (" : ", "\t,\r\n  ", "\n ")] {
+        let mut last = LastSend::default();
+        for number in [1, 22, 333] {
+            let text = compact(number).replace(':', colon).replace(',', comma);
+            let text = text.replace('{', &format!("{edge}{{{edge}"));
+            let frame = json(&text.replace('}', &format!("{edge}}}{edge}")));
+            look(&frame);
+            agrees(&last.view(&frame).expect("the send uses the fast path"), &frame).unwrap();
+        }
     }
 }
 

@@ -1,6 +1,9 @@
 //! Tests of the fast path: batched requests and deferred responses in the connection task.
 
 use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
@@ -12,9 +15,9 @@ use protocol::fast::peek;
 use protocol::frame::{Frame, next_frame};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, FastPath, Handles, Outbox, Reply, Server, ServerConfig, Service};
-use runtime::Boxed;
 use runtime::sync::{Wait, Watermark};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use runtime::{Boxed, Stream, StreamBackend};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 /// A request that is served on the fast path. Its response is sent once its log position is
 /// flushed.
@@ -27,6 +30,7 @@ struct Log {
     flushed: Watermark,
     batches: Mutex<Vec<usize>>,
     ordinary: Mutex<Vec<RequestCode>>,
+    releases: AtomicUsize,
 }
 
 struct LogService(Arc<Log>);
@@ -66,7 +70,7 @@ impl FastPath for Sends {
     fn poll_owed(&mut self, context: &mut Context<'_>, out: &mut Outbox) -> Poll<()> {
         let mut any = false;
         while let Some((wait, end, opaque)) = self.pending.front_mut() {
-            if std::pin::Pin::new(wait).poll(context).is_pending() {
+            if Pin::new(wait).poll(context).is_pending() {
                 break;
             }
             let asked = request(FAST, "");
@@ -82,9 +86,86 @@ impl FastPath for Sends {
     fn unanswered(&self) -> usize {
         self.pending.len()
     }
+
+    fn release_memory(&mut self) {
+        self.log.releases.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
-async fn replies(stream: &mut runtime::Stream, count: usize) -> Vec<RemotingCommand> {
+/// A stream whose peer has closed the connection: each read returns one chunk, and writes fail.
+struct ClosedByPeer(VecDeque<BytesMut>);
+
+impl StreamBackend for ClosedByPeer {
+    fn local_addr(&self) -> SocketAddr {
+        ([10, 0, 0, 1], 10911).into()
+    }
+
+    fn peer_addr(&self) -> SocketAddr {
+        ([10, 0, 0, 2], 40000).into()
+    }
+}
+
+impl AsyncRead for ClosedByPeer {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        into.put_slice(&self.0.pop_front().unwrap_or_default());
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for ClosedByPeer {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, _: &[u8]) -> Poll<io::Result<usize>> {
+        Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[test]
+fn requests_that_arrived_before_a_failed_write_are_served() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let log = Arc::new(Log { flushed: Watermark::new(u64::MAX), ..Log::default() });
+        let handles = Handles::from(&fixture.server_runtime());
+        let (service, config) = (Arc::new(LogService(log.clone())), ServerConfig::default());
+        let server =
+            Server::start(handles.clone(), "0.0.0.0:10911", service, config).await.unwrap();
+        let chunks = (0..3).map(|opaque| frames(FAST, opaque..opaque + 1)).collect();
+        server.acceptor()(Stream::new(ClosedByPeer(chunks)), &handles.tasks);
+        fixture.world.sleep(Duration::from_secs(1)).await;
+        assert_eq!((log.appended.load(Ordering::Relaxed), server.connections()), (3, 0));
+    });
+}
+
+#[test]
+fn buffers_are_released_once_after_each_burst() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let log = Arc::new(Log { flushed: Watermark::new(u64::MAX), ..Log::default() });
+        let handles = Handles::from(&fixture.server_runtime());
+        let (service, config) = (Arc::new(LogService(log.clone())), ServerConfig::default());
+        let _server = Server::start(handles, "0.0.0.0:10911", service, config).await.unwrap();
+        let net = fixture.client_runtime().net;
+        let mut stream = net.connect(ADDRESS, Duration::from_secs(3)).await.unwrap();
+        for (count, releases) in [(1, 0), (500, 1), (1, 1), (500, 2)] {
+            stream.write_all(&frames(FAST, 0..count)).await.unwrap();
+            replies(&mut stream, count as usize).await;
+            fixture.world.sleep(Duration::from_secs(20)).await;
+            assert_eq!(log.releases.load(Ordering::Relaxed), releases);
+        }
+    });
+}
+
+async fn replies(stream: &mut Stream, count: usize) -> Vec<RemotingCommand> {
     let mut back = BytesMut::new();
     let mut replies = Vec::new();
     while replies.len() < count {

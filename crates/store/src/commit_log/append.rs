@@ -9,6 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use message::record::{Fields, MAGIC_BLANK, body_crc};
 use message::{PhysicalOffset, QueueOffset, SysFlag, TransactionType, property, topic};
+use runtime::Monotonic;
+use runtime::sync::Closed;
 
 use super::log::{CommitLog, Tail};
 use super::state_feed::StateEntry;
@@ -71,7 +73,10 @@ pub struct Appender<'a> {
     pub(super) log: &'a CommitLog,
     pub(super) tail: MutexGuard<'a, Tail>,
     /// The end of the log when the lock was acquired.
-    start: u64,
+    pub(super) start: u64,
+    pub(super) locked_at: Monotonic,
+    /// Whether dropping the guard leaves the staged records to a [later write](super::combine).
+    pub(super) defers: bool,
     /// The store time of all messages in this batch, in ms. It is read under the lock.
     store_timestamp: u64,
     /// Whether appends are allowed through this guard. If not, [`Self::refused`] returns the
@@ -105,14 +110,17 @@ impl CommitLog {
 
     /// Acquires the append lock.
     pub(crate) fn appender(&self) -> Appender<'_> {
-        let tail = self.locked();
-        self.lock_held.begin(self.clock.monotonic());
+        let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        let locked_at = self.clock.monotonic();
+        self.lock_held.begin(locked_at);
         let start = tail.end;
         let open = tail.refusal.is_none() && !tail.is_copy && self.busy(&tail).is_none();
         Appender {
             log: self,
             tail,
             start,
+            locked_at,
+            defers: false,
             store_timestamp: self.clock.now_ms(),
             open,
             is_stale: false,
@@ -126,6 +134,32 @@ impl CommitLog {
         let Tail { refusal, staged, is_copy, .. } = &*appender.tail;
         appender.open = refusal.is_none() && !staged.has_backlog() && !is_copy;
         appender
+    }
+
+    /// Writes the staged records and advances `appended`. `has_appended` is true if the current
+    /// holder of the lock has added records.
+    pub(super) fn finish_append(&self, tail: &mut Tail, has_appended: bool) {
+        let has_appended = std::mem::take(&mut tail.is_deferred) || has_appended;
+        if let Err(error) = tail.staged.write(&tail.segment) {
+            // This closes the log's watermarks, which reports the error to all waiters.
+            self.fail_write(tail, &error);
+        }
+        if tail.staged.has_backlog() {
+            // `appended` advances when the backlog is written.
+            self.note_stall(Partition::LogWrite);
+        } else if has_appended && tail.refusal.is_none() {
+            self.appended.raise_to(tail.end);
+        }
+    }
+
+    /// Fails the store after a write error. Like a failed fsync, a failed write leaves a range with
+    /// unknown contents.
+    #[cold]
+    fn fail_write(&self, tail: &mut Tail, error: &io::Error) -> Closed {
+        let reason = format!("failed to write the CommitLog at offset {}: {error}", tail.end);
+        tracing::error!(reason, "the store has failed and no longer accepts messages");
+        self.close(&reason);
+        tail.refuse(&reason)
     }
 
     /// Returns how long the current fsync has been running, if that is too long to accept appends.
@@ -428,16 +462,11 @@ impl Appender<'_> {
         staged.write(segment).map_err(|error| self.failed(&error))
     }
 
-    /// Fails the store after a write error. Like a failed fsync, a failed write leaves a range with
-    /// unknown contents.
+    /// Fails the store and this guard after a write error.
     #[cold]
     fn failed(&mut self, error: &io::Error) -> AppendError {
-        let end = self.tail.end;
-        let reason = format!("failed to write the CommitLog at offset {end}: {error}");
-        tracing::error!(reason, "the store has failed and no longer accepts messages");
-        self.log.close(&reason);
         self.open = false;
-        AppendError::Poisoned(self.tail.refuse(&reason))
+        AppendError::Poisoned(self.log.fail_write(&mut self.tail, error))
     }
 }
 
@@ -451,17 +480,15 @@ fn pool_exhausted() -> AppendError {
 
 impl Drop for Appender<'_> {
     fn drop(&mut self) {
-        // A failed write closes the log's watermarks, which reports the error to all waiters.
-        let _ = self.write_staged();
-        if self.tail.staged.has_backlog() {
-            // `appended` advances when the backlog is written.
-            self.start = self.tail.end;
-            self.log.note_stall(Partition::LogWrite);
+        let has_appended = self.tail.end > self.start;
+        match self.defers {
+            true => self.tail.is_deferred = true,
+            false => self.log.finish_append(&mut self.tail, has_appended),
         }
         self.log.lock_held.end();
-        if self.tail.end > self.start && self.tail.refusal.is_none() {
-            self.log.appended.raise_to(self.tail.end);
-        }
+        let now = self.log.clock.monotonic();
+        self.tail.released_at = now;
+        self.tail.held_total += now.since(self.locked_at);
     }
 }
 

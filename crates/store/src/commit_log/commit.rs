@@ -1,5 +1,6 @@
 //! Commits the transient store pool: copies its buffers into the segments, outside the append lock.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use crate::layout::PAGE_LEN;
 /// The number of bytes written between yields. Writing a whole buffer at once would block the
 /// thread for milliseconds.
 const COMMIT_LEN: usize = 1 << 20;
+/// The maximum time that a reader waits for the pool, which a full disk can block.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Commits appended records until `stop` is raised or the store fails. Sets no timer while idle.
 pub(crate) async fn keep_committing(log: Arc<CommitLog>, pool: PoolConfig, stop: Stop) {
@@ -31,6 +34,23 @@ pub(crate) async fn keep_committing(log: Arc<CommitLog>, pool: PoolConfig, stop:
 }
 
 impl CommitLog {
+    /// Waits until all records that have been appended so far can be read from the segments.
+    ///
+    /// # Errors
+    /// Returns an error if the pool cannot be committed in time.
+    pub(crate) async fn drain_pool(&self) -> io::Result<()> {
+        let end = self.appended.reached();
+        if self.committed.reached() >= end {
+            return Ok(());
+        }
+        self.commit_wanted.raise_to(end);
+        let Ok(drained) = self.clock.timeout(DRAIN_TIMEOUT, self.committed.wait(end)).await else {
+            let cause = "timed out waiting for the transient store pool to be written";
+            return Err(io::Error::new(io::ErrorKind::TimedOut, cause));
+        };
+        drained.map_err(io::Error::other)
+    }
+
     /// Waits until a commit is due.
     async fn commit_due(&self, pool: &PoolConfig) -> Result<(), Closed> {
         let committed = self.committed.reached();

@@ -8,9 +8,10 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use runtime::sync::{Closed, Stop, Watermark, race};
-use runtime::{Clock, Disk};
+use runtime::{Clock, Disk, Monotonic};
 
 use super::corruption::Repairs;
 use super::pool::Pool;
@@ -104,6 +105,12 @@ pub(super) struct Tail {
     pub(super) pool: Option<Pool>,
     /// Records that have been appended but not yet written to the segment.
     pub(super) staged: Staged,
+    /// Whether `staged` contains records from an earlier holder of the lock.
+    pub(super) is_deferred: bool,
+    /// The time at which the last [`super::Appender`] was dropped.
+    pub(super) released_at: Monotonic,
+    /// The total time for which appenders have held the lock.
+    pub(super) held_total: Duration,
 }
 
 impl Tail {
@@ -170,6 +177,9 @@ impl CommitLog {
                 is_copy,
                 pool,
                 staged: Staged::default(),
+                is_deferred: false,
+                released_at: Monotonic::default(),
+                held_total: Duration::ZERO,
             }),
             appended,
             committed,
@@ -361,7 +371,17 @@ impl CommitLog {
         self.wanted.close(reason);
     }
 
+    /// Returns the total time for which appenders have held the append lock.
+    pub(crate) fn held_total(&self) -> Duration {
+        self.locked().held_total
+    }
+
+    /// Acquires the append lock, and writes any deferred records.
     pub(super) fn locked(&self) -> MutexGuard<'_, Tail> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        if tail.is_deferred {
+            self.finish_append(&mut tail, false);
+        }
+        tail
     }
 }

@@ -2,6 +2,7 @@
 
 mod allocate;
 mod append;
+mod combine;
 mod commit;
 mod corruption;
 mod examine;

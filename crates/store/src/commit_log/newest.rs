@@ -20,6 +20,7 @@ impl CommitLog {
         len_max: u64,
         mut seen: impl FnMut(&View<'_>),
     ) -> io::Result<()> {
+        self.drain_pool().await?;
         let mut at = self.offset_before(since_ms, len_max).await?;
         while let Some(part) = self.part(at, STEP_LEN).await? {
             records(&part)

@@ -1,7 +1,8 @@
 //! The staging buffer for the records appended under one acquisition of the append lock.
 //!
 //! Records are buffered and written in one call, because the kernel's overhead per write equals the
-//! cost of about ten messages. *Invariant:* the buffer is empty when the lock is released.
+//! cost of about ten messages. *Invariant:* the buffer is empty when the lock is released, unless
+//! the write is [deferred](super::combine).
 //!
 //! Records that cannot be written for lack of space move to a backlog; see [`super::full_disk`].
 
@@ -59,6 +60,11 @@ impl Staged {
         bytes.clear();
         self.bytes = bytes;
         written
+    }
+
+    /// Returns true if records are buffered and their write can be deferred.
+    pub(super) fn can_wait(&self) -> bool {
+        !self.bytes.is_empty() && !self.has_backlog()
     }
 
     /// Returns true if some records wait for free space.

@@ -6,6 +6,7 @@ mod catch_up;
 mod cleaning;
 mod clock;
 mod cold;
+mod combining;
 mod copy_on_write;
 mod corruption;
 mod crash;

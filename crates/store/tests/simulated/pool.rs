@@ -274,3 +274,29 @@ fn flush_and_expedite_do_not_wait_for_the_commit_interval() {
         assert!(store.visible().reached() >= flushed.end);
     });
 }
+
+#[test]
+fn scan_of_the_newest_records_includes_buffered_ones() {
+    let world = World::new(20);
+    world.block_on(async {
+        let (_, store) = ready(&world, pooled()).await;
+        append(&store, &store.queue("Orders", 0), b"in a buffer").await.unwrap();
+        let mut last = Vec::new();
+        let scan =
+            store.each_newest(Duration::from_secs(60), 1 << 20, |it| last = it.body.to_vec());
+        scan.await.unwrap();
+        assert_eq!(last, b"in a buffer");
+    });
+}
+
+#[test]
+fn truncation_saves_buffered_records() {
+    let world = World::new(21);
+    world.block_on(async {
+        let (node, store) = ready(&world, pooled()).await;
+        let last = append(&store, &store.queue("Orders", 0), b"in a buffer").await.unwrap();
+        store.cut_at_next_open(last.physical.0).await.unwrap();
+        let name = format!("cut/{:020}-{:020}", last.physical.0, last.end);
+        assert!(world.disk_image(&node).cache.keys().any(|path| path.ends_with(&name)));
+    });
+}

@@ -8,7 +8,9 @@ mod access;
 mod args;
 mod consume;
 mod delay;
+mod floor;
 mod grpc;
+mod pop;
 mod produce;
 mod progress;
 mod report;
@@ -30,6 +32,8 @@ pub(crate) enum BenchCommand {
     Produce(BenchProduceArgs),
     /// Measure read throughput by consuming a topic from the beginning
     Consume(BenchConsumeArgs),
+    /// Measure POP throughput by receiving and acknowledging a topic's messages
+    Pop(pop::BenchPopArgs),
     /// Measure end-to-end latency from producer to consumer at a fixed rate
     Latency(BenchProduceArgs),
     /// Measure how late delayed messages are delivered
@@ -38,6 +42,8 @@ pub(crate) enum BenchCommand {
     Transactions(BenchTransactionsArgs),
     /// Measure sends, or receives and acknowledgements, over gRPC
     Grpc(grpc::BenchGrpcArgs),
+    /// Run a server that discards messages, to measure the cost of the network alone
+    Floor(floor::BenchFloorArgs),
 }
 
 /// Runs a `bench` subcommand.
@@ -45,9 +51,11 @@ pub(crate) async fn run(command: BenchCommand) -> Result<(), Failure> {
     match command {
         BenchCommand::Produce(args) => produce::run(args).await,
         BenchCommand::Consume(args) => consume::run(args).await,
+        BenchCommand::Pop(args) => pop::run(args).await,
         BenchCommand::Latency(args) => delay::latency(args).await,
         BenchCommand::Delay(args) => delay::run(args).await,
         BenchCommand::Transactions(args) => transactions::run(args).await,
         BenchCommand::Grpc(args) => grpc::run(args).await,
+        BenchCommand::Floor(args) => floor::run(args).await,
     }
 }

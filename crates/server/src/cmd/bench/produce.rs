@@ -25,7 +25,7 @@ use crate::failure::Failure;
 /// The producer group used by the benchmarks.
 pub(super) const GROUP: &str = "hotfire-bench";
 /// The queue count of a topic that the benchmark creates, equal to the broker's default.
-const QUEUES_MAX: u32 = 8;
+pub(super) const QUEUES_MAX: u32 = 8;
 /// The default duration of a run.
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 
@@ -54,6 +54,10 @@ pub(crate) struct BenchProduceArgs {
     /// Set this tag on every message
     #[arg(long)]
     pub(crate) tag: Option<String>,
+    /// Send in turn to the first queue of this many topics, named TOPIC-0, TOPIC-1 and so on. Only
+    /// `bench produce` accepts this option
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub(crate) topics: Option<u32>,
 }
 
 /// The serialization format of request headers.
@@ -67,7 +71,15 @@ pub(crate) enum Headers {
 pub(crate) async fn run(args: BenchProduceArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.bench.namesrv.clone())?;
     let topic = &args.bench.topic;
-    let lanes = prepare(&tool, &args).await?;
+    let mut lanes = connect_all(&tool, &args).await?;
+    if let Some(count) = args.topics {
+        let topics: Arc<[String]> = (0..count).map(|number| format!("{topic}-{number}")).collect();
+        let step = topics.len() / lanes.len();
+        for (number, lane) in lanes.iter_mut().enumerate() {
+            lane.pipeline.rotate_topics(topics.clone(), number * step);
+            lane.queues = vec![0];
+        }
+    }
     let progress = Progress::start(&tool.runtime, args.bench.count);
     let begin = tool.runtime.clock.monotonic();
     let load = Arc::new(Load::new(&args));
@@ -83,12 +95,21 @@ pub(crate) async fn run(args: BenchProduceArgs) -> Result<(), Failure> {
         ("body bytes", json!(args.size)),
         ("batch", json!(args.batch)),
     ];
+    setting.extend(args.topics.map(|count| ("topics", json!(count))));
     setting.extend(args.rate.map(|rate| ("rate", json!(rate))));
     Report { setting, elapsed, tally }.write(args.bench.json)
 }
 
-/// Creates the topic if necessary, and connects to its brokers.
+/// Like [`connect_all`], for the benchmarks that use a single topic.
 pub(super) async fn prepare(tool: &Tool, args: &BenchProduceArgs) -> Result<Vec<Lane>, Failure> {
+    if args.topics.is_some() {
+        return Err(Failure::new("this benchmark uses a single topic").remedy("omit --topics"));
+    }
+    connect_all(tool, args).await
+}
+
+/// Creates the topic if necessary, and connects to its brokers.
+async fn connect_all(tool: &Tool, args: &BenchProduceArgs) -> Result<Vec<Lane>, Failure> {
     let topic = &args.bench.topic;
     create_topic(tool, topic).await?;
     let route =
