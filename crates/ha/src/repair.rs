@@ -75,15 +75,16 @@ impl Ha {
         }
     }
 
-    /// Sends the requested range of the log, if the epochs show that both logs are identical there.
+    /// Sends the requested range of the log, as far as the epochs show that both logs are identical.
     pub(crate) async fn send_range(&self, stream: &mut Stream, fetch: Fetch) -> io::Result<()> {
         let (Fetch { from, to, epochs }, end) = (fetch, self.0.store.copied_to());
-        if self.state().epochs.common(end, &epochs, to) != Some(to) {
+        let common = self.state().epochs.common(end, &epochs, to);
+        let Some(to) = common.filter(|common| *common > from) else {
             return Err(io::Error::other(format!(
-                "cannot serve a repair request: the local log does not match the requester's up \
-                 to offset {to}"
+                "cannot serve a repair request: the local log does not match the requester's at \
+                 offset {from}"
             )));
-        }
+        };
         let bytes = self.0.store.unchecked(from..to).await?;
         frame::write(stream, &Frame::Data { from, next: to, commit_point: 0, bytes }).await
     }

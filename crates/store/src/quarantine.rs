@@ -2,7 +2,7 @@
 //! Such ranges are logged, skipped and left unchanged. They are never truncated.
 //!
 //! *Invariant:* a range starts where a record is expected and ends at a record or at the start of a
-//! segment, so that a scan of the log can skip it.
+//! segment, so that a scan of the log can skip it. Ranges never overlap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -71,8 +71,9 @@ impl Quarantine {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Page::default(),
             Err(error) => return Err(error),
         };
-        let ranges = page.ranges.into_iter().filter(|range| range.from < range.to);
-        let ranges: BTreeMap<_, _> = ranges.map(|range| (range.from, range)).collect();
+        // Older versions wrote overlapping ranges.
+        let mut ranges = BTreeMap::new();
+        page.ranges.iter().for_each(|range| insert_uncovered(&mut ranges, range));
         Ok(Self {
             clock,
             path,
@@ -149,16 +150,21 @@ impl Quarantine {
         );
         let range = Quarantined { from, to, cause: cause.into(), found_at_ms: self.clock.now_ms() };
         let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
-        ranges.insert(from, range);
+        insert_uncovered(&mut ranges, &range);
         drop(ranges);
         self.is_used.store(true, Ordering::Release);
         self.changes.raise_to(self.changes.reached() + 1);
     }
 
-    /// Removes the range that starts at `from`, because it has been repaired.
-    pub(crate) fn remove(&self, from: u64) {
-        self.ranges.write().unwrap_or_else(PoisonError::into_inner).remove(&from);
+    /// Removes `repaired`, which is the start or all of a range. Returns the rest of that range.
+    pub(crate) fn release(&self, repaired: std::ops::Range<u64>) -> Option<Quarantined> {
+        let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
+        let range = ranges.remove(&repaired.start).filter(|range| repaired.end < range.to);
+        let rest = range.map(|range| Quarantined { from: repaired.end, ..range });
+        ranges.extend(rest.clone().map(|rest| (rest.from, rest)));
+        drop(ranges);
         self.changes.raise_to(self.changes.reached() + 1);
+        rest
     }
 
     /// Drops the parts of the ranges that retention has deleted or that are after the end of `log`.
@@ -208,9 +214,45 @@ impl Quarantine {
     }
 }
 
+/// Inserts the parts of `new` that no range in `ranges` covers yet.
+fn insert_uncovered(ranges: &mut BTreeMap<u64, Quarantined>, new: &Quarantined) {
+    let mut from = new.from;
+    while from < new.to {
+        from = match ranges.range(..=from).next_back() {
+            Some((_, known)) if from < known.to => known.to,
+            _ => {
+                let to = ranges.range(from..new.to).next().map_or(new.to, |(next, _)| *next);
+                ranges.insert(from, Quarantined { from, to, ..new.clone() });
+                to
+            }
+        };
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn corruption_around_a_quarantined_range_is_quarantined_on_both_sides() {
+        let world = sim::World::new(1);
+        let runtime = world.runtime(&world.node("broker"));
+        world.block_on(async {
+            let (disk, path) = (runtime.disk, "quarantine.json");
+            let open = || Quarantine::open(&disk, runtime.clock.clone(), path.to_owned());
+            let added = open().await.expect("a missing file is not an error");
+            added.add(20, 30, "rot");
+            added.add(10, 40, "rot");
+            let nested = br#"{"ranges":[{"from":10,"to":40,"cause":"","foundAtMs":0},
+                {"from":20,"to":30,"cause":"","foundAtMs":0}]}"#;
+            disk.replace(path, nested).await.expect("the disk has space");
+            for quarantine in [added, open().await.expect("the file is valid")] {
+                let covered: Vec<u64> =
+                    (0..50).filter(|at| quarantine.end_of(*at).is_some()).collect();
+                assert_eq!(covered, (10..40).collect::<Vec<_>>());
+            }
+        });
+    }
 
     #[test]
     fn range_added_during_a_write_is_persisted_by_the_next_write() {

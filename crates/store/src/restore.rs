@@ -6,7 +6,7 @@
 //! when the affected queues are listed in the `rebuild-queues` file for the next startup to
 //! rebuild.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
 use message::record::View;
@@ -28,7 +28,8 @@ pub(crate) async fn restore(
 ) -> io::Result<bool> {
     let mut needs_opening = false;
     let restored = async {
-        for range in log.quarantine().all() {
+        let mut ranges = VecDeque::from(log.quarantine().all());
+        while let Some(range) = ranges.pop_front() {
             let Some((bytes, is_new)) = log.repair_quarantined(range.from..range.to).await? else {
                 continue;
             };
@@ -52,7 +53,8 @@ pub(crate) async fn restore(
                 list_for_rebuild(log, disk, layout, lacking).await?;
                 needs_opening = true;
             }
-            log.quarantine().remove(range.from);
+            let rest = log.quarantine().release(range.from..range.from + bytes.len() as u64);
+            rest.into_iter().for_each(|rest| ranges.push_front(rest));
             log.quarantine().write(disk).await?;
         }
         Ok(())

@@ -27,33 +27,37 @@ impl Damage {
         self.range.clone()
     }
 
-    /// Repairs the range with `bytes`, the contents of the same range on another replica.
+    /// Repairs the range with `bytes`, another replica's contents from the start of the range. If
+    /// only the first records are valid, those are repaired, and the rest is reported separately.
     ///
     /// # Errors
-    /// Returns `self` if `bytes` are also corrupt.
+    /// Returns `self` if `bytes` do not start with a valid record.
     pub fn repair(self, bytes: Bytes) -> Result<(), Self> {
-        if !self.is_filled_by(&bytes) {
+        let len = self.valid_len(&bytes);
+        if len == 0 {
             return Err(self);
         }
         // The reader may have been cancelled.
-        let _ = self.answer.send(bytes);
+        let _ = self.answer.send(bytes.slice(..len));
         Ok(())
     }
 
-    fn is_filled_by(&self, mut bytes: &[u8]) -> bool {
-        let mut at = self.range.start;
-        if bytes.len() as u64 != self.range.end - at {
-            return false;
+    /// Returns the length of the longest prefix of `bytes` that is valid in the range.
+    fn valid_len(&self, bytes: &[u8]) -> usize {
+        let Range { start, end } = self.range;
+        if bytes.len() as u64 > end - start {
+            return 0;
         }
-        while let Ok(view) = View::parse(bytes)
-            && check(&view, at).is_ok()
+        let mut len = 0;
+        while let Ok(view) = View::parse(&bytes[len..])
+            && check(&view, start + len as u64).is_ok()
         {
-            at += u64::from(view.store_size);
-            bytes = &bytes[view.store_size as usize..];
+            len += view.store_size as usize;
         }
-        let left = self.segment_end - at;
+        let left = self.segment_end - start - len as u64;
         let blank = [(left as u32).to_be_bytes(), MAGIC_BLANK.to_be_bytes()];
-        bytes.is_empty() || left < BLANK_HEAD_LEN || bytes.starts_with(blank.as_flattened())
+        let ends_segment = left < BLANK_HEAD_LEN || bytes[len..].starts_with(blank.as_flattened());
+        if ends_segment && bytes.len() as u64 == end - start { bytes.len() } else { len }
     }
 }
 

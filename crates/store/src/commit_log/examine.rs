@@ -63,7 +63,7 @@ impl CommitLog {
             let is_first = tried_at.replace(from) != Some(from);
             // A quarantined range is left to `restore`, which also rebuilds its queue entries.
             let repair_to = self.quarantine().next_start(from).map_or(to, |next| next.min(to));
-            if is_first && self.repair(&segment, from..repair_to).await {
+            if is_first && self.repair(&segment, from..repair_to).await.is_some() {
                 continue;
             }
             match corrupt_range {

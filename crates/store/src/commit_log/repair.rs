@@ -44,7 +44,7 @@ impl CommitLog {
     }
 
     /// Tries to repair a quarantined range. Returns its records and whether this call rewrote them,
-    /// or `None` if no replica can supply them.
+    /// or `None` if no replica can supply any. The records may cover only the start of the range.
     pub(crate) async fn repair_quarantined(
         &self,
         range: Range<u64>,
@@ -56,24 +56,24 @@ impl CommitLog {
         self.load(&segment, range.clone()).await;
         let is_damaged =
             next_at(&segment, range.start).is_err() || segment.slice(range.clone()).is_err();
-        if is_damaged && !self.repair(&segment, range.clone()).await {
-            return Ok(None);
-        }
-        Ok(Some((segment.slice(range)?, is_damaged)))
+        let end =
+            if is_damaged { self.repair(&segment, range.clone()).await } else { Some(range.end) };
+        end.map(|end| Ok((segment.slice(range.start..end)?, is_damaged))).transpose()
     }
 
-    /// Requests the corrupt `range` from a replica and overwrites it. Returns true on success.
-    pub(super) async fn repair(&self, segment: &Segment, range: Range<u64>) -> bool {
-        let (from, to) = (range.start, range.end);
+    /// Requests the corrupt `range` from a replica and overwrites it, or the prefix that the replica
+    /// has. Returns the end of the repaired part, or `None` on failure.
+    pub(super) async fn repair(&self, segment: &Segment, range: Range<u64>) -> Option<u64> {
+        let from = range.start;
         let reports = self.repairs.reports.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let Some(reports) = reports else { return false };
         let (answer, answered) = oneshot::channel();
         // If the receiver is gone, the report is dropped, which ends the wait below with an error.
-        let _ = reports.send(Damage { range, segment_end: segment.end(), answer }).await;
-        let Ok(bytes) = answered.await else { return false };
+        let _ = reports?.send(Damage { range, segment_end: segment.end(), answer }).await;
+        let bytes = answered.await.ok()?;
+        let to = from + bytes.len() as u64;
         if let Err(error) = segment.write(from, &[&bytes]) {
             tracing::error!(from, to, %error, "failed to rewrite a corrupt CommitLog range");
-            return false;
+            return None;
         }
         runtime::sometimes!("store: damage was repaired from another copy");
         tracing::warn!(
@@ -82,7 +82,7 @@ impl CommitLog {
             "repaired a corrupt CommitLog range from a replica; check this disk"
         );
         self.repairs.count.fetch_add(1, Ordering::Release);
-        true
+        Some(to)
     }
 
     /// See [`crate::Store::unchecked`].

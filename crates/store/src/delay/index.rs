@@ -427,7 +427,8 @@ impl DelayIndex {
     }
 
     /// Returns the approximate number of pending messages, for display. Done markers for messages
-    /// that the index no longer contains make the result too low.
+    /// that the index no longer contains make the result too low, and entries in deleted segments make
+    /// it too high.
     pub(crate) fn len(&self) -> u64 {
         let state = self.state();
         let in_runs: u64 = state.runs.iter().map(Run::left).sum();
@@ -480,7 +481,7 @@ impl DelayIndex {
         self.state().recalls.range(due_at(due_ms, from)).map(|recall| recall.physical).collect()
     }
 
-    /// Returns an iterator over the current entries, ordered by due time.
+    /// Returns an iterator over the entries that are not marked as done now, ordered by due time.
     pub(crate) fn scan(&self) -> Scan {
         let state = self.state();
         let mut in_memory: Vec<Entry> = state.waiting.iter().copied().collect();
@@ -490,7 +491,8 @@ impl DelayIndex {
         in_memory.dedup();
         let mut readers: Vec<Reader> = state.runs.iter().map(Run::reader).collect();
         readers.push(Run::in_memory(0, in_memory).reader());
-        Scan { readers }
+        // A merge or a delivery can remove a done marker while the scan still reads its entry.
+        Scan { readers, done: state.done.clone() }
     }
 
     /// Returns true if a corrupt page has been found.
@@ -710,11 +712,13 @@ fn is_damage(error: &io::Error) -> bool {
 /// Merges several runs into one sequence ordered by due time.
 pub(crate) struct Scan {
     readers: Vec<Reader>,
+    /// The log offsets of the entries to skip.
+    done: BTreeSet<u64>,
 }
 
 impl Scan {
     pub(super) fn of(readers: Vec<Reader>) -> Self {
-        Self { readers }
+        Self { readers, done: BTreeSet::new() }
     }
 
     /// Returns the next entry.
@@ -722,6 +726,15 @@ impl Scan {
     /// # Errors
     /// Returns an error if a page is corrupt or cannot be read.
     pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
+        loop {
+            match self.next_of_any_run()? {
+                Some(entry) if self.done.contains(&entry.physical) => {}
+                next => return Ok(next),
+            }
+        }
+    }
+
+    fn next_of_any_run(&mut self) -> io::Result<Option<Entry>> {
         let mut first: Option<(usize, Entry)> = None;
         for (at, reader) in self.readers.iter_mut().enumerate() {
             if let Some(entry) = reader.peek()?

@@ -9,7 +9,7 @@ use runtime::sync::Watermark;
 use runtime::{Disk, Monotonic, Rng};
 use sim::World;
 
-use super::{Entry, Event, EverDelayed, Saver, open};
+use super::{DelayIndex, Entry, Event, EverDelayed, Saver, open};
 
 /// A memory limit low enough to create runs constantly. A save leaves at most two entries outside
 /// runs.
@@ -140,6 +140,17 @@ fn index_matches_a_naive_model_across_crashes() {
         });
     }
     assert!(merges > 0, "runs were merged");
+}
+
+#[test]
+fn scan_omits_a_recalled_message_whose_done_marker_is_removed_meanwhile() {
+    let index = DelayIndex::new(IN_MEMORY_MAX, 0, true);
+    let [recalled, pending] = [1, 2].map(|n| Entry { due_ms: n, physical: n, kind: 0 });
+    index.apply(&mut vec![Event::Parked(recalled), Event::Parked(pending), Event::Done(1)], 3);
+    let mut scan = index.scan();
+    assert_eq!(index.take_due(1, Monotonic(Duration::ZERO), 10), []);
+    let listed = std::iter::from_fn(|| scan.next().expect("the entries are in memory"));
+    assert_eq!(listed.filter(|entry| !index.is_done(entry)).collect::<Vec<_>>(), [pending]);
 }
 
 #[test]

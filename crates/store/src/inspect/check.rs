@@ -387,6 +387,9 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
         };
         let location = || (path.to_owned(), None);
         let saved = readable(backup.map(|entry| entry.name.clone())).await;
+        // An update renames the file to its .bak before it renames the new file into place.
+        let is_updating =
+            saved == Some(Ok(())) && survey.unchecked.contains(&format!("{path}.tmp"));
         let saved = match &saved {
             Some(Ok(())) => "its .bak is valid",
             Some(Err(_)) => "its .bak is also invalid",
@@ -397,6 +400,10 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
             Some(Err(why)) => {
                 let what = format!("{why}; {saved}");
                 report.add(Severity::Error, Kind::ConfigText, location(), what);
+            }
+            None if is_updating => {
+                let what = "an update was interrupted; the next startup reads the .bak";
+                report.add(Severity::Note, Kind::ConfigMissing, location(), what);
             }
             None => {
                 let what = format!("the file does not exist; {saved}");

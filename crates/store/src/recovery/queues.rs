@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -274,7 +275,7 @@ async fn checkpointed_end(queue: &Queue, checkpointed: u64) -> io::Result<Option
             high = middle;
         }
     }
-    in_order(queue, file.first(), low).await.map(Some)
+    in_order(queue, file.first()..low, checkpointed).await.map(Some)
 }
 
 /// Returns the offset of the fillers between the last message and `end`.
@@ -297,16 +298,18 @@ async fn is_checkpointed(queue: &Queue, at: u64, checkpointed: u64) -> io::Resul
     Ok(entry.is_some_and(|entry| entry.is_filler() || entry.end() <= checkpointed))
 }
 
-/// Returns `end`, or the offset of the first missing or out-of-order entry among the last
-/// [`LAST_ENTRIES`] before it.
-async fn in_order(queue: &Queue, first: u64, end: u64) -> io::Result<u64> {
+/// Returns the end of `range`, or the offset of the first entry among its last [`LAST_ENTRIES`]
+/// that is missing, out of order or not checkpointed. The search can pass such an entry, because a
+/// later filler has no log offset to compare with the checkpoint.
+async fn in_order(queue: &Queue, range: Range<u64>, checkpointed: u64) -> io::Result<u64> {
+    let Range { start: first, end } = range;
     let from = first.max(end.saturating_sub(LAST_ENTRIES));
     let entries = queue.entries(from, end - from).await?;
     let (mut at, mut order) = (from, 0);
     for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
         let Some(entry) = bytes.first_chunk().and_then(Entry::decode) else { break };
         if !entry.is_filler() {
-            if entry.physical < order {
+            if entry.physical < order || entry.end() > checkpointed {
                 break;
             }
             order = entry.end();

@@ -435,6 +435,33 @@ fn dispatch_repairs_a_corrupt_record_instead_of_skipping_it() {
     });
 }
 
+#[test]
+fn range_is_repaired_as_far_as_a_replica_has_it() {
+    for is_quarantined in [false, true] {
+        let world = World::new(12);
+        let node = world.node("one");
+        world.block_on(async {
+            let (master, valid) = corrupt_before_dispatch(&world, &node, true).await;
+            let second = message::record::View::parse(&valid).unwrap().store_size as usize;
+            let mut damages = master.damages();
+            world.spawn_on(&node, async move {
+                if is_quarantined {
+                    // The replica is unreachable for the first report.
+                    drop(damages.recv().await);
+                }
+                damages.recv().await.unwrap().repair(valid.slice(..second)).unwrap();
+            });
+            dispatch_all(&master).await;
+            if is_quarantined {
+                assert_eq!(master.quarantined()[0].from, 0);
+                master.repair_quarantined().await.unwrap();
+            }
+            let left: Vec<u64> = master.quarantined().iter().map(|range| range.from).collect();
+            assert_eq!(left, [second as u64]);
+        });
+    }
+}
+
 /// A reader's repair extended over the quarantined range, whose queue was then never rebuilt.
 #[test]
 fn record_that_dispatch_skipped_is_restored_after_a_reader_repaired_its_predecessor() {
