@@ -265,13 +265,15 @@ impl Ha {
             }
         };
         let sends_tables = hello.summary.is_none() && !hello.recovers_tail;
-        let sending = self.stream_log(&mut to, (epoch, hello.end), &acked, sends_tables);
+        let sending =
+            self.stream_log(&mut to, connection, (epoch, hello.end), &acked, sends_tables);
         let ended = match race(receiving, sending).await {
             Either::Left(ended) | Either::Right(ended) => ended,
         };
         if !hello.recovers_tail {
             replicas.leave(connection);
-            tracing::warn!(slave = hello.address, "a slave disconnected");
+            let cause = ended.as_ref().err().map(tracing::field::display);
+            tracing::warn!(slave = hello.address, from = hello.end, cause, "a slave disconnected");
         }
         ended
     }
@@ -281,6 +283,7 @@ impl Ha {
     async fn stream_log(
         &self,
         to: &mut (impl AsyncWrite + Unpin),
+        connection: u64,
         (epoch, from): (u64, u64),
         acked: &Watermark,
         sends_tables: bool,
@@ -362,7 +365,10 @@ impl Ha {
                 // Yield, because this task also reads the slave's acknowledgements, and sends wait
                 // for them.
                 yield_now().await;
-                if let Some(rate) = shared.config.catch_up_rate {
+                // Throttling an in-sync slave of a synchronous master would stall the producers.
+                if let Some(rate) = shared.config.catch_up_rate
+                    && !shared.replicas.is_awaited(connection)
+                {
                     // New messages do not count against the rate limit, so the slave catches up
                     // under any load and is not throttled afterwards.
                     let gained = initial_lag.saturating_sub(readable.saturating_sub(at));

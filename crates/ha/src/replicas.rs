@@ -255,6 +255,14 @@ impl Replicas {
         true
     }
 
+    /// Returns true if this broker is a synchronous master whose sends wait for this slave.
+    pub(crate) fn is_awaited(&self, connection: u64) -> bool {
+        let is_in_sync = |follower| self.is_in_sync(follower, self.clock.monotonic());
+        self.election.is_none()
+            && self.required.is_some()
+            && self.followers().get(&connection).is_some_and(is_in_sync)
+    }
+
     fn is_in_sync(&self, follower: &Follower, now: Monotonic) -> bool {
         let behind = self.store.appended().reached().saturating_sub(follower.appended);
         follower.has_caught_up

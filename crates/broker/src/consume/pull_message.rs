@@ -218,6 +218,9 @@ async fn read_or_wait(
         let reading = if has_waited { cx.clock.monotonic() } else { begun };
         let mut result = pull.read(cx.store, from).await;
         record_read_time(cx.statistics, cx.clock.monotonic().since(reading));
+        if let Some(end) = hidden_to.filter(|_| cx.store.is_recovered_log_visible()) {
+            result.max_offset = result.max_offset.max(end);
+        }
         let code = if cx.config.is_slave() && may_be_unreplicated(result.status) {
             result.next_begin = from;
             ResponseCode::PULL_NOT_FOUND

@@ -266,7 +266,7 @@ impl Selection {
         (offset, lease): (u64, Lease),
         is_dead: bool,
     ) -> Result<(), Refusal> {
-        let read = read(cx, &self.queue, offset, 1, &Filter::Tags(TagFilter::All)).await?;
+        let read = read_leased(cx, &self.queue, offset).await?;
         let earlier = lease.deliveries.saturating_sub(1);
         let Some(record) = redelivered_record(&read, offset, earlier) else {
             // The message has been deleted from the store.
@@ -354,12 +354,26 @@ pub(crate) async fn store_dead_letter(
     (offset, lease): (u64, Lease),
 ) -> Result<(), Refusal> {
     let queue = cx.store.queue(of.topic, of.queue_id);
-    let read = read(cx, &queue, offset, 1, &Filter::Tags(TagFilter::All)).await?;
+    let read = read_leased(cx, &queue, offset).await?;
     let record = redelivered_record(&read, offset, lease.deliveries);
     match record.as_deref().map(View::parse) {
         Some(Ok(view)) => dead_letter::store_popped(&cx.writer, cx.tables, of.group, &view).await,
         _ => Ok(()),
     }
+}
+
+/// Reads a leased message. After a restart or a failover, it first waits for dispatch to reach the
+/// message, which would otherwise appear to be deleted.
+async fn read_leased(
+    cx: &PopContext<'_>,
+    queue: &QueueHandle,
+    offset: u64,
+) -> Result<GetResult, Refusal> {
+    if offset >= queue.max_offset().0 {
+        let (topic, id) = (queue.topic(), queue.queue_id() as i32);
+        find_recovered_within(cx.clock, cx.store, topic, id, RECOVERY_WAIT_MAX).await?;
+    }
+    read(cx, queue, offset, 1, &Filter::Tags(TagFilter::All)).await
 }
 
 async fn read(

@@ -377,7 +377,25 @@ fn unknown(cause: &str) -> Refusal {
 fn not_stored(error: &AppendError) -> Refusal {
     let code = match error {
         AppendError::IsCopy => ResponseCode::SERVICE_NOT_AVAILABLE,
+        AppendError::SegmentNotReady => ResponseCode::SYSTEM_BUSY,
+        AppendError::Busy { cause, .. } if *cause != store::Busy::Disk => ResponseCode::SYSTEM_BUSY,
         _ => ResponseCode::SYSTEM_ERROR,
     };
     Refusal::new(code, format!("the change was not stored: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use store::Busy;
+
+    use super::*;
+
+    #[test]
+    fn change_that_an_overloaded_store_rejects_can_be_retried() {
+        let code = |cause| not_stored(&AppendError::Busy { cause, why: String::new() }).code;
+        assert_eq!(code(Busy::Memory), ResponseCode::SYSTEM_BUSY);
+        assert_eq!(code(Busy::Flush), ResponseCode::SYSTEM_BUSY);
+        assert_eq!(code(Busy::Disk), ResponseCode::SYSTEM_ERROR);
+        assert_eq!(not_stored(&AppendError::SegmentNotReady).code, ResponseCode::SYSTEM_BUSY);
+    }
 }

@@ -14,7 +14,7 @@ use crate::send::put::{self, Put, Stored};
 use crate::transactions::context::TransactionContext;
 use crate::transactions::half_messages::HalfMessage;
 use crate::transactions::resolve::HALF_MESSAGE_PROPERTIES;
-use crate::transactions::state::{QUEUE, monotonic_ms};
+use crate::transactions::state::{QUEUE, age_ms_max, monotonic_ms};
 
 /// Returns the half message queue, creating its topic on first use.
 pub(crate) async fn half_queue(cx: &TransactionContext<'_>) -> Result<QueueHandle, Refusal> {
@@ -32,11 +32,12 @@ pub(crate) async fn store_half(
     no_wait: bool,
 ) -> Result<Stored, Refusal> {
     let known = |locations: &[store::Appended]| {
-        register_half(cx, &locations[0], immunity_ms);
+        // The message is pending even if its send fails later, for example in an election.
+        if register_half(cx, &locations[0], immunity_ms) {
+            cx.transactions.wake();
+        }
     };
-    let stored = put::put_then(&cx.writer, half, no_wait, known).await?;
-    cx.transactions.wake();
-    Ok(stored)
+    put::put_then(&cx.writer, half, no_wait, known).await
 }
 
 /// Registers a half message that was just stored. Call it under the append lock. Returns true if
@@ -47,7 +48,8 @@ pub(crate) fn register_half(
     immunity_ms: u64,
 ) -> bool {
     // Add 1 ms, because both clocks truncate to whole milliseconds.
-    let check_ms = monotonic_ms(cx.clock).saturating_add(immunity_ms).saturating_add(1);
+    let wait_ms = immunity_ms.min(age_ms_max(cx.config));
+    let check_ms = monotonic_ms(cx.clock).saturating_add(wait_ms).saturating_add(1);
     let half = HalfMessage::new(location.physical.0, check_ms);
     let mut half_messages = cx.transactions.half_messages();
     let is_next = half_messages.next_check_ms().is_none_or(|next_ms| check_ms < next_ms);
@@ -88,13 +90,16 @@ pub(crate) async fn resume(cx: &TransactionContext<'_>, record: &Bytes) -> Resul
         body_crc: view.body_crc,
         properties: &properties,
     };
-    // Check immediately, because an operator resumes a transaction once its producer knows the
-    // outcome.
+    let mut queue_offset = 0;
     let known = |locations: &[store::Appended]| {
-        let half = HalfMessage::new(locations[0].physical.0, monotonic_ms(cx.clock));
-        cx.transactions.half_messages().append(locations[0].queue_offset.0, half);
+        queue_offset = locations[0].queue_offset.0;
+        register_half(cx, &locations[0], cx.config.transaction_timeout_ms);
+        cx.transactions.wake();
     };
     put::put_and_wait(&cx.writer, &[message], known).await?;
+    // Check immediately, because an operator resumes a transaction once its producer knows the
+    // outcome.
+    cx.transactions.half_messages().postpone(queue_offset, monotonic_ms(cx.clock));
     cx.transactions.wake();
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::transactions::context::TransactionContext;
 use crate::transactions::half_messages::{Claim, HalfMessage};
 use crate::transactions::load::load;
 use crate::transactions::resolve::{Decision, HalfMessageId, destination, op_record, resolve};
-use crate::transactions::state::{QUEUE, monotonic_ms};
+use crate::transactions::state::{QUEUE, age_ms_max, immunity_ms, monotonic_ms};
 
 /// The maximum number of checks between yields to other tasks.
 const BATCH_MAX: usize = 256;
@@ -23,16 +23,16 @@ const BATCH_MAX: usize = 256;
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 /// The backoff in ms after the store rejects an append.
 const BUSY_BACKOFF_MS: u64 = 5_000;
-/// How long before its segment can expire a half message is moved to `TRANS_CHECK_MAX_TIME_TOPIC`,
-/// in ms. The margin is capped at a quarter of the retention time.
-const BEFORE_RETENTION_MS: u64 = 3_600_000;
 
 /// Loads the pending transactions from the log, and then checks each one when it is due, until
 /// shutdown.
 pub(crate) async fn run_checks(cx: &TransactionContext<'_>) {
-    if !load(cx).await {
-        return;
+    if let Some(loader) = load(cx).await {
+        race(check_when_due(cx), loader.load_repaired(cx)).await;
     }
+}
+
+async fn check_when_due(cx: &TransactionContext<'_>) {
     let transactions = cx.transactions;
     while !cx.draining.is_stopped() {
         let changed = transactions.changed.reached();
@@ -88,17 +88,19 @@ async fn check(cx: &TransactionContext<'_>, queue_offset: u64, half: HalfMessage
         }
         return;
     }
-    let reserved_ms = cx.config.store.retention.reserved_ms;
-    let before_ms = BEFORE_RETENTION_MS.min(reserved_ms / 4);
     // Retention uses the wall clock.
-    let aside_ms = view.store_timestamp.saturating_add(reserved_ms - before_ms);
+    let aside_ms = view.store_timestamp.saturating_add(age_ms_max(cx.config));
     let aside_in_ms = aside_ms.saturating_sub(cx.clock.now_ms());
     if half.checks >= cx.config.transaction_checks_max || aside_in_ms == 0 {
         return set_aside(cx, queue_offset, half, &record).await;
     }
-    if send_check(cx, group, half, queue_offset, &view) {
-        half_messages()
-            .record_check(queue_offset, now_ms + cx.config.transaction_check_interval_ms);
+    if immunity_ms(cx.config, view.properties) >= age_ms_max(cx.config) {
+        // The message will be set aside before its first check is due.
+        half_messages().postpone(queue_offset, now_ms + aside_in_ms);
+    } else if send_check(cx, group, half, queue_offset, &view) {
+        // The added millisecond keeps a rounding error from causing an early check.
+        let wait_ms = cx.config.transaction_check_interval_ms.min(aside_in_ms + 1);
+        half_messages().record_check(queue_offset, now_ms + wait_ms);
     } else {
         runtime::sometimes!("broker: nobody could be asked about a half message");
         half_messages().wait_for_producer(queue_offset, group, now_ms + aside_in_ms);

@@ -51,6 +51,9 @@ pub(crate) struct HalfMessages {
     /// The half messages that could not be checked because no producer was connected, by producer
     /// group.
     without_producer: BTreeMap<String, BTreeSet<u64>>,
+    /// The queue offset and `ops_from` of the first half message that loading skipped because it
+    /// is corrupt. A later leader may be able to read it.
+    first_skipped: Option<(u64, u64)>,
     /// The queue offset after the last half message.
     end: u64,
     /// The queue offset after the last op record.
@@ -82,6 +85,11 @@ impl HalfMessages {
     pub(crate) fn add(&mut self, queue_offset: u64, half: HalfMessage) {
         self.pending.insert(queue_offset, half);
         self.by_check.insert((half.check_ms, queue_offset));
+    }
+
+    /// Keeps [`HalfMessages::progress`] from passing these offsets.
+    pub(crate) fn set_first_skipped(&mut self, offsets: Option<(u64, u64)>) {
+        self.first_skipped = offsets;
     }
 
     /// Claims the exclusive right to commit or roll back a half message.
@@ -197,7 +205,7 @@ impl HalfMessages {
         let known = self.pending.iter().chain(&self.claimed);
         let known = known.map(|(queue_offset, half)| (*queue_offset, half.ops_from));
         let lost = self.not_durable.iter().map(|decided| (decided.queue_offset, decided.ops_from));
-        known.chain(lost).min().unwrap_or((self.end, self.ops_end))
+        known.chain(lost).chain(self.first_skipped).min().unwrap_or((self.end, self.ops_end))
     }
 
     /// Returns the nonzero check counts by queue offset, including those of half messages whose op

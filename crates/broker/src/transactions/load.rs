@@ -1,6 +1,7 @@
 //! Rebuilds the pending transactions at startup from the half message queue and the op queue.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,14 +9,14 @@ use message::record::View;
 use message::{PhysicalOffset, QueueOffset, TransactionType, group, property, topic};
 use protocol::ResponseCode;
 use runtime::sync::{Either, race};
-use store::{GetRequest, GetStatus};
+use store::{GetRequest, GetStatus, Quarantined};
 
 use crate::response::Refusal;
 use crate::send::put;
 use crate::transactions::context::TransactionContext;
 use crate::transactions::half_messages::HalfMessage;
 use crate::transactions::resolve::op_record;
-use crate::transactions::state::{QUEUE, immunity_ms, monotonic_ms};
+use crate::transactions::state::{QUEUE, age_ms_max, immunity_ms, monotonic_ms};
 
 /// The number of messages per read.
 const BATCH: u64 = 1024;
@@ -24,95 +25,169 @@ const BATCH_BYTES: u64 = 4 << 20;
 const RECORD_OVERHEAD_MAX: u64 = 256 << 10;
 /// The backoff after a failed read or append.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
+/// The interval at which a broker with skipped half messages looks for repaired ranges.
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Loads the transactions that were pending at startup. Returns false if the broker shuts down
+/// The parts of the two queues that describe the transactions that were pending at startup.
+pub(super) struct Loader {
+    half_messages: Range<u64>,
+    ops: Range<u64>,
+    /// The physical offsets of half messages whose committed message is in the log.
+    committed: BTreeSet<u64>,
+    /// The queue offsets of the unresolved half messages that the last scan could not read.
+    skipped: BTreeSet<u64>,
+    /// The corrupt ranges of the log before the last scan.
+    quarantined: Vec<Quarantined>,
+}
+
+/// Loads the transactions that were pending at startup. Returns `None` if the broker shuts down
 /// first.
-pub(super) async fn load(cx: &TransactionContext<'_>) -> bool {
+pub(super) async fn load(cx: &TransactionContext<'_>) -> Option<Loader> {
     let draining = cx.draining.stopped();
-    let Either::Right(Ok(())) = race(draining, cx.store.caught_up()).await else { return false };
+    let Either::Right(Ok(())) = race(draining, cx.store.caught_up()).await else { return None };
     let progress = |topic| {
         let committed = cx.offsets.lock().get(topic, group::TRANSACTION, QUEUE as i32);
         committed.and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0)
     };
-    let ops_from = progress(topic::TRANS_OP_HALF);
-    // Maps the queue offset of each resolved half message to the physical offset of its op record.
-    let mut decided = BTreeMap::new();
-    let ops_to = cx.transactions.op_end_at_startup;
-    let seen = read(cx, topic::TRANS_OP_HALF, ops_from..ops_to, |view| {
-        decided.extend(
-            parse_op_body(view.body).into_iter().map(|half| (half, view.physical_offset.0)),
-        );
-    });
-    if !seen.await {
-        return false;
-    }
+    let half_messages = progress(topic::TRANS_HALF)..cx.transactions.half_end_at_startup;
+    let ops = progress(topic::TRANS_OP_HALF)..cx.transactions.op_end_at_startup;
     // A crash can lose the op record that follows a committed message. The message itself proves
     // the commit.
     let mut committed = cx.store.committed_halves();
-    if progress(topic::TRANS_HALF) < cx.transactions.half_end_at_startup {
+    if !half_messages.is_empty() {
         let scan = race(cx.draining.stopped(), commits_in_log_tail(cx));
-        let Either::Right(in_tail) = scan.await else { return false };
+        let Either::Right(in_tail) = scan.await else { return None };
         committed.extend(in_tail);
     }
-    let (mut found, mut incomplete) = (BTreeMap::new(), Vec::new());
-    let mut copies = CheckCopies::default();
-    let (now_ms, wall_ms) = (monotonic_ms(cx.clock), cx.clock.now_ms());
-    let half_messages = progress(topic::TRANS_HALF)..cx.transactions.half_end_at_startup;
-    let seen = read(cx, topic::TRANS_HALF, half_messages.clone(), |view| {
-        let queue_offset = view.queue_offset.0;
-        copies.note(view);
-        if decided.contains_key(&queue_offset) {
-            return;
-        }
-        let immunity_ms = immunity_ms(cx.config, view.properties);
-        let waited_ms = wall_ms.saturating_sub(view.store_timestamp);
-        let counted = view.property(property::TRANSACTION_CHECK_TIMES);
-        let counted = counted.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
-        let before = cx.tables.log.machine().checks.lock().get(&queue_offset).copied();
-        let half = HalfMessage {
-            physical: view.physical_offset.0,
-            check_ms: now_ms + immunity_ms.saturating_sub(waited_ms) + 1,
-            checks: before.or(counted).unwrap_or(0),
-            ops_from,
-        };
-        if committed.contains(&half.physical) {
-            incomplete.push((queue_offset, half));
-        } else {
-            found.insert(queue_offset, half);
-        }
-    });
-    if !seen.await {
-        return false;
+    let (skipped, quarantined) = Default::default();
+    let mut loader = Loader { half_messages, ops, committed, skipped, quarantined };
+    if !loader.scan(cx, |_| true).await {
+        return None;
     }
-    for (queue_offset, half) in incomplete {
-        if !complete_commit(cx, queue_offset, half).await {
-            return false;
+    cx.transactions.loaded.raise_to(1);
+    Some(loader)
+}
+
+impl Loader {
+    /// Loads the skipped half messages when their corrupt ranges have been repaired. Never returns.
+    pub(super) async fn load_repaired(mut self, cx: &TransactionContext<'_>) {
+        while !self.skipped.is_empty() {
+            cx.clock.sleep(REPAIR_POLL_INTERVAL).await;
+            if cx.store.quarantined() != self.quarantined {
+                let skipped = std::mem::take(&mut self.skipped);
+                self.scan(cx, |queue_offset| skipped.contains(&queue_offset)).await;
+                cx.transactions.wake();
+            }
         }
+        std::future::pending().await
     }
-    if !copies.0.is_empty() {
-        let decided_at = |view: &View<'_>| {
-            let lost = committed.contains(&view.physical_offset.0).then_some(u64::MAX);
-            decided.get(&view.queue_offset.0).copied().or(lost)
-        };
-        let seen = read(cx, topic::TRANS_HALF, half_messages, |view| {
-            copies.remove_superseded(view, decided_at(view), &mut found);
+
+    /// Adds the unresolved half messages whose queue offsets `is_wanted` accepts to the table.
+    /// Returns false if the broker shuts down first.
+    async fn scan(&mut self, cx: &TransactionContext<'_>, is_wanted: impl Fn(u64) -> bool) -> bool {
+        self.quarantined = cx.store.quarantined();
+        let (committed, ops_from) = (&self.committed, self.ops.start);
+        // Maps the queue offset of each resolved half message to the physical offset of its op
+        // record.
+        let mut decided = BTreeMap::new();
+        let seen = read(cx, topic::TRANS_OP_HALF, self.ops.clone(), |view| {
+            decided.extend(
+                parse_op_body(view.body).into_iter().map(|half| (half, view.physical_offset.0)),
+            );
         });
         if !seen.await {
             return false;
         }
-    }
-    if !found.is_empty() {
-        runtime::sometimes!("broker: a start found undecided half messages");
-        tracing::info!(undecided = found.len(), "loaded pending transactions");
-    }
-    {
+        let (mut found, mut incomplete) = (BTreeMap::new(), Vec::new());
+        let (mut copies, mut gaps) = (CheckCopies::default(), Gaps::new(self.half_messages.start));
+        let (now_ms, wall_ms) = (monotonic_ms(cx.clock), cx.clock.now_ms());
+        let seen = read(cx, topic::TRANS_HALF, self.half_messages.clone(), |view| {
+            let queue_offset = view.queue_offset.0;
+            copies.note(view);
+            gaps.note(queue_offset);
+            if decided.contains_key(&queue_offset) || !is_wanted(queue_offset) {
+                return;
+            }
+            let immunity_ms = immunity_ms(cx.config, view.properties).min(age_ms_max(cx.config));
+            let waited_ms = wall_ms.saturating_sub(view.store_timestamp);
+            let counted = view.property(property::TRANSACTION_CHECK_TIMES);
+            let counted = counted.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
+            let before = cx.tables.log.machine().checks.lock().get(&queue_offset).copied();
+            let half = HalfMessage {
+                physical: view.physical_offset.0,
+                check_ms: now_ms + immunity_ms.saturating_sub(waited_ms) + 1,
+                checks: before.or(counted).unwrap_or(0),
+                ops_from,
+            };
+            if committed.contains(&half.physical) {
+                incomplete.push((queue_offset, half));
+            } else {
+                found.insert(queue_offset, half);
+            }
+        });
+        if !seen.await {
+            return false;
+        }
+        for (queue_offset, half) in incomplete {
+            if !complete_commit(cx, queue_offset, half).await {
+                return false;
+            }
+        }
+        if !copies.0.is_empty() {
+            let decided_at = |view: &View<'_>| {
+                let lost = committed.contains(&view.physical_offset.0).then_some(u64::MAX);
+                decided.get(&view.queue_offset.0).copied().or(lost)
+            };
+            let seen = read(cx, topic::TRANS_HALF, self.half_messages.clone(), |view| {
+                copies.remove_superseded(view, decided_at(view), &mut found);
+            });
+            if !seen.await {
+                return false;
+            }
+        }
+        if !found.is_empty() {
+            runtime::sometimes!("broker: a start found undecided half messages");
+            tracing::info!(undecided = found.len(), "loaded pending transactions");
+        }
+        if !self.quarantined.is_empty() || !cx.store.quarantined().is_empty() {
+            let queue = cx.store.find_queue(topic::TRANS_HALF, QUEUE);
+            let retained = queue.map_or(u64::MAX, |it| it.min_offset().0)..self.half_messages.end;
+            let is_pending = |offset: &u64| is_wanted(*offset) && !decided.contains_key(offset);
+            self.skipped = gaps.within(retained).filter(is_pending).collect();
+        }
         let mut half_messages = cx.transactions.half_messages();
         for (queue_offset, half) in found {
             half_messages.add(queue_offset, half);
         }
+        half_messages.set_first_skipped(self.skipped.first().map(|first| (*first, ops_from)));
+        true
     }
-    cx.transactions.loaded.raise_to(1);
-    true
+}
+
+/// The queue offsets that a scan has not returned.
+struct Gaps {
+    ranges: Vec<Range<u64>>,
+    next: u64,
+}
+
+impl Gaps {
+    fn new(next: u64) -> Self {
+        Self { ranges: Vec::new(), next }
+    }
+
+    /// Records a message. Call it in queue order.
+    fn note(&mut self, queue_offset: u64) {
+        if self.next < queue_offset {
+            self.ranges.push(self.next..queue_offset);
+        }
+        self.next = queue_offset + 1;
+    }
+
+    /// Returns the missing offsets in `range`.
+    fn within(self, range: Range<u64>) -> impl Iterator<Item = u64> {
+        let gaps = self.ranges.into_iter().chain(std::iter::once(self.next..range.end));
+        gaps.flat_map(move |gap| gap.start.max(range.start)..gap.end)
+    }
 }
 
 /// Returns the physical offsets of the half messages that the last records of the startup log
@@ -241,7 +316,7 @@ fn parse_op_body(body: &[u8]) -> Vec<u64> {
 async fn read(
     cx: &TransactionContext<'_>,
     topic: &str,
-    range: std::ops::Range<u64>,
+    range: Range<u64>,
     mut each: impl FnMut(&View<'_>),
 ) -> bool {
     let Some(queue) = cx.store.find_queue(topic, QUEUE) else { return true };

@@ -17,6 +17,17 @@ use crate::transactions::half_messages::HalfMessages;
 /// The ID of the only queue in the half message topic and in the op topic.
 pub(crate) const QUEUE: u32 = 0;
 
+/// How long before its segment can expire a half message is moved to `TRANS_CHECK_MAX_TIME_TOPIC`,
+/// in ms. The margin is capped at a quarter of the retention time.
+const BEFORE_RETENTION_MS: u64 = 3_600_000;
+
+/// Returns the age in ms at which a pending half message is set aside, so that retention does not
+/// delete it.
+pub(super) fn age_ms_max(config: &BrokerConfig) -> u64 {
+    let reserved_ms = config.store.retention.reserved_ms;
+    reserved_ms - BEFORE_RETENTION_MS.min(reserved_ms / 4)
+}
+
 /// The maximum number of check counts in one change.
 const CHECKS_PER_CHANGE: usize = 64;
 

@@ -540,6 +540,24 @@ fn a_slave_catches_up_no_faster_than_flow_control_allows() {
 }
 
 #[test]
+fn flow_control_does_not_throttle_a_slave_that_sends_wait_for() {
+    run(77, (FlushMode::Async, Role::SyncMaster), async |pair| {
+        pair.until_in_sync(0, 1).await;
+        (0..2).for_each(|at| pair.end(at, false));
+        pair.control.restart(&pair.nodes[0]);
+        pair.start_as(0, BrokerConfig { slave_catch_up_rate: Some(10_000), ..pair.config(0) });
+        pair.control.sleep(10 * SECOND).await;
+        for _ in 0..20 {
+            pair.send(0, &"x".repeat(30_000)).await.expect("the master responds");
+        }
+        pair.revive(1);
+        pair.until_in_sync(0, 1).await;
+        let sent = pair.send(0, "next").await.expect("the master responds");
+        assert_eq!(sent.code, ResponseCode::SUCCESS);
+    });
+}
+
+#[test]
 fn corrupt_message_is_repaired_from_an_intact_replica() {
     run(1, (FlushMode::Sync, Role::SyncMaster), |pair| async move {
         pair.until_in_sync(0, 1).await;
