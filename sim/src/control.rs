@@ -404,6 +404,10 @@ impl Control {
         &self.0.hub
     }
 
+    pub(crate) fn spawner(&self) -> &Spawner {
+        &self.0.spawner
+    }
+
     pub(crate) fn env(&self) -> &SimEnv {
         &self.0.env
     }

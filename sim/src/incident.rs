@@ -12,6 +12,8 @@ use crate::node::Node;
 pub enum IncidentKind {
     /// An fsync of a file or a directory failed.
     Sync,
+    /// An fsync failed on a copy-on-write disk, which reported a lack of space.
+    SyncNoSpace,
     /// A read failed.
     Read,
     /// A write failed.
@@ -40,7 +42,7 @@ impl IncidentKind {
     /// Returns a description of the incident, to be followed by the path, if it has one.
     pub fn words(self) -> &'static str {
         match self {
-            IncidentKind::Sync => "fsync failed on",
+            IncidentKind::Sync | IncidentKind::SyncNoSpace => "fsync failed on",
             IncidentKind::Read => "read failed on",
             IncidentKind::Write => "write failed on",
             IncidentKind::Writeback => "background writeback failed on",

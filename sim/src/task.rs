@@ -60,6 +60,13 @@ impl Spawner {
         if self.registry.spawned().is_multiple_of(SPAWNS_PER_CLEANUP) {
             self.madsim.metrics().num_tasks();
         }
+        let task = match self.registry.start_delay(node, name).map(|it| self.env.after(it)) {
+            Some(delay) => Box::pin(async move {
+                delay.await;
+                task.await
+            }),
+            None => task,
+        };
         let watched = Watched { node: node.clone(), name, _guard: guard };
         process.spawn(watch(watched, task, self.failure.clone()))
     }

@@ -1,7 +1,9 @@
-//! Tracks the live tasks by node and name, for the report of a stalled run.
+//! Tracks the live tasks by node and name, for the report of a stalled run, and the tasks that a
+//! fault delays.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use crate::node::Node;
 
@@ -13,6 +15,8 @@ pub(crate) struct TaskRegistry(Arc<Mutex<State>>);
 struct State {
     alive: BTreeMap<(Node, &'static str), u64>,
     spawned: u64,
+    /// The name and the start delay of the late tasks of each node.
+    late: BTreeMap<Node, (String, Duration)>,
 }
 
 impl TaskRegistry {
@@ -22,6 +26,18 @@ impl TaskRegistry {
         state.spawned += 1;
         *state.alive.entry((node.clone(), name)).or_default() += 1;
         TaskGuard { registry: self.clone(), node: node.clone(), name }
+    }
+
+    /// See [`crate::fault::late_task::delay`].
+    pub(crate) fn set_start_delay(&self, node: &Node, name: &str, delay: Duration) {
+        self.state().late.insert(node.clone(), (name.to_owned(), delay));
+    }
+
+    /// Returns the time that a new task must wait before it starts, if any.
+    pub(crate) fn start_delay(&self, node: &Node, name: &str) -> Option<Duration> {
+        let state = self.state();
+        let (late, delay) = state.late.get(node)?;
+        (late == name && !delay.is_zero()).then_some(*delay)
     }
 
     /// Returns the number of tasks that were ever registered.

@@ -261,3 +261,27 @@ fn a_paused_process_can_be_killed_while_its_last_futures_start_others() {
         assert_eq!(world.tasks(), []);
     });
 }
+
+#[test]
+fn only_the_named_task_starts_late_until_the_fault_ends() {
+    let world = World::new(9);
+    let node = world.node("node");
+    let (tasks, started) = (world.runtime(&node).tasks, Arc::new(AtomicU64::new(0)));
+    let spawn = |name, bit| {
+        let started = started.clone();
+        tasks.detach(name, async move {
+            started.fetch_or(bit, Ordering::Relaxed);
+        });
+    };
+    world.block_on(async {
+        fault::late_task::delay(&world, &node, "late", 2 * SECOND);
+        spawn("late", 1);
+        spawn("other", 2);
+        fault::late_task::delay(&world, &node, "late", Duration::ZERO);
+        spawn("late", 4);
+        world.sleep(SECOND).await;
+        assert_eq!(started.load(Ordering::Relaxed), 2 | 4);
+        world.sleep(2 * SECOND).await;
+        assert_eq!(started.load(Ordering::Relaxed), 1 | 2 | 4);
+    });
+}

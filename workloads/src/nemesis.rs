@@ -140,6 +140,8 @@ pub enum NemesisKind {
     ChangeAddress,
     /// The process is killed, and the last page of its log is temporarily unreadable.
     UnreadableTail,
+    /// The process is killed, and one of the broker's background tasks starts late after the restart.
+    LateTask,
 }
 
 impl NemesisKind {

@@ -66,6 +66,9 @@ pub struct Cluster {
     /// The size of each broker's disk in KiB, for scenarios that need a small disk.
     #[serde(default)]
     pub disk_kib: Option<Span>,
+    /// Whether the brokers' disks are copy-on-write, so that even an overwrite needs free space.
+    #[serde(default)]
+    pub copy_on_write: bool,
     /// The number of entries per IndexFile. The default is so small that index files roll
     /// constantly. With 200, a file is large enough for a power failure to tear it.
     #[serde(default)]

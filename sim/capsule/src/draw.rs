@@ -82,6 +82,7 @@ fn servers(scenario: &Scenario, rng: &Rng) -> (Vec<String>, Vec<BrokerPlan>) {
         pool_scarce: cluster.pool_scarce,
         kept_ms,
         disk_bytes,
+        copy_on_write: cluster.copy_on_write,
         segment_size: settings.segment_size.unwrap_or(64 << 10),
         queue_segment_entries: settings.queue_segment_entries.unwrap_or(20),
         // About four slots per five entries, which is RocketMQ's ratio.

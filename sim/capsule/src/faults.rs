@@ -114,7 +114,9 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
     };
     let lasts = match kind {
         // The fault must last until the node attempts its startup.
-        NemesisKind::SlowStart | NemesisKind::UnreadableTail => lasts + SLOW_START_MIN,
+        NemesisKind::SlowStart | NemesisKind::UnreadableTail | NemesisKind::LateTask => {
+            lasts + SLOW_START_MIN
+        }
         NemesisKind::StalledDisk => lasts + STALL_MIN,
         NemesisKind::Absence => ABSENCE_MIN + lasts * 3,
         NemesisKind::PartialPartition => PARTIAL_PARTITION_MIN + halved(halved(lasts)),
@@ -147,6 +149,10 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
             strike.count = 1 + rng.below(2);
             strike.place = rng.below(3);
         }
+        NemesisKind::LateTask => {
+            strike.task = LATE_TASKS[rng.below(LATE_TASKS.len() as u64) as usize].to_owned();
+            strike.delay_ms = [300, 1_000, 3_000][rng.below(3) as usize];
+        }
         NemesisKind::SlowFiles => {
             strike.files = SLOW_FILES[rng.below(SLOW_FILES.len() as u64) as usize].to_owned();
             strike.delay_ms = [20, 200, 2_000][rng.below(3) as usize];
@@ -174,6 +180,20 @@ const PROBES: [&str; 11] = [
     "store: a segment was created but not yet fsynced",
     "store: a segment was removed from the end of the log",
     "store: the queues were fsynced for a checkpoint",
+];
+
+/// The tasks that a `LateTask` fault delays. Dispatch is listed three times, because most of the
+/// other tasks depend on it.
+const LATE_TASKS: [&str; 9] = [
+    "store.dispatch",
+    "store.dispatch",
+    "store.dispatch",
+    "store.flush",
+    "store.vouch",
+    "store.delay",
+    "broker.apply",
+    "broker.state",
+    "broker.transactions",
 ];
 
 /// Path fragments that select the files slowed down by a `SlowFiles` fault.

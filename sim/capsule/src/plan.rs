@@ -169,6 +169,9 @@ pub struct BrokerPlan {
     /// The disk capacity in bytes, if it is limited.
     #[serde(default)]
     pub disk_bytes: Option<u64>,
+    /// Whether the disk is copy-on-write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub copy_on_write: bool,
     /// The size of a CommitLog file in bytes.
     pub segment_size: u64,
     /// The number of entries in a ConsumeQueue file.

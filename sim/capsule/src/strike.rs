@@ -71,6 +71,9 @@ pub struct Strike {
     /// The `sometimes!` probe that triggers the fault.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub probe: String,
+    /// The name of the task that starts late.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub task: String,
     /// All parameters encoded in one number, as in file format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     amount: Option<i64>,
@@ -114,6 +117,7 @@ impl Strike {
             uncached: false,
             whole_group: false,
             probe: String::new(),
+            task: String::new(),
             amount: None,
         }
     }

@@ -331,7 +331,7 @@ mod tests {
     fn every_mutant_applies_to_the_source() {
         let root = workspace_root();
         let mut known = crate::seed::invariant_ids();
-        known.extend(["JOIN", "LIVE", "RUN", "X1", "X5"]);
+        known.extend(["JOIN", "LIVE", "MIGRATE", "RUN", "X1", "X5"]);
         for suite in SUITES {
             for (name, mutant) in read(&root.join(suite.dir)).expect("the mutants parse") {
                 let text = std::fs::read_to_string(root.join(&mutant.file)).expect(&name);

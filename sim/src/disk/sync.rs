@@ -63,15 +63,16 @@ pub(crate) async fn sync(
     let writeback_failed = file.content().take_writeback_error() || writeback_failed;
     // Record the incident as soon as the pages are lost, because the process may die before it sees
     // the error.
-    let error =
-        (fails || writeback_failed).then(|| disk.shared().injected(IncidentKind::Sync, path));
+    let is_copy_on_write = disk.state().settings.copy_on_write;
+    let kind = if is_copy_on_write { IncidentKind::SyncNoSpace } else { IncidentKind::Sync };
+    let error = (fails || writeback_failed).then(|| disk.shared().injected(kind, path));
     disk.wait(after).await;
     disk.shared().record(
         "synced",
         [id, u64::from(fails || writeback_failed)],
         format_args!("{path}"),
     );
-    if error.is_some() && disk.state().settings.copy_on_write {
+    if error.is_some() && is_copy_on_write {
         return Err(super::error::full(path, PAGE, 0));
     }
     error.map_or(Ok(()), Err)

@@ -10,6 +10,7 @@ pub mod clog;
 pub mod full_disk;
 pub mod half_open;
 pub mod io_error;
+pub mod late_task;
 pub mod latency;
 pub mod loss;
 pub mod misdirected_write;

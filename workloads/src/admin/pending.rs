@@ -73,6 +73,10 @@ pub(super) async fn commit_half_message(session: &Session) -> Step {
     let other_group =
         session.call(with(commit.clone(), json!({ "producerGroup": "other" }))).await?;
     other_group.check("success for another group", other_group.code() == Status::SUCCESS, false)?;
+    // After a power failure, a late decision can name the offsets of another half message.
+    let stale = json!({ "msgId": format!("{name}-lost"), "commitOrRollback": 12 });
+    let stale = session.call(with(commit.clone(), stale)).await?;
+    stale.check("success for another half message", stale.code() == Status::SUCCESS, false)?;
     session.ok(commit).await?;
     session.wait_for_messages(name, 2).await?;
     session.pulls(json!({}), &["plain", "half"]).await?;

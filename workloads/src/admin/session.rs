@@ -18,6 +18,10 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 /// How often a pop is retried after a failed read, which a `buggify!` site can cause at any time.
 const POP_RETRIES_MAX: usize = 12;
 
+/// The time after which a follower reports a forwarded change without having applied it; see
+/// "Exceptions" in guarantees.md. The documented wait is 1 s, and the margin allows for clock drift.
+const FOLLOWER_WAIT: Duration = Duration::from_millis(800);
+
 /// The responses of a broker that is temporarily unable to serve, or to confirm, a valid request.
 const TRANSIENT: [ResponseCode; 5] = [
     ResponseCode::SYSTEM_BUSY,
@@ -148,8 +152,13 @@ impl Session {
         if let Some(credentials) = credentials {
             credentials.sign(&mut request);
         }
+        let (clock, began) = (&self.stage.runtime.clock, self.stage.runtime.clock.monotonic());
         let command = self.connection.request(request, TIMEOUT).await;
         let command = command.map_err(|error| Failure::Interrupted(format!("{code}: {error}")))?;
+        let is_forwarded = !self.is_leader && command.ext_fields.get("stateRecordOffset").is_some();
+        if is_forwarded && clock.monotonic().since(began) >= FOLLOWER_WAIT {
+            return Err(Failure::Interrupted(format!("{code}: the follower may lack the change")));
+        }
         let basis = if self.is_leader { Basis::Process } else { Basis::Leader };
         Ok(Response { request: code, command, basis })
     }

@@ -158,6 +158,7 @@ fn cluster(selection: &Selection, rng: &Rng) -> Cluster {
         pool_scarce: has(Feature::Pool) && has(Feature::Single) && pool_scarce,
         kept_s: has(Feature::Retention).then_some(span(20, 60)),
         disk_kib: None,
+        copy_on_write: false,
         // The disk decoder of the invariants recognizes only these sizes.
         index_entries: Some(pick(&[20, 200], rng)),
         queue_files_open: Some(pick(&[1, 3, 20, 64], rng)),

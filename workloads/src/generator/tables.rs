@@ -119,7 +119,8 @@ impl FaultRow {
 /// All faults: kind, target, weight, and injections per run.
 pub(super) const FAULTS: &[FaultRow] = &[
     // Processes and machines.
-    fault(Kind::Kill, Target::Broker, 8, span(1, 3)),
+    fault(Kind::Kill, Target::Broker, 6, span(1, 3)),
+    fault(Kind::LateTask, Target::Broker, 2, span(1, 3)),
     fault(Kind::Kill, Target::Leader, 5, span(1, 3)).requires(REPLICATED),
     fault(Kind::Kill, Target::Client, 3, span(1, 3)),
     fault(Kind::Kill, Target::Namesrv, 1, span(1, 2)),

@@ -48,7 +48,7 @@ const HOUR_MS: i64 = 3_600_000;
 /// is also reported as `Misdirected`.
 pub(crate) fn of_incident(kind: IncidentKind) -> Option<&'static str> {
     Some(match kind {
-        IncidentKind::Sync => "sync_error",
+        IncidentKind::Sync | IncidentKind::SyncNoSpace => "sync_error",
         IncidentKind::Read => "read_error",
         IncidentKind::Write => "write_error",
         IncidentKind::Remove => "remove_error",

@@ -5,7 +5,8 @@ use std::time::Duration;
 use invariants::ledger::Fault;
 use runtime::sync::Stop;
 use sim::fault::{
-    bad_sector, clock, full_disk, io_error, misdirected_write, slow_disk, sync_error, wiped_disk,
+    bad_sector, clock, full_disk, io_error, late_task, misdirected_write, slow_disk, sync_error,
+    wiped_disk,
 };
 use sim::{Control, Danger, Life, Node};
 use sim_capsule::Strike;
@@ -55,6 +56,15 @@ pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
             control.kill(&node);
             slow_disk::factor(control, &node, strike.slower as u32);
             Some(vec![Fault::ProcessKill, stall(strike)])
+        }
+        NemesisKind::LateTask => {
+            alive(life)?;
+            control.kill(&node);
+            let delay = Duration::from_millis(strike.delay_ms);
+            late_task::delay(control, &node, &strike.task, delay);
+            // A task that is spawned just before the fault ends is still delayed.
+            let for_ms = (strike.lasts + delay).as_millis() as u64;
+            Some(vec![Fault::ProcessKill, Fault::Stall { for_ms }])
         }
         NemesisKind::ReplaceMachine | NemesisKind::WipeDisk | NemesisKind::UntoldWipe => {
             Some(wipe(control, &node, strike))
@@ -263,6 +273,7 @@ pub(crate) fn undo(control: &Control, strike: &Strike) {
             slow_disk::release(control, &node);
         }
         NemesisKind::SlowFiles => slow_disk::files(control, &node, "", Duration::ZERO),
+        NemesisKind::LateTask => late_task::delay(control, &node, "", Duration::ZERO),
         NemesisKind::FullDisk => full_disk::capacity(control, &node, CAPACITY),
         NemesisKind::Pause => control.resume(&node),
         NemesisKind::ClockDrift => clock::drift(control, &node, 0),

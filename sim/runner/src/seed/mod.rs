@@ -12,6 +12,7 @@ mod diagnosis;
 mod director;
 mod inject;
 mod log;
+mod migration;
 mod network_faults;
 mod newcomer;
 mod notes;

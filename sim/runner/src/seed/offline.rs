@@ -133,7 +133,14 @@ impl Inspector {
 
     /// Checks that the store has no errors and no foreign files.
     async fn check_valid(&self, when: &str) -> Step {
-        let report = self.check(&self.survey().await?, self.rng.chance(0.7)).await?;
+        let survey = self.survey().await?;
+        let report = self.check(&survey, self.rng.chance(0.7)).await?;
+        if report.is_sound() && report.findings.has(Severity::Note, Kind::ConfigMissing) {
+            // Only a broker would complete the interrupted update, and the copy runs just the store.
+            let plan = Plan::of(&self.runtime.disk, &survey, &report).await;
+            let repaired = inspect::repair(&self.runtime.disk, &plan).await;
+            repaired.map_err(|error| format!("the repair fails {when}: {error}"))?;
+        }
         if report.is_sound() && !report.findings.has(Severity::Note, Kind::Foreign) {
             return Ok(());
         }

@@ -23,7 +23,7 @@ use super::director::{Client, Director};
 use super::log::Log;
 use super::observer::Observer;
 use super::servers::{Role, Server};
-use super::{newcomer, notes, offline, verdict};
+use super::{migration, newcomer, notes, offline, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The node of the client that waits for consumers to drain and reads all queues back.
@@ -65,6 +65,7 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         if plan.cut_ms.is_none() && stalls.is_empty() && director.observer.failed().is_none() {
             stalls.extend(offline::inspect(&director).await);
             stalls.extend(newcomer::join(&director).await);
+            stalls.extend(migration::migrate(&director).await);
         }
         (director, stalls)
     };
@@ -136,6 +137,9 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
         }
         if let Some(bytes) = broker.disk_bytes {
             sim::fault::full_disk::capacity(control, &node, bytes);
+        }
+        if broker.copy_on_write {
+            sim::fault::full_disk::copy_on_write(control, &node);
         }
         if broker.accounts {
             let text = super::config::ACCOUNTS.as_bytes();
