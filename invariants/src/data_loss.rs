@@ -1,11 +1,11 @@
 //! Classifies the faults that may remove data from a broker's log.
 
 use crate::ledger::{Entry, Fault};
-use crate::promise::Flush;
+use crate::promise::{Broker, Flush, Replication};
 use crate::world::World;
 
 /// Returns true if this fault may have removed records that met their broker's durability
-/// guarantee. Deletion by retention does not count.
+/// guarantee, or that clients had read. Deletion by retention does not count.
 pub(crate) fn may_lose_data(world: &World<'_>, entry: &Entry) -> bool {
     let mut copies = world.cluster.values().flat_map(|broker| &broker.copies);
     let of_node = copies.find(|copy| copy.node == entry.node);
@@ -13,6 +13,58 @@ pub(crate) fn may_lose_data(world: &World<'_>, entry: &Entry) -> bool {
         Fault::PowerLoss => copy.flush == Flush::Async,
         Fault::ProcessKill => copy.commit_ms.is_some(),
         Fault::DiskLost | Fault::PagesEvicted => true,
+        Fault::Leads { held_to } => lacks_read_message(world, entry, *held_to),
         fault => fault.damage().is_some(),
     })
+}
+
+/// Returns true if the master that `lead` records, whose log ends at `end`, lacks a message that a
+/// client had read. D1 checks whether the guarantee allows that. A raft group never does.
+fn lacks_read_message(world: &World<'_>, lead: &Entry, end: u64) -> bool {
+    let is_its_pair = |(_, broker): &(&String, &Broker)| {
+        broker.replication != Replication::Raft
+            && broker.copies.iter().any(|copy| copy.node == lead.node)
+            && broker.served_by(lead.at_ms.saturating_sub(1), world.ledger).node != lead.node
+    };
+    let Some((name, _)) = world.cluster.iter().find(is_its_pair) else { return false };
+    let before = world.history.events().iter().take_while(|event| event.at_ms < lead.at_ms);
+    let mut reads = before.flat_map(|event| event.what.seen());
+    end < u64::MAX && reads.any(|it| it.address.0 >= end && it.queue.broker_name == *name)
+}
+
+/// Returns true if this entry is the promotion of an asynchronous slave, which may lack the newest
+/// records of its master.
+pub(crate) fn is_async_promotion(world: &World<'_>, entry: &Entry) -> bool {
+    let is_promoted_in = |broker: &Broker| {
+        broker.replication == Replication::AsyncMaster
+            && broker.copies.iter().any(|copy| copy.node == entry.node)
+            && broker.served_by(entry.at_ms.saturating_sub(1), world.ledger).node != entry.node
+    };
+    matches!(entry.fault, Fault::Leads { .. }) && world.cluster.values().any(is_promoted_in)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::queue_log::ack_matches_offset::AckMatchesOffset;
+    use crate::testing::{Run, address, seen};
+
+    #[test]
+    fn promotion_loses_data_only_if_a_pair_lacks_a_message_that_was_read() {
+        let cases: [(fn(_) -> Run, _, _); 3] = [
+            (Run::pair_in_sync, address(1), true),
+            (Run::pair_in_sync, address(2), false),
+            (Run::elected, address(1), false),
+        ];
+        for (run, held_to, loses_data) in cases {
+            let mut run = run(AckMatchesOffset::default());
+            let id = run.send(0, 1);
+            run.deliver(seen(id, 1));
+            run.fault_on("slave", Fault::Leads { held_to });
+            let is_loss = |world: &World<'_>| {
+                world.ledger.entries().iter().any(|entry| may_lose_data(world, entry))
+            };
+            assert_eq!(run.with_world(is_loss), loses_data);
+        }
+    }
 }

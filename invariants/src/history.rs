@@ -732,13 +732,18 @@ impl History {
     /// Returns true if an offset reset moved `group` past this message, so the group does not have
     /// to receive it.
     pub fn is_passed_over(&self, group: &str, sent: &Sent) -> bool {
-        let Some(placed) = sent.placed() else { return false };
-        self.events.iter().any(|event| match &event.what {
-            What::Reset { group: of, queue, to } => {
-                of == group && placed.queue == *queue && placed.offset < *to
-            }
-            _ => false,
-        })
+        let is_below_reset = |(at, offset): (&MessageQueue, QueueOffset)| {
+            self.events.iter().any(|event| match &event.what {
+                What::Reset { group: of, queue, to } => of == group && at == queue && offset < *to,
+                _ => false,
+            })
+        };
+        if sent.kind == Kind::Plain {
+            return sent.placed().is_some_and(|it| is_below_reset((&it.queue, it.offset)));
+        }
+        // The response to a delayed or half message does not contain its final offset.
+        let mut reads = self.events.iter().flat_map(|event| event.what.seen());
+        reads.any(|it| it.id == Some(sent.id) && is_below_reset((&it.queue, it.offset)))
     }
 
     /// Like [`History::is_passed_over`], for a message whose send response does not report its final

@@ -35,6 +35,9 @@ pub use crate::fate::{Fate, Flush, Replica, Said, commit_horizon_ms, fate, horiz
 /// documented wait is 5 s; the margin allows for clock drift.
 const SLAVE_WAIT_MS_MIN: u64 = 4_500;
 
+/// The time within which an undisturbed slave replicates a message, in ms.
+const REPLICATION_MS_MAX: u64 = 900;
+
 /// The replication mode of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replication {
@@ -157,6 +160,7 @@ pub fn owes(said: &Said, broker: &Broker, ledger: &Ledger) -> Owed {
             here.filter(is_damage)
                 .or_else(|| lost_by(in_sync, said, broker, ledger))
                 .or_else(|| lost_on_master_restart(said, broker, ledger))
+                .or_else(|| lost_by_isolated_promotion(in_sync, said, broker, ledger))
                 .or_else(|| {
                     // Without the promoted slave, an old master needs a spare one to acknowledge.
                     let has_spare = broker.copies.len() > in_sync;
@@ -167,7 +171,8 @@ pub fn owes(said: &Said, broker: &Broker, ledger: &Ledger) -> Owed {
             let minority = (broker.copies.len() - 1) / 2;
             lost_by(minority + 1, said, broker, ledger)
         }
-        (Class::Ok | Class::Weak, _) => lost_by_server(said, broker, ledger),
+        (Class::Ok | Class::Weak, _) => lost_by_server(said, broker, ledger)
+            .or_else(|| lost_by_deposed_leader(said, broker, ledger)),
     };
     excuse.map_or(Owed::Must, |index| Owed::May(Excuse::Fault(index)))
 }
@@ -186,6 +191,26 @@ fn lost_by(count: usize, said: &Said, broker: &Broker, ledger: &Ledger) -> Optio
     };
     let deletions = broker.copies.iter().filter_map(|copy| ledger.of(&copy.node).find(deletes));
     deletions.map(|entry| entry.index).min().or(lost.get(count - 1).copied())
+}
+
+/// Returns the latest election if its loser may still have accepted a message that did not wait for
+/// a majority, because it had not noticed the election yet.
+fn lost_by_deposed_leader(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize> {
+    if broker.replication != Replication::Raft || said.shown {
+        return None;
+    }
+    let (lead, leader, _) =
+        broker.leads(ledger).take_while(|it| it.0.at_ms <= said.at_ms).last()?;
+    let still_leads = |copy: &Replica| {
+        let before = ledger.of(&copy.node).take_while(|entry| entry.at_ms < said.from_ms);
+        let roles = before.filter_map(|entry| match &entry.fault {
+            Fault::Leads { .. } => Some(true),
+            Fault::RoleChanged | Fault::SteppedDown { .. } => Some(false),
+            fault => fault.ends().then_some(false),
+        });
+        copy.node != leader.node && roles.last() == Some(true)
+    };
+    broker.copies.iter().any(still_leads).then_some(lead.index)
 }
 
 /// Returns the fault log entry for the documented exception of a synchronous master: under
@@ -228,20 +253,42 @@ fn lost_by_starting_master(said: &Said, broker: &Broker, ledger: &Ledger) -> Opt
     (master.flush == Flush::Async && !has_reported && waited_in_vain).then_some(loss)
 }
 
+/// Returns the promotion of a spare slave that lacked the message and could reach no other replica.
+/// That exceeds the single failure that synchronous replication tolerates.
+fn lost_by_isolated_promotion(
+    in_sync: usize,
+    said: &Said,
+    broker: &Broker,
+    ledger: &Ledger,
+) -> Option<usize> {
+    let mut leads = broker.leads(ledger).filter(|(lead, copy, held_to)| {
+        let from_ms = lead.at_ms.saturating_sub(SLAVE_WAIT_MS_MIN);
+        let mut others = broker.copies.iter().filter(|other| other.node != copy.node);
+        broker.copies.len() > in_sync
+            && lead.at_ms > said.at_ms
+            && said.address.is_none_or(|address| address.0 >= *held_to)
+            && broker.served_by(lead.at_ms - 1, ledger).node != copy.node
+            && others.all(|other| was_unreachable(other, from_ms, lead, ledger))
+    });
+    leads.next().map(|(lead, ..)| lead.index)
+}
+
 /// Returns true if the new leader may have been unable to reach another replica at some time between
 /// `from_ms` and `lead`, because of a network fault, a stall, or a replica that was down.
 fn was_peer_unreachable(from_ms: u64, lead: &Entry, broker: &Broker, ledger: &Ledger) -> bool {
-    broker.copies.iter().any(|copy| {
-        let before = || ledger.of(&copy.node).take_while(|entry| entry.index < lead.index);
-        let is_disconnected = before().any(|entry| {
-            matches!(entry.fault, Fault::Network { .. } | Fault::Stall { .. })
-                && entry.ends_ms() >= from_ms
-        });
-        let last_step = before().filter(|it| it.fault.ends() || it.fault == Fault::Started).last();
-        // A replica that restarted within the interval was down or recovering until then.
-        let was_down = last_step.is_some_and(|step| step.fault.ends() || step.at_ms >= from_ms);
-        is_disconnected || copy.node != lead.node && was_down
-    })
+    broker.copies.iter().any(|copy| was_unreachable(copy, from_ms, lead, ledger))
+}
+
+fn was_unreachable(copy: &Replica, from_ms: u64, lead: &Entry, ledger: &Ledger) -> bool {
+    let before = || ledger.of(&copy.node).take_while(|entry| entry.index < lead.index);
+    let is_disconnected = before().any(|entry| {
+        matches!(entry.fault, Fault::Network { .. } | Fault::Stall { .. })
+            && entry.ends_ms() >= from_ms
+    });
+    let last_step = before().filter(|it| it.fault.ends() || it.fault == Fault::Started).last();
+    // A replica that restarted within the interval was down or recovering until then.
+    let was_down = last_step.is_some_and(|step| step.fault.ends() || step.at_ms >= from_ms);
+    is_disconnected || copy.node != lead.node && was_down
 }
 
 /// Returns the fault log entry that may have removed the message from the serving replica. A new
@@ -265,10 +312,17 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
             }
             if said.address.is_some_and(|address| address.0 < held_to) {
                 let excuse = fate_since(&said, server, ledger, held).excuse();
-                if let Some(index) = excuse.filter(|index| *index < lead.index)
+                let excuse = excuse.filter(|index| *index < lead.index);
+                // The end of a split brain does not show what a restarting master still has.
+                if held_to == u64::MAX && copy.node == server.node && excuse.is_some() {
+                    continue;
+                }
+                if let Some(index) = excuse
                     && (led_without_peer_tail(&said, broker, ledger)
                         // A restart does not restore a corrupt record, although the log continues.
-                        || copy.node == server.node && ledger.entries()[index].fault.is_log_damage())
+                        || ledger.entries()[index].fault.is_log_damage()
+                            && (copy.node == server.node
+                                || precedes_replication(index, &said, (server, copy), ledger)))
                 {
                     return Some(index);
                 }
@@ -305,6 +359,27 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
     fate_since(&said, server, ledger, held).excuse()
 }
 
+/// Returns true if the fault with this index may have occurred before `slave` replicated the message
+/// from `master`.
+fn precedes_replication(
+    index: usize,
+    said: &Said,
+    (master, slave): (&Replica, &Replica),
+    ledger: &Ledger,
+) -> bool {
+    let at_ms = ledger.entries()[index].at_ms;
+    let delays = |entry: &Entry| match entry.fault {
+        Fault::Network { .. } | Fault::Stall { .. } => {
+            entry.at_ms <= at_ms && entry.ends_ms() + REPLICATION_MS_MAX >= at_ms
+        }
+        // A slave that was down or has lost its log replicates the message after its restart.
+        Fault::Started => entry.node == slave.node && entry.at_ms + REPLICATION_MS_MAX >= at_ms,
+        _ => false,
+    };
+    at_ms <= said.at_ms + REPLICATION_MS_MAX
+        || ledger.of(&master.node).chain(ledger.of(&slave.node)).any(delays)
+}
+
 /// Returns true if the replica that accepted the message had become leader without a log tail that
 /// another replica may have. If both later lose their newer data, that old tail can occupy the
 /// message's log offset.
@@ -333,13 +408,24 @@ fn may_have_other_tail(said: &Said, lead: &Entry, broker: &Broker, ledger: &Ledg
         && ledger.of(&lead.node).filter(is_change).count() <= 1
 }
 
-/// Returns the step-down that ended a split brain covering `at_ms`. During a split brain it is
+/// The interval at which the fault log records a split brain that continues, in ms.
+const SPLIT_BRAIN_RECORDED_MS: u64 = 1_000;
+
+/// Returns the fault log entry of a split brain that covers `at_ms`. During a split brain it is
 /// unknown which replica sent a response.
 fn find_split_brain<'l>(at_ms: u64, broker: &Broker, ledger: &'l Ledger) -> Option<&'l Entry> {
     ledger.entries().iter().find(|entry| match entry.fault {
         Fault::SteppedDown { both_since_ms } => {
-            let is_copy = broker.copies.iter().any(|copy| copy.node == entry.node);
-            is_copy && (both_since_ms..=entry.at_ms).contains(&at_ms)
+            let is_copy = |it: &Entry| broker.copies.iter().any(|copy| copy.node == it.node);
+            let is_over = |it: &Entry| match it.fault {
+                Fault::Leads { .. } => is_copy(it),
+                Fault::SteppedDown { .. } => false,
+                _ => it.node == entry.node && (it.fault.ends() || it.fault == Fault::RoleChanged),
+            };
+            let later = ledger.entries()[entry.index + 1..].iter();
+            is_copy(entry)
+                && (both_since_ms..=entry.at_ms + SPLIT_BRAIN_RECORDED_MS).contains(&at_ms)
+                && later.take_while(|it| it.at_ms < at_ms).all(|it| !is_over(it))
         }
         _ => false,
     })
@@ -826,6 +912,20 @@ mod tests {
     }
 
     #[test]
+    fn a_deposed_leader_may_accept_and_lose_only_a_message_that_does_not_wait() {
+        let copies = ["a", "b", "c"].map(|node| copy(node, Flush::Sync)).into();
+        let group = Broker { replication: Replication::Raft, copies, checks: Checks::default() };
+        let unwaited = Said { waits: false, ..said(Class::Ok) };
+        let mut ledger = Ledger::new();
+        ledger.append(100, "a", Fault::Leads { held_to: 0 });
+        ledger.append(200, "b", Fault::Leads { held_to: 100_000 });
+        assert_eq!(owes(&said(Class::Ok), &group, &ledger), MUST);
+        assert_eq!(owes(&unwaited, &group, &ledger), may(1));
+        ledger.append(300, "a", Fault::RoleChanged);
+        assert_eq!(owes(&unwaited, &group, &ledger), MUST);
+    }
+
+    #[test]
     fn retention_before_a_restart_excuses_only_the_deleted_messages() {
         for (end, owed) in [(100_001, may(0)), (100_000, MUST)] {
             let faults = [(OLD, "a", Fault::Deleted(deletion(end))), leads(OLD + 1, "a", true)];
@@ -901,6 +1001,20 @@ mod tests {
     }
 
     #[test]
+    fn after_a_split_brain_the_masters_own_report_shows_whether_it_kept_a_message() {
+        let copies = vec![copy("n", Flush::Async), copy("slave", Flush::Async)];
+        let pair = Broker { replication: Replication::AsyncMaster, copies, ..broker(Flush::Async) };
+        let owed = |end: Fault, held_to| {
+            let reports = [u64::MAX, held_to].map(|held_to| (3_000, Fault::Leads { held_to }));
+            let restart = [(1_200, end), (2_000, Fault::Started)];
+            after_on(&pair, Class::Ok, &[restart, reports].concat())
+        };
+        assert_eq!(owed(Fault::PowerLoss, 90_000), MAY);
+        assert_eq!(owed(Fault::PowerLoss, 110_000), MUST);
+        assert_eq!(owed(Fault::ProcessKill, 90_000), MUST);
+    }
+
+    #[test]
     fn a_starting_master_is_excused_only_if_it_cannot_reach_its_slave_and_until_it_reports() {
         let copies = vec![copy("n", Flush::Async), copy("slave", Flush::Async)];
         let replication = Replication::SyncMaster { in_sync: 2 };
@@ -936,16 +1050,30 @@ mod tests {
     }
 
     #[test]
-    fn corruption_on_a_master_excuses_a_message_after_its_restart_but_not_after_a_promotion() {
+    fn corruption_on_a_master_excuses_a_message_after_a_promotion_only_if_it_was_not_replicated() {
         let copies = vec![copy("n", Flush::Sync), copy("slave", Flush::Sync)];
         let pair = Broker { replication: Replication::AsyncMaster, copies, ..broker(Flush::Sync) };
-        let owed = |next_master| {
+        let owed = |at_ms, next_master| {
             let mut ledger = Ledger::new();
-            ledger.append(2_000, "n", Fault::BitRot { path: log(), offset: 100_000, len: 1 });
+            ledger.append(at_ms, "n", Fault::BitRot { path: log(), offset: 100_000, len: 1 });
             ledger.append(3_000, next_master, Fault::Leads { held_to: 200_000 });
             owes(&said(Class::Ok), &pair, &ledger)
         };
-        assert_eq!(owed("n"), MAY);
-        assert_eq!(owed("slave"), MUST);
+        assert_eq!(owed(2_000, "n"), MAY);
+        assert_eq!(owed(2_000, "slave"), MUST);
+        assert_eq!(owed(1_010, "slave"), MAY);
+    }
+
+    #[test]
+    fn promotion_of_a_spare_slave_excuses_a_loss_only_if_it_reaches_no_replica() {
+        let after = |nodes: &[&str], down: &[&'static str]| {
+            let mut faults: Vec<_> = down.iter().map(|it| (OLD, *it, Fault::ProcessKill)).collect();
+            faults.push(leads(OLD + 1, "b", false));
+            let pair = Replication::SyncMaster { in_sync: 2 };
+            of_copies(pair, (Class::Ok, Flush::Sync), nodes, &faults)
+        };
+        assert_eq!(after(&["a", "b", "c"], &["a", "c"]), may(2));
+        assert_eq!(after(&["a", "b", "c"], &["a"]), MUST);
+        assert_eq!(after(&["a", "b"], &["a"]), MUST);
     }
 }

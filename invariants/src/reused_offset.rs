@@ -157,13 +157,16 @@ impl<'a> ObservedQueues<'a> {
             let known = ends.iter().filter(|(when, _)| *when <= at_ms).map(|(_, end)| *end);
             known.max().unwrap_or(0) + silent(world, &sent.topic, at_ms) > offset
         };
+        // A send can wait for a new leader, which then stores it.
+        let stored_by_ms = sent.ended.as_ref().map_or(sent.started_ms, |ended| ended.at_ms);
         let before = world.ledger.entries().iter();
         let mut struck = before
-            .take_while(|entry| entry.at_ms <= sent.started_ms)
+            .take_while(|entry| entry.at_ms <= stored_by_ms)
             .filter_map(|entry| Some((entry, of(entry)?)));
         struck
             .find(|(entry, copy)| {
-                (takes(entry, copy) || is_entry_lost(entry)) && took(entry.at_ms)
+                let is_earlier = entry.at_ms <= sent.started_ms;
+                is_earlier && (takes(entry, copy) || is_entry_lost(entry)) && took(entry.at_ms)
                     || self.is_cut(entry, sent, (queue, offset))
             })
             .map(|(entry, _)| entry.index)

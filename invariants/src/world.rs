@@ -5,6 +5,7 @@ use std::ops::Range;
 use message::{MessageQueue, PhysicalOffset};
 
 use crate::disk::{NodeDisk, QueueKey, Record, Stop};
+use crate::fate::RECORD_LEN_BOUND;
 use crate::history::{History, Kind, Placed, Seen, Sent};
 use crate::ledger::{Deletion, Entry, Fault, Ledger};
 use crate::outcome::Class;
@@ -12,9 +13,6 @@ use crate::promise::{Broker, Cluster, Fate, Flush, Owed, Replica, Said, fate, ow
 
 /// The time that clients and replicas need to reconnect after a fault, in ms.
 pub(crate) const SETTLE_MS: u64 = 10_000;
-
-/// The assumed upper bound on the record length in a simulated run.
-const RECORD_LEN_BOUND: u64 = 16 * 1024;
 
 /// The length of a record's size and magic fields. Zeros in these fields mark the end of a log.
 const RECORD_HEAD_LEN: u64 = 8;
@@ -90,16 +88,16 @@ impl World<'_> {
     /// Returns the faults that can have affected what the broker of `node` wrote to its log: those of
     /// each replica that was the master or leader at the time of the fault or later.
     pub(crate) fn faults_of_writers(&self, node: &str) -> impl Iterator<Item = &Entry> {
-        let has_node = |broker: &&Broker| broker.copies.iter().any(|copy| copy.node == node);
-        let broker = self.cluster.values().find(has_node);
-        self.ledger.entries().iter().filter(move |entry| {
-            let leads_later =
-                |it: &Entry| it.index > entry.index && matches!(it.fault, Fault::Leads { .. });
-            broker.is_some_and(|broker| {
-                broker.copies.iter().any(|copy| copy.node == entry.node)
-                    && (broker.served_by(entry.at_ms, self.ledger).node == entry.node
-                        || self.ledger.of(&entry.node).any(leads_later))
-            })
+        let copies = self.copies_with(node);
+        let is_of_copy = |entry: &&Entry| copies.iter().any(|copy| copy.node == entry.node);
+        let entries = self.ledger.entries().iter().filter(is_of_copy);
+        // Collect these once, because failing reads can add thousands of entries to the fault log.
+        let leads: Vec<&Entry> =
+            entries.clone().filter(|it| matches!(it.fault, Fault::Leads { .. })).collect();
+        entries.filter(move |entry| {
+            let current = leads.iter().take_while(|it| it.at_ms <= entry.at_ms).last();
+            *current.map_or(&copies[0].node, |it| &it.node) == entry.node
+                || leads.iter().any(|it| it.node == entry.node && it.index > entry.index)
         })
     }
 

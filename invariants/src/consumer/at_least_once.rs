@@ -213,4 +213,19 @@ mod tests {
             run.assert_no_violation();
         }
     }
+
+    #[test]
+    fn promotion_during_a_send_excuses_only_a_reused_offset() {
+        use crate::testing::{address, placed};
+        for offset in [0, 1] {
+            let mut run = Run::pair(AtLeastOnce::default());
+            run.event(What::Subscribed { group: "g".into(), topic: "t".into(), tags: None });
+            run.send(0, 0);
+            let waiting = run.begin(1);
+            run.fault_on("slave", crate::ledger::Fault::Leads { held_to: address(0) });
+            run.end(waiting, crate::history::Outcome::Ok(placed(offset)));
+            run.quiet(&[]);
+            assert_eq!(run.has_violation(), offset == 1);
+        }
+    }
 }

@@ -4,9 +4,12 @@ use message::QueueOffset;
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
+use crate::ledger::{Entry, Fault};
 use crate::model::may_have_lost_state_in_failover;
 use crate::world::World;
+
+/// The time for which a client can keep querying a former leader, in ms.
+const ROUTE_AGE_MS_MAX: u64 = 30_000;
 
 /// Checks invariant C9; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -30,7 +33,15 @@ impl Invariant for DeletedGroupHasNoOffsets {
 
     fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
         let What::GroupAgain { group, queue, committed } = &event.what else { return };
-        if may_have_lost_state_in_failover(world, &queue.broker_name)
+        // A follower responds from its own state, which can lack the latest deletion.
+        let server = |at_ms| world.served_by(queue, at_ms).map(|copy| &copy.node);
+        let changes_leader = |it: &Entry| {
+            it.at_ms + ROUTE_AGE_MS_MAX >= event.at_ms
+                && matches!(it.fault, Fault::Leads { .. })
+                && server(it.at_ms.saturating_sub(1)) != server(it.at_ms)
+        };
+        if world.ledger.entries().iter().any(changes_leader)
+            || may_have_lost_state_in_failover(world, &queue.broker_name)
             || world.has_struck(queue, Fault::is_log_damage)
             || !world.are_together((event.at_ms, event.at_ms))
         {
@@ -83,5 +94,17 @@ mod tests {
         after_failover(Run::pair(DeletedGroupHasNoOffsets)).assert_no_violation();
         assert!(after_failover(Run::pair_in_sync(DeletedGroupHasNoOffsets)).has_violation());
         assert!(after_failover(Run::elected(DeletedGroupHasNoOffsets)).has_violation());
+    }
+
+    #[test]
+    fn former_leader_may_report_a_deleted_offset_until_routes_are_refreshed() {
+        for (age_ms, is_violation) in [(20_000, false), (31_000, true)] {
+            let mut run = Run::elected(DeletedGroupHasNoOffsets);
+            run.fault_on("slave", Fault::Leads { held_to: 0 });
+            run.pass(age_ms);
+            let (group, committed) = ("g".to_owned(), Some(QueueOffset(1)));
+            run.event(What::GroupAgain { group, queue: queue(), committed });
+            assert_eq!(run.has_violation(), is_violation);
+        }
     }
 }

@@ -6,6 +6,7 @@ use message::{MessageQueue, QueueOffset, topic};
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
+use crate::outcome::Class;
 use crate::world::World;
 
 /// Checks invariant C6; see [`CLAIM`].
@@ -23,7 +24,7 @@ const CLAIM: Claim = Claim {
                that were acknowledged before its first consumer joined.",
     source: "RocketMQ #4909: ConsumeFromWhere and its exception",
     limits: "Checks only the group's first start in each queue. C3 covers groups that start at the \
-             first message.",
+             first message. Skips WEAK messages, and messages that a fault may have lost.",
 };
 
 impl Invariant for NewGroupStartsAtEnd {
@@ -43,7 +44,10 @@ impl Invariant for NewGroupStartsAtEnd {
                 }
                 let before = world.history.all_sent().filter_map(|sent| {
                     let is_before = sent.ended.as_ref().is_some_and(|it| it.at_ms < *joined_ms);
-                    sent.placed().filter(|placed| is_before && placed.queue == *queue)
+                    let placed = sent.placed().filter(|it| is_before && it.queue == *queue);
+                    // A message without a full acknowledgement may not be visible yet.
+                    let is_visible = || sent.class() == Class::Ok && world.owed(sent).is_must();
+                    placed.filter(|it| it.offset < *to || is_visible())
                 });
                 let last = before.map(|placed| placed.offset).max();
                 found.check(last.is_none_or(|last| *to > last), [*joined, event.index], || {
@@ -84,5 +88,19 @@ mod tests {
         begins(2).0.assert_green();
         let (run, joined, event) = begins(1);
         run.assert_red(&[joined, event]);
+    }
+
+    #[test]
+    fn power_loss_excuses_only_an_unflushed_message() {
+        for flush in [Flush::Async, Flush::Sync] {
+            let mut run = Run::new(NewGroupStartsAtEnd::default(), flush);
+            run.send(0, 0);
+            run.fault(crate::ledger::Fault::PowerLoss);
+            let (group, consumer) = (|| "late".to_owned(), || "c.0".to_owned());
+            run.event(What::JoinedLate { group: group(), consumer: consumer(), tags: None });
+            let to = QueueOffset(0);
+            run.event(What::Rewound { group: group(), consumer: consumer(), queue: queue(), to });
+            assert_eq!(run.has_violation(), flush == Flush::Sync);
+        }
     }
 }

@@ -76,8 +76,13 @@ impl Invariant for SurvivesRetention {
         let delayed = |sent: &&Sent| {
             let ended_ms = sent.ended.as_ref().map_or(0, |ended| ended.at_ms);
             let is_wanted = !self.recalled.contains(&sent.id);
+            // The fault may have been on a former master, whose disk is not the one checked below.
+            let excuses = |entry: &Entry| {
+                matches!(entry.fault, Fault::SteppedDown { .. } | Fault::Leads { .. })
+                    || may_lose_data(world, entry)
+            };
             let is_superseded = matches!(world.owed(sent), Owed::May(Excuse::Fault(index))
-                if matches!(world.ledger.entries()[index].fault, Fault::SteppedDown { .. } | Fault::Leads { .. }));
+                if excuses(&world.ledger.entries()[index]));
             is_wanted
                 && !is_superseded
                 && sent.class() == Class::Ok
@@ -92,12 +97,19 @@ impl Invariant for SurvivesRetention {
             let deleted_ms = deletions.filter_map(|deletion| deletion.newest_ms).max().unwrap_or(0);
             let there: BTreeSet<Identity> =
                 disk.log.records.iter().filter_map(|record| record.id).collect();
+            // The decoder stops at a corrupt range that was replicated from a former master. The
+            // copy of a message whose segment was deleted may be after that range.
+            let readable = disk.log.start..world.readable_to(disk);
+            let is_readable = |sent: &&Sent| {
+                let address = sent.placed().and_then(|placed| placed.address());
+                readable.end == u64::MAX || address.is_some_and(|it| readable.contains(&it.0))
+            };
             let here = |sent: &&Sent| {
                 let queue = sent.placed().map(|placed| &placed.queue);
                 let copy = queue.and_then(|queue| world.served_by(queue, u64::MAX));
                 copy.is_some_and(|copy| copy.node == disk.node) && due_ms(sent) > Some(deleted_ms)
             };
-            for sent in world.history.all_sent().filter(delayed).filter(here) {
+            for sent in world.history.all_sent().filter(delayed).filter(here).filter(is_readable) {
                 found.check(there.contains(&sent.id), sent.indices(), || {
                     let (id, due_ms) = (sent.id, due_ms(sent).unwrap_or(0));
                     format!(
@@ -142,6 +154,40 @@ mod tests {
     fn rewritten_or_expired_message_passes() {
         deleted(5_000, Some(Put::timer(0, 6_001, 5_000))).0.assert_green();
         deleted(6_001, None).0.assert_no_violation();
+    }
+
+    #[test]
+    fn power_loss_of_a_former_master_excuses_only_unflushed_messages() {
+        for (age_ms, is_violation) in [(0, false), (60_000, true)] {
+            let mut run = Run::pair(SurvivesRetention::default());
+            let id = Identity::new(1, 0, 0);
+            run.event(What::send_started(&message(id), Kind::Delayed(Delay::Level(2))));
+            run.end(id, Outcome::Ok(placed(0)));
+            run.pass(age_ms);
+            run.fault(Fault::PowerLoss);
+            run.fault(Fault::Started);
+            let held_to = if is_violation { u64::MAX } else { 0 };
+            run.fault(Fault::Leads { held_to });
+            run.fault_on("slave", Fault::Leads { held_to });
+            run.quiet(&[NodeDisk { node: "slave".into(), ..DelayedLog::default().disk() }]);
+            assert_eq!(run.has_violation(), is_violation);
+        }
+    }
+
+    #[test]
+    fn replica_of_a_corrupt_log_is_not_checked_after_the_corruption() {
+        for (path, is_violation) in [("commitlog", false), ("index", true)] {
+            let mut run = Run::pair(SurvivesRetention::default());
+            let path = format!("store/{path}/{:020}", 0);
+            run.fault(Fault::Misdirected { path, offset: 0, len: 10 });
+            let id = Identity::new(1, 0, 0);
+            run.event(What::send_started(&message(id), Kind::Delayed(Delay::Level(2))));
+            run.end(id, Outcome::Ok(placed(5)));
+            run.pass(1);
+            run.fault_on("slave", Fault::Leads { held_to: u64::MAX });
+            run.quiet(&[NodeDisk { node: "slave".into(), ..DelayedLog::default().disk() }]);
+            assert_eq!(run.has_violation(), is_violation);
+        }
     }
 
     #[test]

@@ -52,7 +52,11 @@ impl Invariant for AckedIsReadable {
                 let is_it = |seen: &&Seen| seen.offset == placed.offset;
                 let met = seen.iter().find(is_it).map(|seen| (seen.id, seen.digest));
                 let events = sent.indices().into_iter().chain([*event]);
-                found.check(met == Some((Some(sent.id), sent.digest)), events, || {
+                let is_intact = seen.iter().find(is_it).is_some_and(|seen| {
+                    seen.id == Some(sent.id)
+                        && (seen.digest == sent.digest || world.is_beyond_checksums(seen))
+                });
+                found.check(is_intact, events, || {
                     format!(
                         "{} was OK at {}, but the final read returned {met:?}",
                         sent.id,
@@ -154,5 +158,22 @@ mod tests {
         run.end(late, Outcome::Ok(placed(1)));
         run.quiet(&[disk(&[a, late])]);
         run.assert_green();
+    }
+
+    #[test]
+    fn changed_properties_on_a_replica_are_excused_only_by_corruption_of_that_record() {
+        for (offset, is_violation) in [(50, false), (1 << 20, true)] {
+            let mut run = Run::elected(AckedIsReadable);
+            let id = run.send(0, 0);
+            run.fault_on("slave", Fault::Leads { held_to: u64::MAX });
+            run.fault_on("slave", Fault::Misdirected { path: LOG.into(), offset, len: 4_096 });
+            let mut leader = NodeDisk { node: "slave".into(), ..disk(&[id]) };
+            leader.log.records[0].digest = Some(crate::digest::Digest(1));
+            let sent = |world: &World<'_>| world.history.sent(id).cloned().expect("it was sent");
+            let check = |it: &World<'_>| on_disk(it, &leader, &sent(it), &placed(0));
+            assert_eq!(run.with_world(check).is_err(), is_violation);
+            let changed = Seen { digest: crate::digest::Digest(1), ..seen(id, 0) };
+            assert_eq!(run.with_world(|it| it.is_beyond_checksums(&changed)), !is_violation);
+        }
     }
 }

@@ -103,7 +103,9 @@ fn check_fatal_exits(world: &World<'_>, node: &str, found: &mut Found) {
     for entry in world.ledger.of(node).filter(|entry| entry.fault == Fault::GaveUp) {
         let since = world.ledger.since_start(node, entry.at_ms);
         let was_full = since.iter().any(|entry| entry.fault == Fault::NoSpace);
-        let had_cause = since.iter().any(|entry| entry.fault.is_disk_error());
+        // A broker also exits if a record is corrupted before it is dispatched.
+        let had_cause =
+            since.iter().any(|entry| entry.fault.is_disk_error() || entry.fault.is_log_damage());
         found.check(had_cause || !was_full, [], || {
             format!(
                 "the node had a fatal error at {} ms, although its only fault was a full disk",
@@ -152,6 +154,49 @@ mod tests {
         let ids = batch(&mut run);
         run.quiet(&[disk(&ids[..2])]);
         run.assert_red(&[0]);
+    }
+
+    fn misdirected(path: &str) -> Fault {
+        Fault::Misdirected { path: path.into(), offset: 0, len: 4096 }
+    }
+
+    #[test]
+    fn corruption_excuses_only_earlier_batches() {
+        for is_earlier in [true, false] {
+            let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
+            run.fault(Fault::NoSpace);
+            let earlier = is_earlier.then(|| batch(&mut run));
+            run.fault(misdirected("commitlog/0"));
+            let ids = earlier.unwrap_or_else(|| batch(&mut run));
+            run.quiet(&[disk(&ids[..2])]);
+            assert_eq!(run.has_violation(), !is_earlier);
+        }
+    }
+
+    #[test]
+    fn retry_copy_neither_starts_nor_completes_a_batch() {
+        for (stored, is_violation) in [(1, false), (3, true)] {
+            let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
+            run.fault(Fault::NoSpace);
+            let ids = batch(&mut run);
+            let mut disk = disk(&ids[..stored]);
+            disk.log.records[0].topic = "%RETRY%group".into();
+            run.quiet(&[disk]);
+            assert_eq!(run.has_violation(), is_violation);
+        }
+    }
+
+    #[test]
+    fn only_log_corruption_excuses_a_fatal_exit() {
+        for (path, is_violation) in [("commitlog/0", false), ("index/0", true)] {
+            let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
+            run.fault(Fault::Started);
+            run.fault(Fault::NoSpace);
+            run.fault(misdirected(path));
+            run.fault(Fault::GaveUp);
+            run.quiet(&[disk(&[])]);
+            assert_eq!(run.has_violation(), is_violation);
+        }
     }
 
     #[test]

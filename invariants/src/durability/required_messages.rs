@@ -43,6 +43,8 @@ pub(super) fn on_disk(
         return Err("its record has a different queue id or queue offset");
     }
     match record.digest {
+        // No checksum covers the properties, so their corruption leaves the record valid.
+        Some(_) if world.ledger.is_struck(&disk.node, &record.span()) => Ok(()),
         Some(digest) if digest != sent.digest => Err("its record has different content"),
         _ => Ok(()),
     }

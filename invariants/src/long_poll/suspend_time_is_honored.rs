@@ -28,7 +28,8 @@ const CLAIM: Claim = Claim {
                most 6 s later.",
     source: "suspendPullRequest; RocketMQ #8592: empty responses without any wait",
     limits: "Covers readers outside consumer groups, with correct clocks and no faults. Only \
-             NotFound responses wait. A broker that is shutting down may respond early.",
+             NotFound responses wait. A broker that is shutting down or changing its role may \
+             respond early.",
 };
 
 impl Invariant for SuspendTimeIsHonored {
@@ -70,7 +71,7 @@ impl SuspendTimeIsHonored {
         let is_due = |at_ms: u64| at_ms.saturating_add(STOP_MS_MAX) < now_ms;
         let due = self.early.iter().take_while(|(_, at_ms, _)| is_due(*at_ms)).count();
         for (event, at_ms, text) in self.early.drain(..due) {
-            let struck = world.undisturbed_since(at_ms + STOP_MS_MAX) > at_ms;
+            let struck = world.undisturbed_since(at_ms + STOP_MS_MAX) >= at_ms;
             found.check(struck, [event], || text);
         }
     }

@@ -72,4 +72,22 @@ mod tests {
         send(&mut run, 2, 4);
         run.assert_red(&[0, 1, 2, 3]);
     }
+
+    #[test]
+    fn split_brain_excuses_a_reused_offset_only_until_it_ends() {
+        use crate::ledger::Fault;
+        for has_ended in [false, true] {
+            let mut run = Run::pair(AppendsFollowTime::default());
+            run.fault_on("slave", Fault::SteppedDown { both_since_ms: 0 });
+            if has_ended {
+                run.fault(Fault::Leads { held_to: u64::MAX });
+            }
+            run.send(0, 5);
+            let other = crate::identity::Identity::new(2, 0, 0);
+            let message = crate::testing::message(other);
+            run.event(crate::history::What::send_started(&message, crate::history::Kind::Plain));
+            run.end(other, crate::history::Outcome::Ok(crate::testing::placed(5)));
+            assert_eq!(run.has_violation(), has_ended);
+        }
+    }
 }

@@ -45,6 +45,11 @@ impl Invariant for LeaseIsExclusive {
                 if !has_pop_state(world, queue, request) || !world.clocks_hold(event.at_ms) {
                     return;
                 }
+                // A fault can delay a response until its lease has expired and been replaced.
+                let is_delayed = world.struck_until(event.at_ms) > *asked_ms;
+                if is_delayed && asked_ms + lasts_ms <= request.1 {
+                    return;
+                }
                 found.check(event.at_ms >= until_ms, [began, event.index], || {
                     format!(
                         "{consumer} received offset {offset} of {queue}, which is leased to \
@@ -104,5 +109,20 @@ mod tests {
         run.pass(4_000);
         let second = pop(&mut run, "b");
         run.assert_red(&[first, second]);
+    }
+
+    #[test]
+    fn delayed_response_passes_only_if_its_lease_may_have_expired_first() {
+        for (pause_ms, is_violation) in [(6_000, false), (4_000, true)] {
+            let mut run = Run::new(LeaseIsExclusive::default(), Flush::Sync);
+            let asked_ms = run.now_ms();
+            run.fault_on("b", Fault::Stall { for_ms: pause_ms });
+            run.pass(pause_ms);
+            pop(&mut run, "a");
+            let (group, consumer, offset) = ("g".into(), "b".into(), QueueOffset(3));
+            let lasts_ms = 5_000;
+            run.event(What::Leased { group, consumer, queue: queue(), offset, asked_ms, lasts_ms });
+            assert_eq!(run.has_violation(), is_violation);
+        }
     }
 }

@@ -2,22 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use message::{MessageQueue, QueueOffset};
-
 use crate::disk::{NodeDisk, Record};
 use crate::history::{Event, Kind, Seen, Sent, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
+use crate::promise::{Excuse, Owed};
 use crate::world::World;
-
-/// The event index, queue and offset of an observation of a message.
-type Sighting = (usize, MessageQueue, QueueOffset);
 
 /// Checks invariant Q5; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct AckMatchesOffset {
-    /// The first observation of each message in its original topic.
-    first_seen: BTreeMap<Identity, Sighting>,
+    /// The first observation of each message in its original topic, with its event index.
+    first_seen: BTreeMap<Identity, (usize, Seen)>,
 }
 
 const CLAIM: Claim = Claim {
@@ -26,7 +22,9 @@ const CLAIM: Claim = Claim {
                its response.",
     source: "SendResult.queueOffset; only the broker can store one attempt twice",
     limits: "Covers plain messages in their original topic, because retries have their own \
-             offsets. The client must not retry a send under the same identity.",
+             offsets. A client may resend under the same identity only if the broker \
+             deduplicates. A read is skipped if a fault may have lost its record before the send \
+             ended, because the broker then stores the resend.",
 };
 
 impl Invariant for AckMatchesOffset {
@@ -39,26 +37,14 @@ impl Invariant for AckMatchesOffset {
         for seen in event.what.seen() {
             let Some(sent) = seen.id.and_then(plain) else { continue };
             if seen.queue.topic == sent.topic {
-                self.seen(sent, seen, event.index, found);
+                self.seen(world, sent, seen, event.index, found);
             }
         }
         let What::SendEnded { id, .. } = &event.what else { return };
         let Some(sent) = plain(*id) else { return };
-        let (Some(placed), Some((index, queue, offset))) = (sent.placed(), self.first_seen.get(id))
-        else {
-            return;
-        };
-        found.check(
-            (&placed.queue, placed.offset) == (queue, *offset),
-            [*index, event.index],
-            || {
-                let named = (&placed.queue, placed.offset);
-                format!(
-                    "{id} was read at {queue} offset {offset}, but its send response reports \
-                     {named:?}"
-                )
-            },
-        );
+        if let Some((index, seen)) = self.first_seen.get(id) {
+            check_response(world, sent, (*index, seen), [*index, event.index], found);
+        }
     }
 
     fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
@@ -85,30 +71,63 @@ impl Invariant for AckMatchesOffset {
 }
 
 impl AckMatchesOffset {
-    fn seen(&mut self, sent: &Sent, seen: &Seen, event: usize, found: &mut Found) {
-        let now = || (event, seen.queue.clone(), seen.offset);
-        let (first, queue, offset) = self.first_seen.entry(sent.id).or_insert_with(now);
-        found.check((&*queue, *offset) == (&seen.queue, seen.offset), [*first, event], || {
-            let (id, there, at) = (sent.id, &seen.queue, seen.offset);
+    fn seen(
+        &mut self,
+        world: &World<'_>,
+        sent: &Sent,
+        seen: &Seen,
+        event: usize,
+        found: &mut Found,
+    ) {
+        let (index, first) =
+            self.first_seen.entry(sent.id).or_insert_with(|| (event, seen.clone()));
+        let is_explained = (&first.queue, first.offset) == (&seen.queue, seen.offset)
+            || may_be_replaced(world, sent, (*index, first))
+            || may_be_replaced(world, sent, (event, seen));
+        found.check(is_explained, [*index, event], || {
+            let (id, queue, offset) = (sent.id, &first.queue, first.offset);
+            let (there, at) = (&seen.queue, seen.offset);
             format!("{id} was read at {queue} offset {offset} and at {there} offset {at}")
         });
-        let Some(placed) = sent.placed() else { return };
         let events = sent.indices().into_iter().chain([event]);
-        let named = (&placed.queue, placed.offset);
-        found.check(named == (&seen.queue, seen.offset), events, || {
-            let (there, at) = (&seen.queue, seen.offset);
-            format!(
-                "the send response of {} reports {named:?}, but it was read at {there} offset {at}",
-                sent.id
-            )
-        });
+        check_response(world, sent, (event, seen), events, found);
     }
+}
+
+/// Checks that the response to `sent` reports the location at which it was read.
+fn check_response(
+    world: &World<'_>,
+    sent: &Sent,
+    read @ (_, seen): (usize, &Seen),
+    events: impl IntoIterator<Item = usize>,
+    found: &mut Found,
+) {
+    let Some(placed) = sent.placed() else { return };
+    let named = (&placed.queue, placed.offset);
+    let is_explained = named == (&seen.queue, seen.offset) || may_be_replaced(world, sent, read);
+    found.check(is_explained, events, || {
+        let (id, there, at) = (sent.id, &seen.queue, seen.offset);
+        format!(
+            "the send response of {id} reports {named:?}, but it was read at {there} offset {at}"
+        )
+    });
+}
+
+/// Returns true if a fault may have lost the record that was read while the client was still
+/// resending the message.
+fn may_be_replaced(world: &World<'_>, sent: &Sent, (event, seen): (usize, &Seen)) -> bool {
+    let ended_ms = sent.ended.as_ref().map_or(u64::MAX, |ended| ended.at_ms);
+    let owed = world.owed_to_reader(seen, world.history.events()[event].at_ms);
+    matches!(owed, Owed::May(Excuse::Fault(it)) if world.ledger.entries()[it].at_ms <= ended_ms)
 }
 
 #[cfg(test)]
 mod tests {
+    use message::MessageQueue;
+
     use super::*;
     use crate::history::Outcome;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::{Run, disk, placed, seen};
 
@@ -136,6 +155,18 @@ mod tests {
         run.deliver(seen(a, 1));
         run.end(a, Outcome::Weak(placed(0)));
         run.assert_red(&[1, 2]);
+    }
+
+    #[test]
+    fn resend_may_move_only_if_the_promoted_slave_lacks_the_original() {
+        for (held_to, is_violation) in [(0, false), (1 << 20, true)] {
+            let mut run = Run::pair(AckMatchesOffset::default());
+            let a = run.begin(0);
+            run.deliver(seen(a, 1));
+            run.fault_on("slave", Fault::Leads { held_to });
+            run.end(a, Outcome::Ok(placed(0)));
+            assert_eq!(run.has_violation(), is_violation);
+        }
     }
 
     #[test]

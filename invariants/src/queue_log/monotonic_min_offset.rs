@@ -28,7 +28,8 @@ const CLAIM: Claim = Claim {
     sentence: "A queue's minimum offset never decreases and never exceeds its maximum offset.",
     source: "RocketMQ #10417: truncating a whole queue leaves the minimum offset above the maximum",
     limits: "Compares the responses to non-overlapping pulls and offset queries outside consumer \
-             groups. The offset may decrease after an excused loss.",
+             groups. The offset may decrease after an excused loss. Each replica applies retention \
+             by itself, so replicated brokers are checked only while the cluster is stable.",
 };
 
 impl Invariant for MonotonicMinOffset {
@@ -49,7 +50,9 @@ impl Invariant for MonotonicMinOffset {
         let is_higher = |before: &&Raised| {
             let is_earlier = before.at_ms < told.started_ms && before.min > min;
             let owed = || world.owed_to_reader_of(told.queue, before.from_ms, before.at_ms);
-            is_earlier && owed().is_must()
+            is_earlier
+                && owed().is_must()
+                && world.is_one_copy(told.queue, (before.from_ms, event.at_ms))
         };
         let first = raised.iter().find(is_higher);
         let events = first.map(|before| before.event).into_iter().chain([event.index]);
@@ -76,6 +79,7 @@ mod tests {
     use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::{Run, pull};
+    use crate::world::SETTLE_MS;
 
     fn pulled(run: &mut Run, started_ms: u64, min: u64, max: u64) -> usize {
         let (min, max) = (QueueOffset(min), QueueOffset(max));
@@ -97,6 +101,22 @@ mod tests {
         let now = run.now_ms();
         pulled(&mut run, now, 0, 0);
         run.assert_green();
+    }
+
+    #[test]
+    fn only_another_replica_may_have_a_lower_minimum() {
+        for has_failed_over in [false, true] {
+            let mut run = Run::elected(MonotonicMinOffset::default());
+            for min in [3, 0] {
+                run.pass(2 * SETTLE_MS);
+                let now = run.now_ms();
+                pulled(&mut run, now, min, 5);
+                if has_failed_over {
+                    run.fault(Fault::ProcessKill);
+                }
+            }
+            assert_eq!(run.has_violation(), !has_failed_over);
+        }
     }
 
     #[test]

@@ -36,7 +36,7 @@ const CLAIM: Claim = Claim {
     source: "RocketMQ #7689: a restart gives the offsets of an unconfirmed tail to new messages",
     limits: "Checks the raw log of the queue's node after each startup and at the end of the run. \
              D6 checks that the message still exists. An offset may be reused after an excused \
-             loss. Skips a corrupted message that had no identity when it was read.",
+             loss. Skips a corrupted message whose properties have changed.",
 };
 
 impl OffsetIsImmutable {
@@ -77,10 +77,13 @@ fn is_same(seen: &Seen, record: &Record) -> bool {
         && record.digest.is_none_or(|digest| digest == seen.digest)
 }
 
-/// Returns true if the observed message had no identity and a fault corrupted its record.
+/// Returns true if a fault may have changed the properties of the record that was read.
 /// Properties have no checksum, so different decoders can interpret corrupt properties differently.
 fn is_damaged(world: &World<'_>, disk: &NodeDisk, seen: &Seen, record: &Record) -> bool {
-    seen.id.is_none() && world.ledger.is_struck(&disk.node, &record.span())
+    let is_same_record = seen.id == record.id && seen.address.0 == record.address;
+    let is_anonymous = seen.id.is_none() || record.id.is_none();
+    (is_same_record || is_anonymous) && world.ledger.is_struck(&disk.node, &record.span())
+        || is_same_record && world.is_beyond_checksums(seen)
 }
 
 impl Invariant for OffsetIsImmutable {
@@ -171,5 +174,19 @@ mod tests {
         let event = run.deliver(Seen { store_timestamp: 8, ..seen(a, 0) });
         run.quiet(&[disk(&[a])]);
         run.assert_red(&[event]);
+    }
+
+    #[test]
+    fn corrupt_replica_excuses_only_a_record_without_an_identity() {
+        for is_anonymous in [true, false] {
+            let mut run = Run::pair_in_sync(OffsetIsImmutable::default());
+            let (a, b) = (run.begin(0), run.begin(1));
+            run.deliver(seen(a, 0));
+            run.fault_on("slave", Fault::Misdirected { path: LOG.into(), offset: 0, len: 4_096 });
+            let mut slave = NodeDisk { node: "slave".into(), ..disk(&[b]) };
+            slave.log.records[0].id = (!is_anonymous).then_some(b);
+            run.quiet(&[slave]);
+            assert_eq!(run.has_violation(), !is_anonymous);
+        }
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use message::message_id;
 
+use crate::disk::NodeDisk;
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::ledger::Fault;
@@ -18,7 +19,22 @@ pub(crate) struct SingleWriter {
     /// For each broker name, the address in its message ids, with the time and event index of its
     /// first observation.
     takes: BTreeMap<String, (SocketAddr, u64, usize)>,
+    /// The sends that were stored at another address. They are judged at the end, because a new
+    /// leader accepts messages before it reports that it leads.
+    suspects: Vec<Suspect>,
 }
+
+#[derive(Debug)]
+struct Suspect {
+    at_ms: u64,
+    /// The replicas whose startup as a master could explain the send.
+    nodes: Vec<String>,
+    events: [usize; 2],
+    details: String,
+}
+
+/// How long a master may accept messages before its startup call returns, in ms.
+const START_MAX_MS: u64 = 3_000;
 
 const CLAIM: Claim = Claim {
     id: "H6",
@@ -27,7 +43,8 @@ const CLAIM: Claim = Claim {
     limits: "The message id identifies the broker that stored a message. In a raft group, a waiting \
              SEND_OK is skipped only if the send overlaps a restart or role change. Other sends are \
              skipped for 10 s after a role change or split brain, and in a raft group also for 10 s \
-             after a fault on a member.",
+             after a fault on a member. In a pair, sends are also skipped for 3 s before a promoted \
+             slave reports that its startup has ended.",
 };
 
 impl Invariant for SingleWriter {
@@ -47,7 +64,6 @@ impl Invariant for SingleWriter {
         let Some(sent) = world.history.sent(*id) else { return };
         let is_raft = world.cluster.get(name).is_some_and(|it| it.replication == Replication::Raft);
         let entries = || copies.iter().flat_map(|copy| world.ledger.of(&copy.node));
-        // A new leader accepts messages before it reports that it leads.
         // The runner logs `SteppedDown` repeatedly for as long as a pair has two masters.
         let changes = entries().filter(|entry| match entry.fault {
             Fault::Leads { .. }
@@ -74,9 +90,25 @@ impl Invariant for SingleWriter {
             self.takes.insert(name.clone(), (host, event.at_ms, event.index));
             return;
         };
-        found.check(*address == host, [*first, event.index], || {
-            format!("{name} accepts messages at {address}, but {id} was stored at {host}")
-        });
+        let events = [*first, event.index];
+        let details =
+            || format!("{name} accepts messages at {address}, but {id} was stored at {host}");
+        if is_raft || *address == host {
+            found.check(*address == host, events, details);
+        } else {
+            let nodes = copies.iter().map(|copy| copy.node.clone()).collect();
+            self.suspects.push(Suspect { at_ms: event.at_ms, nodes, events, details: details() });
+        }
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+        for Suspect { at_ms, nodes, events, details } in self.suspects.drain(..) {
+            let is_starting = nodes.iter().flat_map(|node| world.ledger.of(node)).any(|entry| {
+                matches!(entry.fault, Fault::Leads { .. })
+                    && (at_ms..=at_ms + START_MAX_MS).contains(&entry.at_ms)
+            });
+            found.check(is_starting, events, || details);
+        }
     }
 }
 
@@ -116,6 +148,7 @@ mod tests {
         run.pass(SETTLE_MS);
         let first = stored_at(&mut run, 2, "10.0.0.2:10911");
         let second = stored_at(&mut run, 3, "10.0.0.1:10911");
+        run.quiet(&[]);
         run.assert_red(&[first, second]);
     }
 
@@ -135,6 +168,20 @@ mod tests {
         let mut run = Run::pair(SingleWriter::default());
         let first = stored_at(&mut run, 0, "10.0.0.1:10911");
         let second = stored_at(&mut run, 1, "10.0.0.2:10911");
+        run.quiet(&[]);
         run.assert_red(&[first, second]);
+    }
+
+    #[test]
+    fn a_promoted_slave_may_accept_messages_only_during_its_startup() {
+        for (startup_ms, is_violation) in [(START_MAX_MS - 10, false), (START_MAX_MS + 10, true)] {
+            let mut run = Run::pair(SingleWriter::default());
+            stored_at(&mut run, 0, "10.0.0.1:10911");
+            stored_at(&mut run, 1, "10.0.0.2:10911");
+            run.pass(startup_ms);
+            run.fault_on("slave", Fault::Leads { held_to: 0 });
+            run.quiet(&[]);
+            assert_eq!(run.has_violation(), is_violation);
+        }
     }
 }

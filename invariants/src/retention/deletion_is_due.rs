@@ -17,7 +17,8 @@ const CLAIM: Claim = Claim {
              time, which copying the file resets",
     limits: "Does not check the deleteWhen hour. Skips nodes whose own or leader's clock was wrong. Disk usage is \
              measured at the removal, with a tolerance for changes since the decision. A replica \
-             may discard segments that another replica has already deleted.",
+             may discard segments that another replica has already deleted. Skips a segment \
+             whose corruption hides its age.",
 };
 
 /// The percentage points by which disk usage may drop between the decision and the removal, because
@@ -36,6 +37,10 @@ impl Invariant for DeletionIsDue {
             }
             found.about(Some(&disk.node));
             for deletion in world.ledger.deletions(&disk.node) {
+                let range = deletion.base..deletion.end;
+                if deletion.newest_ms.is_none() && world.ledger.is_struck(&disk.node, &range) {
+                    continue;
+                }
                 let holds = is_due(deletion) || world.follows_peer_deletion(&disk.node, deletion);
                 found.check(holds, [], || format!("{deletion:?} removed an unexpired segment"));
             }
@@ -72,5 +77,16 @@ mod tests {
         run.fault(Fault::Deleted(Deletion { at_ms: 2, ..deletion() }));
         run.quiet(&[disk(&[])]);
         run.assert_red(&[]);
+    }
+
+    #[test]
+    fn corruption_excuses_only_a_segment_of_unknown_age() {
+        for newest_ms in [None, deletion().newest_ms] {
+            let mut run = Run::new(DeletionIsDue, Flush::Sync);
+            run.fault(Fault::Misdirected { path: crate::testing::LOG.into(), offset: 0, len: 99 });
+            run.fault(Fault::Deleted(Deletion { at_ms: 2, newest_ms, ..deletion() }));
+            run.quiet(&[disk(&[])]);
+            assert_eq!(run.has_violation(), newest_ms.is_some());
+        }
     }
 }

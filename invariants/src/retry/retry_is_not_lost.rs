@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DEAD, RETRY};
-use crate::data_loss::may_lose_data;
+use crate::data_loss::{is_async_promotion, may_lose_data};
 use crate::disk::{Delayed, NodeDisk};
 use crate::history::{Event, What};
 use crate::identity::Identity;
@@ -90,7 +90,9 @@ impl Invariant for RetryIsNotLost {
             }
         }
         let is_loss = |entry: &&Entry| {
-            matches!(entry.fault, Fault::Deleted(_)) || may_lose_data(world, entry)
+            matches!(entry.fault, Fault::Deleted(_))
+                || may_lose_data(world, entry)
+                || is_async_promotion(world, entry)
         };
         let last_loss = world.ledger.entries().iter().rev().find(is_loss);
         let lost_ms = last_loss.map_or(0, |entry| entry.at_ms);
@@ -127,10 +129,13 @@ impl RetryIsNotLost {
 
 #[cfg(test)]
 mod tests {
+    use message::QueueOffset;
+
     use super::*;
     use crate::delayed_log::{DelayedLog, Put};
+    use crate::history::{Delay, Kind, Outcome};
     use crate::promise::Flush;
-    use crate::testing::Run;
+    use crate::testing::{Run, message, placed, queue, seen};
 
     /// Returns a run in which a message fails once and the final log contains the records `log`.
     fn failed(log: &[Put], fault: Option<Fault>) -> (Run, usize) {
@@ -168,12 +173,42 @@ mod tests {
     }
 
     #[test]
+    fn reset_excuses_a_delayed_message_only_if_it_moves_the_group_past_it() {
+        for (to, is_violation) in [(8, false), (7, true)] {
+            let mut run = Run::new(RetryIsNotLost::default(), Flush::Sync);
+            let id = Identity::new(1, 0, 0);
+            run.event(What::send_started(&message(id), Kind::Delayed(Delay::Level(2))));
+            run.end(id, Outcome::Ok(placed(0)));
+            run.deliver(seen(id, 7));
+            run.event(What::Failed { group: "g".into(), consumer: "c".into(), id, failures: 0 });
+            run.event(What::Reset { group: "g".into(), queue: queue(), to: QueueOffset(to) });
+            run.event(What::Drained);
+            run.quiet(&[DelayedLog::default().disk()]);
+            assert_eq!(run.has_violation(), is_violation);
+        }
+    }
+
+    #[test]
     fn vanished_message_fails() {
         for log in
             [vec![], vec![Put::level(0, 3, 9)], vec![Put::level(0, 3, 9).meant_for("%RETRY%h")]]
         {
             let (run, event) = failed(&log, Some(Fault::PowerLoss));
             run.assert_red(&[event]);
+        }
+    }
+
+    #[test]
+    fn promotion_excuses_a_lost_retry_only_with_asynchronous_replication() {
+        for is_sync in [false, true] {
+            let pair = if is_sync { Run::pair_in_sync } else { Run::pair };
+            let mut run = pair(RetryIsNotLost::default());
+            let id = run.send(0, 0);
+            run.event(What::Failed { group: "g".into(), consumer: "c".into(), id, failures: 0 });
+            run.fault_on("slave", Fault::Leads { held_to: 1 << 20 });
+            run.event(What::Drained);
+            run.quiet(&[DelayedLog::default().disk()]);
+            assert_eq!(run.has_violation(), is_sync);
         }
     }
 }

@@ -59,7 +59,13 @@ impl Invariant for CheckLimit {
         let ends: Vec<u64> =
             world.ledger.entries().iter().filter(ends).map(|at| at.at_ms).collect();
         let is_again = |(at_ms, _): &&(u64, usize)| {
-            ends.iter().any(|end_ms| (*at_ms..=at_ms + WRITTEN_WITHIN_MS).contains(end_ms))
+            // A network fault can deliver a check long after the broker sent it.
+            let delays = |it: &&Entry| {
+                matches!(it.fault, Fault::Network { .. })
+                    && (it.at_ms..=it.ends_ms()).contains(at_ms)
+            };
+            let sent_ms = world.ledger.entries().iter().find(delays).map_or(*at_ms, |it| it.at_ms);
+            ends.iter().any(|end_ms| (sent_ms..=at_ms + WRITTEN_WITHIN_MS).contains(end_ms))
         };
         let count = asked.len() - asked.iter().filter(is_again).count();
         let (max, events) = (checks(world).max, asked.iter().map(|(_, event)| *event));
@@ -97,5 +103,20 @@ mod tests {
     fn extra_check_fails() {
         let (run, events) = asked(7, 10);
         run.assert_red(&events);
+    }
+
+    #[test]
+    fn check_that_the_network_delayed_past_an_exit_is_not_counted() {
+        for later in [15, 16] {
+            let mut run = Run::new(CheckLimit::default(), Flush::Sync);
+            let (id, _) = run.half(0);
+            run.fault(Fault::Network { what: "Clog".into(), for_ms: 5_000 });
+            run.fault(Fault::ProcessKill);
+            for _ in 0..=later {
+                run.check(id, 1_000, None);
+                run.pass(20_000);
+            }
+            assert_eq!(run.has_violation(), later == 16);
+        }
     }
 }

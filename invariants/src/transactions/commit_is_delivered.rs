@@ -159,4 +159,17 @@ mod tests {
         let (run, events) = committed(true, false, None);
         run.assert_red(&events);
     }
+
+    #[test]
+    fn promotion_excuses_a_lost_commit_only_with_asynchronous_replication() {
+        for is_sync in [false, true] {
+            let pair = if is_sync { Run::pair_in_sync } else { Run::pair };
+            let mut run = pair(CommitIsDelivered::default());
+            let (id, _) = run.half(0);
+            run.event(What::Decided { id, commits: true, is_first: true });
+            run.fault_on("slave", Fault::Leads { held_to: 1 << 20 });
+            run.quiet(&[HalfLog::default().disk()]);
+            assert_eq!(run.has_violation(), is_sync);
+        }
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::decisions::Decisions;
 use super::{checks, whole};
+use crate::data_loss::may_lose_data;
 use crate::disk::{Halves, NodeDisk};
 use crate::history::{Event, What};
 use crate::identity::Identity;
@@ -28,7 +29,7 @@ const CLAIM: Claim = Claim {
     source: "RocketMQ #5574: a second commit is executed again; #1626",
     limits: "Skipped if a fault may have removed a decision from the broker's log, because the \
              next decision then takes effect. Accepts a superseded request if the broker may have \
-             set the message aside and retention has deleted the evidence.",
+             set the message aside and retention or a fault has removed the evidence.",
 };
 
 impl Invariant for FirstDecisionWins {
@@ -72,14 +73,16 @@ impl Invariant for FirstDecisionWins {
 }
 
 /// Returns true if the broker had time to set half message `id` aside before the event `response`,
-/// and retention may have deleted the resulting record.
+/// and retention or a fault may have removed the resulting record.
 fn may_have_expired_aside(world: &World<'_>, id: Identity, response: usize) -> bool {
     let Some(sent) = world.history.sent(id) else { return false };
     let (checks, at_ms) = (checks(world), world.history.events()[response].at_ms);
     let all_checks_ms = u64::from(checks.max.saturating_sub(1)) * checks.interval_ms;
     let had_time = at_ms >= sent.started_ms + all_checks_ms.min(checks.age_ms_max);
-    let is_deletion =
-        |entry: &Entry| matches!(entry.fault, Fault::Deleted(_)) && entry.at_ms >= sent.started_ms;
+    let is_deletion = |entry: &Entry| {
+        entry.at_ms >= sent.started_ms
+            && (matches!(entry.fault, Fault::Deleted(_)) || may_lose_data(world, entry))
+    };
     (had_time || !world.clocks_hold(at_ms)) && world.ledger.entries().iter().any(is_deletion)
 }
 
@@ -111,14 +114,19 @@ mod tests {
     }
 
     #[test]
-    fn retention_explains_a_superseded_request_only_after_all_checks() {
-        for (delay_ms, is_violation) in [(0, true), (15 * 60_000, false)] {
+    fn lost_evidence_explains_a_superseded_request_only_after_all_checks() {
+        for (delay_ms, fault, is_violation) in [
+            (0, Fault::Deleted(deletion()), true),
+            (15 * 60_000, Fault::Deleted(deletion()), false),
+            (15 * 60_000, Fault::DiskLost, false),
+            (15 * 60_000, Fault::ProcessKill, true),
+        ] {
             let mut run = Run::new(FirstDecisionWins::default(), Flush::Async);
             let (id, _) = run.half(0);
             run.pass(delay_ms);
             run.event(What::Deciding { id, commits: true });
             run.event(What::Decided { id, commits: true, is_first: false });
-            run.fault(Fault::Deleted(deletion()));
+            run.fault(fault);
             run.quiet(&[]);
             assert_eq!(run.has_violation(), is_violation, "{delay_ms}");
         }

@@ -17,7 +17,7 @@ mod pending_is_invisible;
 mod progress_skips_nothing;
 mod rolled_back_is_invisible;
 
-use crate::data_loss::may_lose_data;
+use crate::data_loss::{is_async_promotion, may_lose_data};
 use crate::history::Sent;
 use crate::identity::Identity;
 use crate::invariant::Invariant;
@@ -58,7 +58,8 @@ fn is_whole(world: &World<'_>, sent: &Sent) -> bool {
         world.ledger.entries().iter().filter(|at| copies.iter().any(|copy| copy.node == at.node));
     // Earlier corruption also counts, because it stays latent until the next recovery.
     let is_since = |at_ms: u64, fault: &Fault| at_ms >= sent.started_ms || fault.damage().is_some();
-    !of_it.any(|at| may_lose_data(world, at) && is_since(at.at_ms, &at.fault))
+    let loses = |at| may_lose_data(world, at) || is_async_promotion(world, at);
+    !of_it.any(|at| loses(at) && is_since(at.at_ms, &at.fault))
 }
 
 /// Returns the send of half message `id` if its broker still has that message and all later
