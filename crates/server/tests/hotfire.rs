@@ -67,6 +67,7 @@ impl Standalone {
             .args(["standalone", "--namesrv", "127.0.0.1:0", "--listen", "127.0.0.1:0", "--data"])
             .arg(data)
             .args(["--set", "mappedFileSizeCommitLog=4194304"])
+            .args(["--set=cleanFileForciblyEnable=false", "--set=diskSpaceWarningLevelRatio=0.99"])
             .args(more)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 /// The settings that the stores were written with. Retention is 100 years, so nothing expires.
-const SETTINGS: [&str; 10] = [
+const SETTINGS: [&str; 11] = [
     "brokerName=broker-a",
     "flushDiskType=SYNC_FLUSH",
     "mappedFileSizeCommitLog=65536",
@@ -24,6 +24,7 @@ const SETTINGS: [&str; 10] = [
     "maxIndexNum=1024",
     "fileReservedTime=876000",
     "diskSpaceWarningLevelRatio=0.99",
+    "cleanFileForciblyEnable=false",
     "metricsExporterType=DISABLE",
     "vipPortEnable=false",
 ];

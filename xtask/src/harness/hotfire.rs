@@ -11,8 +11,11 @@ use super::{wait, workspace};
 
 /// Settings for every test broker. They tolerate a nearly full disk and leave the default metrics
 /// port free.
-pub(crate) const TEST_SETTINGS: [&str; 2] =
-    ["--set=diskSpaceWarningLevelRatio=0.99", "--set=metricsExporterType=DISABLE"];
+pub(crate) const TEST_SETTINGS: [&str; 3] = [
+    "--set=diskSpaceWarningLevelRatio=0.99",
+    "--set=cleanFileForciblyEnable=false",
+    "--set=metricsExporterType=DISABLE",
+];
 
 /// Returns the absolute path of the binary that `HOTFIRE` names, or builds the debug binary.
 pub(crate) fn binary() -> Result<PathBuf> {

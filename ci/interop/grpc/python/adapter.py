@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import logging
 import os
 import sys
 import threading
@@ -70,6 +71,39 @@ def create(r: Json) -> Any:
     return rocketmq.PushConsumer(config, r["group"], Callbacks(r["id"]), subscription, tls_enable=tls)
 
 
+class StartupRace(logging.Handler):
+    """Detects a race in the SDK that can make a client's startup fail.
+
+    If the route arrives before the SDK has attached its callback, the callback runs on the starting thread. That
+    thread has no event loop, so the SDK only logs an error and never opens its Telemetry stream.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(logging.ERROR)
+        self.threads: set[int | None] = set()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if "There is no current event loop" in record.getMessage():
+            self.threads.add(record.thread)
+
+
+race = StartupRace()
+logging.getLogger("rocketmq-python-client").addHandler(race)
+
+
+def start(r: Json) -> Any:
+    """Returns a running client. Repeats a failed startup only if the SDK's own race caused the failure."""
+    while True:
+        race.threads.discard(threading.get_ident())
+        client = create(r)
+        try:
+            client.startup()
+            return client
+        except Exception:
+            if threading.get_ident() not in race.threads:
+                raise
+
+
 def send(producer: rocketmq.Producer, r: Json) -> Json:
     message = rocketmq.Message()
     message.topic, message.body = r["topic"], r["body"].encode()
@@ -96,8 +130,7 @@ def execute(r: Json) -> object:
         case "receive":
             return [describe(message) for message in target.receive(r["count"], r["seconds"])]
         case "start":
-            objects[r["id"]] = create(r)
-            objects[r["id"]].startup()
+            objects[r["id"]] = start(r)
         case "commit":
             objects[r["ref"]].commit()
         case "rollback":

@@ -58,7 +58,8 @@ final class Scene {
             "storePathRootDir=" + store, "storePathCommitLog=" + store.resolve("commitlog"),
             "mappedFileSizeCommitLog=" + segment, "mappedFileSizeConsumeQueue=6000",
             "maxHashSlotNum=5000", "maxIndexNum=20000", "flushConsumerOffsetInterval=1000",
-            "flushDelayOffsetInterval=1000", "enablePropertyFilter=true", ""));
+            "flushDelayOffsetInterval=1000", "enablePropertyFilter=true",
+            "cleanFileForciblyEnable=false", "diskSpaceWarningLevelRatio=0.99", ""));
         client = new DefaultMQPullConsumer(name + "-reader");
         client.setNamesrvAddr(namesrv);
         client.setInstanceName(name);
