@@ -1,0 +1,1 @@
+"""The servers, loads and reports of `ci/versus`."""

@@ -1,0 +1,179 @@
+"""Starts the servers of a benchmark, and runs `hotfire bench` against them."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parent.parent.parent
+DIRECT = "directIo"
+FLOOR = "floor"
+PROXY_VERSION = "5.3.3"
+PROXY = f"RocketMQ {PROXY_VERSION} with proxy"
+START_SECONDS_MAX = 120
+STOP_SECONDS_MAX = 120
+BENCH_SECONDS_MAX = 900
+TICKS = os.sysconf("SC_CLK_TCK")
+# The flags of RocketMQ's own runbroker.sh, with half its heap.
+JVM = (
+    "-server -XX:+UseG1GC -XX:G1HeapRegionSize=16m -XX:G1ReservePercent=25 -XX:+AlwaysPreTouch"
+    " -XX:InitiatingHeapOccupancyPercent=30 -XX:SoftRefLRUPolicyMSPerMB=0 -XX:MaxDirectMemorySize=4g"
+)
+
+# The JSON output of `hotfire bench`.
+Figures = dict[str, Any]
+# The durations and counts of a run, by name.
+Size = dict[str, int]
+
+
+class Failed(Exception):
+    """A benchmark failed. The remaining benchmarks still run."""
+
+
+def hotfire() -> str:
+    """Returns the path of the binary."""
+    return os.environ["HOTFIRE"]
+
+
+def note(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
+def free_ports(count: int) -> list[int]:
+    """Returns free ports whose neighbours are also free, because a broker uses the ports at -2 and +1."""
+    output = subprocess.run([os.environ["XTASK"], "free-ports", str(count)], check=True, stdout=subprocess.PIPE)
+    return [int(port) for port in output.stdout.split()]
+
+
+class Server:
+    """A name server and a broker, on an empty store or on the store of a previous server."""
+
+    def __init__(
+        self,
+        kind: str,
+        directory: Path,
+        flush: str,
+        version: str,
+        more: Sequence[str] = (),
+        master: "Server | None" = None,
+        flags: Sequence[str] = (),
+    ) -> None:
+        self.directory = directory
+        self.log = directory.with_suffix(".log")
+        names, listen, self.grpc, self.metrics = free_ports(4)
+        # Both brokers use this port for replication.
+        self.ha = listen + 1
+        self.is_warm = False
+        # Other processes whose CPU time counts as this server's.
+        self.replicas: list[Server] = []
+        self.namesrv = f"127.0.0.1:{names}"
+        # Avoid fast-failure rejections, because 16×64 requests can queue for over 200 ms on a busy machine.
+        settings = [f"flushDiskType={flush}_FLUSH", "waitTimeMillsInSendQueue=10000", *more]
+        environment = dict(os.environ)
+        self.is_ours = kind in ("hotfire", DIRECT, FLOOR)
+        if kind == FLOOR:
+            listen = names
+            command = [hotfire(), "bench", "floor", "--listen", self.namesrv]
+        elif self.is_ours:
+            settings += ["diskSpaceWarningLevelRatio=0.99", f"grpcServerPort={self.grpc}"]
+            settings += ["directIo=true"] * (kind == DIRECT)
+            command = [hotfire(), "standalone", "--data", str(directory), "--namesrv", self.namesrv]
+            if master:
+                command = [hotfire(), "broker", "--data", str(directory), "--namesrv", master.namesrv]
+            elif not flags:
+                settings += [f"metricsPromExporterPort={self.metrics}"]
+            command += ["--listen", f"127.0.0.1:{listen}", *flags]
+            command += [part for setting in settings for part in ("--set", setting)]
+        else:
+            settings.append("brokerIP2=127.0.0.1")
+            if master:
+                settings.append(f"namesrvAddr={master.namesrv}")
+            command = [str(ROOT / "ci/interop/rocketmq"), str(directory), str(names), str(listen), *settings]
+            # The replication benchmarks run several brokers at once, so each gets a smaller heap.
+            heap = "2g" if any(it.startswith(("brokerRole", "dLeger")) for it in more) else "4g"
+            environment.update(VERSION=version, HEAP=environment.get("HEAP", heap), JVM=JVM)
+            if kind == PROXY:
+                environment["PROXY_PORT"] = str(self.grpc)
+        self.started_ms = time.time() * 1000
+        self.pid = 0
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+        for port in (listen,) if master else (names, listen):
+            self.wait_for(port)
+        pid_file = directory / "broker.pid"
+        self.pid = self.process.pid if self.is_ours else int(pid_file.read_text())
+
+    def wait_until_writable(self, *flags: str) -> None:
+        """Waits until a send succeeds. A broker listens before it has registered with the name server."""
+        command = [hotfire(), "produce", "-n", self.namesrv, "--topic", "ready", *flags]
+        for _ in range(START_SECONDS_MAX):
+            done = subprocess.run(command, input="ready\n", capture_output=True, text=True, timeout=60, check=False)
+            if done.returncode == 0:
+                return
+            time.sleep(0.5)
+        raise Failed(f"failed to send to the server: {done.stderr}")
+
+    def wait_for(self, port: int) -> None:
+        command = [os.environ["XTASK"], "await-port", str(port), str(self.process.pid)]
+        if subprocess.run(command, check=False).returncode == 0:
+            return
+        self.stop()
+        raise Failed(f"the server did not start; see {self.log}:\n{self.log.read_text()[-2000:]}")
+
+    def cpu_seconds(self) -> float:
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rsplit(")", 1)[1].split()
+        return (int(fields[11]) + int(fields[12])) / TICKS + sum(it.cpu_seconds() for it in self.replicas)
+
+    def memory_mb(self, kind: str = "RssAnon") -> float:
+        lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith(kind)) / 1024
+
+    def stop(self) -> None:
+        if self.process.poll() is None:
+            # RocketMQ needs ten seconds to shut down, and its store is discarded anyway.
+            if self.pid not in (0, self.process.pid):
+                os.kill(self.pid, signal.SIGKILL)
+            self.process.send_signal(signal.SIGTERM)
+            try:
+                self.process.wait(STOP_SECONDS_MAX)
+            except subprocess.TimeoutExpired:
+                self.process.kill()
+                self.process.wait()
+
+
+def bench(server: Server, *arguments: object) -> Figures:
+    """Runs `hotfire bench` and returns its results, plus the server's CPU time per message."""
+    address = ["--endpoint", f"127.0.0.1:{server.grpc}"] if arguments[0] == "grpc" else ["-n", server.namesrv]
+    command = [hotfire(), "bench", *map(str, arguments), "--json", *address]
+    before = server.cpu_seconds()
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, timeout=BENCH_SECONDS_MAX, check=False)
+    except subprocess.TimeoutExpired as error:
+        raise Failed(f"{' '.join(command)} timed out") from error
+    if not done.stdout:
+        raise Failed(f"{' '.join(command)}: {done.stderr}")
+    figures: Figures = json.loads(done.stdout)
+    if done.returncode != 0:
+        note(f"{' '.join(command)}: {done.stderr}")
+    if figures["messages"]:
+        figures["cpu"] = (server.cpu_seconds() - before) * 1e6 / figures["messages"]
+    return figures
+
+
+def warm_up(server: Server, load: Sequence[object], size: Size) -> None:
+    """Sends until the rate fails to improve twice in a row. A JVM needs about 40 s."""
+    if server.is_ours or server.is_warm:
+        bench(server, *load, "warm-up", "--duration", "1s")
+        return
+    best = still = 0
+    for _ in range(size["warm-ups"]):
+        rate = bench(server, *load, "warm-up", "--duration", f"{size['warm']}s")["messagesPerSecond"]
+        still = 0 if rate > 1.03 * best else still + 1
+        best = max(best, rate)
+        if still == 2:
+            return
