@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::data_loss::may_lose_data;
+use crate::data_loss::{lacks_read_message, may_lose_data};
 use crate::disk::{Delayed, NodeDisk};
 use crate::history::{Event, Kind, What};
 use crate::identity::Identity;
@@ -54,7 +54,8 @@ impl Invariant for ReachesGroups {
             let Some(clock_ms) = world.clock_at(disk, drained_ms) else { continue };
             // A slave replicates the offsets that its master reused after a loss.
             let mut faults = world.ledger.of(&disk.node).chain(world.faults_of_writers(&disk.node));
-            let has_lost = faults.any(|entry| may_lose_data(world, entry));
+            let has_lost =
+                faults.any(|it| may_lose_data(world, it) || lacks_read_message(world, it));
             let is_down = world.ledger.down(&disk.node).is_some();
             if is_down || has_lost || !world.has_delivery_clock(&disk.node) {
                 continue;
@@ -90,7 +91,7 @@ mod tests {
     use crate::delayed_log::{DelayedLog, Put};
     use crate::due::Delay;
     use crate::ledger::Fault;
-    use crate::testing::{Run, message};
+    use crate::testing::{Run, address, message, seen};
 
     fn drained(had: bool, fault: Option<Fault>) -> (Run, [usize; 2]) {
         drained_after(had, |run| fault.into_iter().for_each(|fault| run.fault(fault)))
@@ -143,5 +144,17 @@ mod tests {
         reset_to(1).0.assert_green();
         let (run, events) = reset_to(0);
         run.assert_red(&events);
+    }
+
+    #[test]
+    fn promotion_excuses_a_miss_only_if_the_slave_lacks_a_message_that_was_read() {
+        for (held_to, is_violation) in [(address(1), false), (address(2), true)] {
+            let (run, _) = drained_after(false, |run| {
+                let id = run.send(1, 1);
+                run.deliver(seen(id, 1));
+                run.fault_on("slave", Fault::Leads { held_to });
+            });
+            assert_eq!(run.has_violation(), is_violation);
+        }
     }
 }
