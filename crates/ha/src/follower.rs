@@ -56,6 +56,8 @@ pub(crate) enum FollowError {
     Table(String),
     #[error("failed to install the snapshot from the master: {0}")]
     Snapshot(String),
+    #[error("the peer is also a master, with an older epoch")]
+    OlderMaster,
     /// The role or the log has changed, and the broker must restart.
     #[error("the role or the log has changed; the broker must restart")]
     Changed,
@@ -480,6 +482,9 @@ impl Ha {
         // An asynchronous master does not wait for unreachable slaves. Neither does a promoted
         // slave, which was chosen because its log is the longest.
         let waits = shared.config.copies.is_some() && !self.state().promoting;
+        // A replaced master restarts as a slave when it is probed. It may be the only replica with
+        // some acknowledged messages, so a synchronous master waits for that restart.
+        let mut replaced = Vec::new();
         let mut left = peers;
         while !left.is_empty() && clock.monotonic() < end && !shared.changed.is_stopped() {
             let mut unreachable = Vec::new();
@@ -502,6 +507,12 @@ impl Ha {
                         }
                     }
                     Either::Left(Err(FollowError::Broken(_))) => unreachable.push(peer),
+                    Either::Left(Err(FollowError::OlderMaster))
+                        if shared.config.copies.is_some() =>
+                    {
+                        replaced.push(peer.clone());
+                        unreachable.push(peer);
+                    }
                     Either::Left(Err(trouble)) => {
                         tracing::info!(peer, %trouble, "no log tail to recover")
                     }
@@ -512,7 +523,8 @@ impl Ha {
                 }
             }
             left = unreachable;
-            if !waits || left.is_empty() {
+            left.retain(|peer| waits || replaced.contains(peer));
+            if left.is_empty() {
                 break;
             }
             clock.sleep(BACKOFF).await;
@@ -535,9 +547,7 @@ impl Ha {
             self.step_down_if_replaced(&info).await;
             return match self.0.changed.is_stopped() {
                 true => Err(FollowError::Changed),
-                false => Err(FollowError::Refused(
-                    "the peer is also a master, with an older epoch".into(),
-                )),
+                false => Err(FollowError::OlderMaster),
             };
         }
         let (stream, response) = self.handshake(peer, self.hello(true)).await?;

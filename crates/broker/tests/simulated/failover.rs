@@ -180,6 +180,25 @@ fn a_promoted_slave_fetches_a_longer_log_for_as_long_as_that_takes() {
 }
 
 #[test]
+fn a_promoted_slave_fetches_the_log_of_a_master_that_is_still_starting() {
+    run(6, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.control.kill(&cluster.node(1));
+        cluster.send(0, "acknowledged by the other slave").await;
+        let end = cluster.status(0).await.end;
+        cluster.control.kill(&cluster.node(2));
+        cluster.control.power_fail(&cluster.node(0));
+        cluster.restart(0);
+        cluster.restart(1);
+        assert!(cluster.status(1).await.end < end);
+        cluster.promote(1).await;
+        let promoted = cluster.status(1).await;
+        assert!(promoted.leads && promoted.end >= end, "{promoted:?}");
+    });
+}
+
+#[test]
 fn replicas_have_distinct_ids_after_two_promotions() {
     run(4, async |cluster| {
         (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
