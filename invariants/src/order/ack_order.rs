@@ -55,8 +55,10 @@ impl<K: Ord> AckOrder<K> {
             let is_behind = |answer: &&Ack| answer.offset >= placed.offset;
             let behind = before.iter().filter(is_behind).filter(|answer| counts(id, answer.id));
             let mut behind = behind.filter_map(|answer| world.history.sent(answer.id));
+            // A deposed leader can still acknowledge a message that does not wait for a quorum.
+            let may_be_from_deposed_leader = || !sent.waits && !world.owed(sent).is_must();
             // Skip the search in the common case that the new offset is the highest so far.
-            let wrong = (last.highest >= placed.offset)
+            let wrong = (last.highest >= placed.offset && !may_be_from_deposed_leader())
                 .then(|| behind.find(|sent| world.owed(sent).is_must()))
                 .flatten();
             let events = wrong.map(Sent::indices).unwrap_or_default();

@@ -17,7 +17,8 @@ const CLAIM: Claim = Claim {
                the same queue, A has a lower offset than B.",
     source: "linearizability of an append-only queue, which one pass over the sends can check",
     limits: "Covers plain messages whose response contained an offset. If the loss of A is \
-             excused, its offset may be reused. O2 checks the order within one producer.",
+             excused, its offset may be reused. B is skipped if it was sent with WAIT=false \
+             and may be lost. O2 checks the order within one producer.",
 };
 
 impl Invariant for AppendsFollowTime {
@@ -88,6 +89,24 @@ mod tests {
             run.event(crate::history::What::send_started(&message, crate::history::Kind::Plain));
             run.end(other, crate::history::Outcome::Ok(crate::testing::placed(5)));
             assert_eq!(run.has_violation(), has_ended);
+        }
+    }
+
+    #[test]
+    fn deposed_leader_may_reuse_an_offset_only_for_a_message_that_does_not_wait() {
+        use crate::history::{Kind, Outcome, What};
+        use crate::ledger::Fault;
+        for waits in [false, true] {
+            let mut run = Run::elected(AppendsFollowTime::default());
+            run.fault(Fault::Leads { held_to: 0 });
+            run.fault_on("slave", Fault::Leads { held_to: 0 });
+            run.send(0, 5);
+            let other = crate::identity::Identity::new(2, 0, 0);
+            let mut message = crate::testing::message(other);
+            message.properties.set(message::property::WAIT, waits.to_string());
+            run.event(What::send_started(&message, Kind::Plain));
+            run.end(other, Outcome::Ok(crate::testing::placed(5)));
+            assert_eq!(run.has_violation(), waits);
         }
     }
 }

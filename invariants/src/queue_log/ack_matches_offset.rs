@@ -6,6 +6,7 @@ use crate::disk::{NodeDisk, Record};
 use crate::history::{Event, Kind, Seen, Sent, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
+use crate::ledger::{Entry, Fault};
 use crate::promise::{Excuse, Owed};
 use crate::world::World;
 
@@ -24,7 +25,8 @@ const CLAIM: Claim = Claim {
     limits: "Covers plain messages in their original topic, because retries have their own \
              offsets. A client may resend under the same identity only if the broker \
              deduplicates. A read is skipped if a fault may have lost its record before the send \
-             ended, because the broker then stores the resend.",
+             ended, because the broker then stores the resend. The same applies if a fault may \
+             have delayed a request until retention deleted the record.",
 };
 
 impl Invariant for AckMatchesOffset {
@@ -119,6 +121,20 @@ fn may_be_replaced(world: &World<'_>, sent: &Sent, (event, seen): (usize, &Seen)
     let ended_ms = sent.ended.as_ref().map_or(u64::MAX, |ended| ended.at_ms);
     let owed = world.owed_to_reader(seen, world.history.events()[event].at_ms);
     matches!(owed, Owed::May(Excuse::Fault(it)) if world.ledger.entries()[it].at_ms <= ended_ms)
+        || may_arrive_after_retention(world, sent)
+}
+
+/// Returns true if a fault may have delayed a request of this send until retention had deleted the
+/// acknowledged record.
+fn may_arrive_after_retention(world: &World<'_>, sent: &Sent) -> bool {
+    let Owed::May(Excuse::Fault(index)) = world.owed(sent) else { return false };
+    let (entries, said) = (world.ledger.entries(), world.said(sent));
+    let delays = |it: &Entry| {
+        matches!(it.fault, Fault::Network { .. } | Fault::Stall { .. })
+            && it.at_ms <= said.at_ms
+            && it.ends_ms() >= entries[index].at_ms
+    };
+    matches!(entries[index].fault, Fault::Deleted(_)) && entries.iter().any(delays)
 }
 
 #[cfg(test)]
@@ -127,9 +143,9 @@ mod tests {
 
     use super::*;
     use crate::history::Outcome;
-    use crate::ledger::Fault;
+    use crate::ledger::Deletion;
     use crate::promise::Flush;
-    use crate::testing::{Run, disk, placed, seen};
+    use crate::testing::{Run, address, deletion, disk, placed, seen};
 
     #[test]
     fn message_at_its_reported_offset_and_retry_elsewhere_pass() {
@@ -165,6 +181,19 @@ mod tests {
             run.deliver(seen(a, 1));
             run.fault_on("slave", Fault::Leads { held_to });
             run.end(a, Outcome::Ok(placed(0)));
+            assert_eq!(run.has_violation(), is_violation);
+        }
+    }
+
+    #[test]
+    fn resend_may_be_stored_after_retention_only_if_a_fault_delayed_it() {
+        for (for_ms, is_violation) in [(60_000, false), (10_000, true)] {
+            let mut run = Run::new(AckMatchesOffset::default(), Flush::Sync);
+            run.fault(Fault::Network { what: "Partition".into(), for_ms });
+            let a = run.send(0, 0);
+            run.pass(30_000);
+            run.fault(Fault::Deleted(Deletion { end: address(1), ..deletion() }));
+            run.deliver(seen(a, 7));
             assert_eq!(run.has_violation(), is_violation);
         }
     }
