@@ -326,6 +326,14 @@ fn lost_by_server(said: &Said, broker: &Broker, ledger: &Ledger) -> Option<usize
                 {
                     return Some(index);
                 }
+                // The new master's copy is corrupt, and the old master has none to repair it with.
+                if excuse.is_some()
+                    && let Some(index) = committed_fate(&said, copy, ledger).excuse()
+                    && index < lead.index
+                    && ledger.entries()[index].fault.is_log_damage()
+                {
+                    return Some(index);
+                }
                 if copy.node != server.node && may_have_other_tail(&said, lead, broker, ledger) {
                     return Some(lead.index);
                 }
@@ -1062,6 +1070,21 @@ mod tests {
         assert_eq!(owed(2_000, "n"), MAY);
         assert_eq!(owed(2_000, "slave"), MUST);
         assert_eq!(owed(1_010, "slave"), MAY);
+    }
+
+    #[test]
+    fn corruption_on_a_promoted_slave_excuses_a_message_only_if_the_master_lost_it_too() {
+        let copies = vec![copy("n", Flush::Sync), copy("slave", Flush::Sync)];
+        let pair = Broker { replication: Replication::AsyncMaster, copies, ..broker(Flush::Sync) };
+        for (master_fault, owed) in [(Fault::DiskLost, may(0)), (Fault::ProcessKill, MUST)] {
+            let mut ledger = Ledger::new();
+            ledger.append(2_000, "slave", Fault::BitRot { path: log(), offset: 100_000, len: 1 });
+            ledger.append(2_100, "slave", Fault::ProcessKill);
+            ledger.append(2_200, "slave", Fault::Started);
+            ledger.append(2_300, "n", master_fault);
+            ledger.append(3_000, "slave", Fault::Leads { held_to: 200_000 });
+            assert_eq!(owes(&said(Class::Ok), &pair, &ledger), owed);
+        }
     }
 
     #[test]
