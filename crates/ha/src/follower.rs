@@ -56,8 +56,8 @@ pub(crate) enum FollowError {
     Table(String),
     #[error("failed to install the snapshot from the master: {0}")]
     Snapshot(String),
-    #[error("the peer is also a master, with an older epoch")]
-    OlderMaster,
+    #[error("the peer is a master with an older epoch, or is changing its role")]
+    NotYetSlave,
     /// The role or the log has changed, and the broker must restart.
     #[error("the role or the log has changed; the broker must restart")]
     Changed,
@@ -507,7 +507,7 @@ impl Ha {
                         }
                     }
                     Either::Left(Err(FollowError::Broken(_))) => unreachable.push(peer),
-                    Either::Left(Err(FollowError::OlderMaster))
+                    Either::Left(Err(FollowError::NotYetSlave))
                         if shared.config.copies.is_some() =>
                     {
                         replaced.push(peer.clone());
@@ -547,11 +547,14 @@ impl Ha {
             self.step_down_if_replaced(&info).await;
             return match self.0.changed.is_stopped() {
                 true => Err(FollowError::Changed),
-                false => Err(FollowError::OlderMaster),
+                false => Err(FollowError::NotYetSlave),
             };
         }
         let (stream, response) = self.handshake(peer, self.hello(true)).await?;
-        let welcome = response.map_err(|refused| FollowError::Refused(refused.cause))?;
+        let welcome = response.map_err(|refused| match refused.cause == frame::NOT_MASTER {
+            true => FollowError::NotYetSlave,
+            false => FollowError::Refused(refused.cause),
+        })?;
         let saved = self.update_state(|state| state.epochs.adopt(&welcome.epochs));
         saved.await.map_err(io::Error::other)?;
         let (mut from, mut to) = split(stream);

@@ -69,6 +69,10 @@ pub(crate) struct Welcome {
     pub(crate) snapshot_follows: Option<bool>,
 }
 
+/// The cause of a [`Refused`] from a broker that has the wrong role or is changing its role. Replicas
+/// compare this string, so it must not change.
+pub(crate) const NOT_MASTER: &str = "the contacted broker is not the master";
+
 /// The response that rejects a [`Hello`], permanently or temporarily.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

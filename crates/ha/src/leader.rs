@@ -152,7 +152,7 @@ impl Ha {
             ));
         }
         if config.leads == hello.recovers_tail || self.0.changed.is_stopped() {
-            return refuse("the contacted broker is not the master".into());
+            return refuse(frame::NOT_MASTER.into());
         }
         if !hello.recovers_tail && !self.0.begun.is_stopped() {
             return refuse("the master is still starting".into());
