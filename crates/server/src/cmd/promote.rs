@@ -24,7 +24,7 @@ pub(crate) struct PromoteArgs {
     #[arg(value_name = "BROKER")]
     pub(crate) name: String,
     /// Promote even if the master is reachable. Outside a replica group, its unreplicated messages
-    /// will be missing from the new master
+    /// may be missing from the new master
     #[arg(long)]
     pub(crate) force: bool,
     /// Wait at most this long for the new master to accept sends
