@@ -91,9 +91,8 @@ impl ExtFields {
     fn position(&self, name: &str) -> Option<usize> {
         let text = self.text.as_bytes();
         let is_it = |known: &Range<usize>| {
-            // Most names differ in their first byte, and comparing it avoids a call to `memcmp`.
-            let known = &text[known.clone()];
-            known.first() == name.as_bytes().first() && known == name.as_bytes()
+            // Most names differ in length, which is known without reading them.
+            known.len() == name.len() && &text[known.clone()] == name.as_bytes()
         };
         self.fields.iter().position(|(known, _)| is_it(known))
     }

@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ha::Ha;
-use protocol::fast::{PullCommit, peek, pull_commit};
+use protocol::fast::{peek, pull_request_commit};
 use protocol::frame::Frame;
 use protocol::header::{
     COMMIT_DISCARDED_REMARK, PullMessageRequestHeader, QueryConsumerOffsetRequestHeader,
@@ -125,6 +125,13 @@ impl OffsetResponses {
     /// and malformed requests are left to the ordinary path. Pulls are left as well, after their
     /// commit has been queued.
     pub(crate) fn accept(&mut self, committer: &Committer<'_>, frame: &Frame) -> bool {
+        if let Some(pull) = pull_request_commit(frame) {
+            if pull.sys_flag & COMMIT_OFFSET != 0 {
+                // The consumer's next commit repeats a rejected one.
+                let _ = committer.commit((pull.topic, pull.group, pull.queue_id), pull.offset);
+            }
+            return false;
+        }
         match request_code(frame) {
             // Without a quorum, the ordinary path rejects the commit.
             Some(RequestCode::UPDATE_CONSUMER_OFFSET) => {
@@ -192,15 +199,8 @@ pub(crate) fn request_code(frame: &Frame) -> Option<RequestCode> {
     unusual.map(|request| request.request_code())
 }
 
-/// Queues the offset commit that a pull carries, if any.
+/// Queues the offset commit of a pull whose header cannot be scanned in place.
 fn apply_pull_commit(committer: &Committer<'_>, frame: &Frame) {
-    if let Some(PullCommit { group, topic, queue_id, sys_flag, offset }) = pull_commit(frame) {
-        if sys_flag & COMMIT_OFFSET != 0 {
-            // The consumer's next commit repeats a rejected one.
-            let _ = committer.commit((topic, group, queue_id), offset);
-        }
-        return;
-    }
     let Ok(request) = frame.decode() else { return };
     let Ok(header) = request.header::<PullMessageRequestHeader>() else { return };
     if header.sys_flag & COMMIT_OFFSET != 0 {

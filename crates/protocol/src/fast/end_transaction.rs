@@ -1,5 +1,6 @@
 //! Zero-copy decoding of `END_TRANSACTION` requests.
 
+use crate::fast::peek::code_hint;
 use crate::fast::pull_commit::{number, once, text};
 use crate::fast::walk::walk;
 use crate::frame::Frame;
@@ -28,6 +29,9 @@ pub struct EndTransaction<'a> {
 /// Decodes an `END_TRANSACTION` request in place. Returns `None` for other requests and for
 /// requests that need the ordinary path, such as signed requests.
 pub fn end_transaction(frame: &Frame) -> Option<EndTransaction<'_>> {
+    if code_hint(frame).is_some_and(|code| code != RequestCode::END_TRANSACTION) {
+        return None;
+    }
     let (mut group, mut unique_key) = (None, None);
     let (mut queue_offset, mut physical, mut decision) = (None, None, None);
     let peeked = walk(frame, |name, value| match name {

@@ -1,9 +1,9 @@
-//! Decodes the send requests on one connection, using an earlier request as a template.
+//! Decodes send requests, using an earlier request as a template.
 
 use std::ops::Range;
 
 use crate::codec::json_scan::range_of;
-use crate::fast::fields::{BORN_TIMESTAMP, PROPERTIES, QUEUE_ID, TOPIC, slot};
+use crate::fast::fields::{BORN_TIMESTAMP, GROUP, PROPERTIES, QUEUE_ID, TOPIC, slot};
 use crate::fast::pattern::{OPAQUE, Pattern, take_number};
 use crate::fast::send_view::{SendView, send_view};
 use crate::frame::Frame;
@@ -13,17 +13,16 @@ use crate::swar::string_stop;
 /// The slot number of the ACL signature, which the decoder skips.
 const SIGNATURE: usize = OPAQUE - 1;
 
-/// A per-connection decoder for send requests.
+/// A decoder for send requests.
 ///
-/// Consecutive sends usually differ only in their topic, queue, timestamp, properties and `opaque`.
-/// Matching against an earlier request then costs a tenth of [`send_view`].
+/// Consecutive sends usually differ only in their group, topic, queue, timestamp, properties and
+/// `opaque`. Matching against an earlier request then costs a tenth of [`send_view`].
 #[derive(Default)]
 pub struct LastSend {
     pattern: Pattern,
     /// The template's constant fields, with the string fields left empty.
     rest: SendView<'static>,
-    /// The ranges of the group and the default topic in the template header.
-    group: Range<usize>,
+    /// The range of the default topic in the template header.
     default_topic: Range<usize>,
     /// A buffer for unescaped properties.
     scratch: Vec<u8>,
@@ -35,6 +34,7 @@ struct VariableFields<'a> {
     opaque: i64,
     queue_id: i64,
     born_timestamp: i64,
+    group: &'a [u8],
     topic: &'a [u8],
     properties: &'a [u8],
     /// True if the properties contained escapes and were unescaped into the scratch buffer.
@@ -48,6 +48,7 @@ impl<'a> VariableFields<'a> {
             OPAQUE => self.opaque = take_number(rest)?,
             QUEUE_ID => self.queue_id = take_number(rest)?,
             BORN_TIMESTAMP => self.born_timestamp = take_number(rest)?,
+            GROUP => self.group = take_ascii(rest)?,
             TOPIC => self.topic = take_ascii(rest)?,
             SIGNATURE => take_ascii(rest).map(drop)?,
             _ => (self.properties, self.is_unescaped) = take_properties(rest, scratch)?,
@@ -59,7 +60,7 @@ impl<'a> VariableFields<'a> {
 impl LastSend {
     /// Decodes a request, with the same result as [`send_view`].
     pub fn view<'a>(&'a mut self, frame: &'a Frame) -> Option<SendView<'a>> {
-        let Self { pattern, rest, group, default_topic, scratch } = self;
+        let Self { pattern, rest, default_topic, scratch } = self;
         let is_json = frame.serialize_type == SerializeType::Json;
         let mut now = VariableFields::default();
         let take = |number, rest: &mut &'a [u8]| now.take(number, rest, scratch);
@@ -67,7 +68,7 @@ impl LastSend {
             let header = pattern.header();
             return Some(SendView {
                 opaque: i32::try_from(now.opaque).ok()?,
-                group: &header[group.clone()],
+                group: now.group,
                 topic: now.topic,
                 default_topic: &header[default_topic.clone()],
                 queue_id: i32::try_from(now.queue_id).ok()?,
@@ -78,14 +79,13 @@ impl LastSend {
         }
         let view = send_view(frame, scratch)?;
         if is_json {
-            let changes = [TOPIC, QUEUE_ID, BORN_TIMESTAMP, PROPERTIES];
+            let changes = [GROUP, TOPIC, QUEUE_ID, BORN_TIMESTAMP, PROPERTIES];
             let number = |name: &[u8]| match name {
                 b"Signature" => Some(SIGNATURE),
                 _ => slot(name).filter(|slot| changes.contains(slot)),
             };
             if pattern.learn(frame, number) {
                 *rest = view.without_strings();
-                *group = range_of(view.group, &frame.header);
                 *default_topic = range_of(view.default_topic, &frame.header);
             }
         }

@@ -2,6 +2,7 @@
 
 use crate::codec::json_scan::Raw;
 use crate::fast::fields::{self, Fields};
+use crate::fast::peek::code_hint;
 use crate::fast::walk::walk;
 use crate::frame::Frame;
 use crate::request_code::RequestCode;
@@ -75,13 +76,12 @@ impl SendView<'_> {
 ///
 /// ACL signature fields are ignored. `scratch` stores the properties if they must be unescaped.
 pub fn send_view<'a>(frame: &'a Frame, scratch: &'a mut Vec<u8>) -> Option<SendView<'a>> {
+    if code_hint(frame).is_some_and(|code| has_short_names(code).is_none()) {
+        return None;
+    }
     let mut fields = Fields::new();
     let peeked = walk(frame, |name, value| fields.put(name, value))?;
-    let short = match RequestCode(peeked.code) {
-        RequestCode::SEND_MESSAGE => false,
-        RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE => true,
-        _ => return None,
-    };
+    let short = has_short_names(RequestCode(peeked.code))?;
     if !matches!(peeked.flag, 0 | 2) || !fields.are_complete(short) {
         return None;
     }
@@ -105,6 +105,15 @@ pub fn send_view<'a>(frame: &'a Frame, scratch: &'a mut Vec<u8>) -> Option<SendV
         max_reconsume_times: fields.optional(fields::MAX_RECONSUME_TIMES)?,
         batch: batch | fields.is_true(fields::BATCH),
     })
+}
+
+/// Returns whether a send's fields have one-letter names, or `None` if `code` is not a send.
+fn has_short_names(code: RequestCode) -> Option<bool> {
+    match code {
+        RequestCode::SEND_MESSAGE => Some(false),
+        RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE => Some(true),
+        _ => None,
+    }
 }
 
 fn properties<'a>(raw: Raw<'a>, scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {

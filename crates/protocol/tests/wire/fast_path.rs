@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use protocol::fast::{
     EndTransaction, LastReply, LastSend, PullCommit, SendForm, SendReply, SendRequest, SendView,
     encode_delayed_reply, encode_end_transaction, encode_half_reply, encode_send_reply,
-    encode_send_request, end_transaction, half_reply_view, peek, pull_commit, send_reply_view,
-    send_view,
+    encode_send_request, end_transaction, half_reply_view, peek, pull_commit, pull_request_commit,
+    send_reply_view, send_view,
 };
 use protocol::frame::{Frame, next_frame};
 use protocol::header::{
@@ -89,6 +89,9 @@ fn recorded_pull_commits_match_the_ordinary_path() {
     for exchange in conversations() {
         let as_sent = json(&exchange.header);
         let is_pull = exchange.label.starts_with("REQ PULL_MESSAGE(");
+        let is_any_pull = is_pull || exchange.label.starts_with("REQ LITE_PULL_MESSAGE(");
+        let if_pull = pull_commit(&as_sent).filter(|_| is_any_pull);
+        assert_eq!(pull_request_commit(&as_sent), if_pull, "{}", exchange.label);
         let Some(commit) = pull_commit(&as_sent).filter(|_| is_pull) else { continue };
         let command = as_sent.decode().expect("valid");
         let header: PullMessageRequestHeader = command.header().expect("complete");
@@ -103,7 +106,9 @@ fn recorded_pull_commits_match_the_ordinary_path() {
         seen += 1;
         // Repeat the check with a binary header.
         let binary = RemotingCommand { serialize_type: SerializeType::RocketMq, ..command };
-        assert_eq!(pull_commit(&frame_of(&binary)), Some(expected));
+        assert_eq!(pull_request_commit(&frame_of(&binary)), Some(expected));
+        let response = RemotingCommand { flag: RemotingCommand::RESPONSE_FLAG, ..binary };
+        assert_eq!(pull_request_commit(&frame_of(&response)), None);
     }
     assert!(seen >= 5, "{seen}");
 }
