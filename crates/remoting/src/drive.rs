@@ -22,6 +22,7 @@ use crate::outbox::Outbox;
 use crate::read_buffer::ReadBuffer;
 use crate::service::FastPath;
 use crate::shared::{ConnectionStatus, Phase, Shared};
+use crate::spare::Buffers;
 
 /// The maximum number of read, serve and write rounds in one poll before the task yields.
 const ROUNDS_MAX: usize = 32;
@@ -123,7 +124,8 @@ struct Driver {
     unflushed: bool,
     /// True if a frame has exceeded a limit. Only the first such frame of a connection is logged.
     has_rejected: bool,
-    /// True from a burst until the buffers are freed.
+    /// True from a burst until the buffers are freed. Otherwise the connection uses its thread's
+    /// [spare buffers](crate::spare).
     has_grown: bool,
     active_at: Monotonic,
     /// The idle timer. It is re-armed only when it fires, not on every read or write.
@@ -173,6 +175,21 @@ impl Driver {
         if self.is_idle(context) {
             return Poll::Ready(End::Idle);
         }
+        if !self.has_grown {
+            self.buffers().acquire();
+        }
+        let polled = self.run_rounds(context);
+        if !self.has_grown && polled.is_pending() {
+            self.buffers().release();
+        }
+        polled
+    }
+
+    fn buffers(&mut self) -> Buffers<'_> {
+        Buffers { bytes: [self.read_buffer.bytes(), self.out.buffer()], frames: &mut self.frames }
+    }
+
+    fn run_rounds(&mut self, context: &mut Context<'_>) -> Poll<End> {
         for _ in 0..ROUNDS_MAX {
             match self.round(context) {
                 Ok(true) => {}
@@ -302,13 +319,15 @@ impl Driver {
     fn write(&mut self, context: &mut Context<'_>) -> Result<bool, End> {
         let mut wrote = false;
         while !self.out.is_empty() {
-            let mut slots = [io::IoSlice::new(&[]); SLICES_MAX];
-            let count = self.out.slices(&mut slots);
             let stream = Pin::new(&mut self.stream);
             // `send` skips the file layer that `writev` passes through.
-            let written = match &slots[..count] {
-                [only] => stream.poll_write(context, only),
-                several => stream.poll_write_vectored(context, several),
+            let written = match self.out.contiguous() {
+                Some(bytes) => stream.poll_write(context, bytes),
+                None => {
+                    let mut slots = [io::IoSlice::new(&[]); SLICES_MAX];
+                    let count = self.out.slices(&mut slots);
+                    stream.poll_write_vectored(context, &slots[..count])
+                }
             };
             match written {
                 Poll::Pending => break,
@@ -353,8 +372,10 @@ impl Driver {
         if let Some(fast) = self.fast.as_mut().filter(|_| !self.frames.is_empty()) {
             fast.serve(&mut self.frames, &mut self.out);
         }
-        self.separate_responses();
-        self.dispatch_responses()?;
+        if self.fast.as_ref().is_some_and(|fast| fast.handles_responses()) {
+            self.separate_responses();
+            self.dispatch_responses()?;
+        }
         self.dispatch_requests()?;
         // Complete frames before the invalid data are still served, because the peer may rely on
         // having sent them.
@@ -413,12 +434,14 @@ impl Driver {
 
     fn dispatch_requests(&mut self) -> Result<(), End> {
         let mut requests = std::mem::take(&mut self.frames);
-        for (number, frame) in requests.drain(..).enumerate() {
+        let mut number = 0;
+        for frame in requests.drain(..) {
             let command = decode(&frame)?;
             if command.is_response() {
                 self.resolve(command);
             } else {
                 self.ordinary.start(command, number, &mut self.out);
+                number += 1;
             }
         }
         self.frames = requests;

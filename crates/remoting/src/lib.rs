@@ -32,6 +32,7 @@ mod resolve;
 mod server;
 mod service;
 mod shared;
+mod spare;
 
 pub use client::Client;
 pub use config::{BeforeSend, ClientConfig, ServerConfig};

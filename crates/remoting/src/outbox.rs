@@ -114,6 +114,14 @@ impl Outbox {
         self.push_bytes(tail);
     }
 
+    /// Returns all queued bytes if they are a single slice.
+    pub(crate) fn contiguous(&self) -> Option<&[u8]> {
+        match self.chunks.front() {
+            None => Some(&self.tail),
+            Some(chunk) => (chunk.len() == self.len_bytes()).then_some(chunk),
+        }
+    }
+
     /// Fills `into` with slices from the front of the queue, and returns the number of slices.
     pub(crate) fn slices<'a>(&'a self, into: &mut [IoSlice<'a>]) -> usize {
         let tail = Some(&self.tail[..]).filter(|tail| !tail.is_empty());

@@ -5,7 +5,7 @@ use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
 use protocol::frame::{Frame, FrameError, frame_size, next_frame};
 use runtime::Stream;
 use tokio::io::AsyncReadExt;
@@ -23,6 +23,9 @@ const AHEAD_BYTES_MAX: usize = 1 << 20;
 /// Received bytes that have not been split into frames yet.
 pub(crate) struct ReadBuffer {
     buffer: BytesMut,
+    /// The unused part of the last reservation. It limits a read instead of the buffer's capacity,
+    /// which another connection may have set.
+    reserved: usize,
     read_bytes: usize,
     read_bytes_max: usize,
     small_reads: u8,
@@ -32,7 +35,7 @@ impl ReadBuffer {
     /// Creates an empty buffer whose reads grow up to `read_bytes_max`.
     pub(crate) fn new(read_bytes_max: usize) -> Self {
         let read_bytes = READ_BYTES_MIN.min(read_bytes_max).max(64);
-        Self { buffer: BytesMut::new(), read_bytes, read_bytes_max, small_reads: 0 }
+        Self { buffer: BytesMut::new(), reserved: 0, read_bytes, read_bytes_max, small_reads: 0 }
     }
 
     /// Reads once and returns the number of bytes read, or 0 at the end of the stream.
@@ -41,12 +44,18 @@ impl ReadBuffer {
         stream: &mut Stream,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        self.reserve();
-        let room = self.buffer.capacity() - self.buffer.len();
+        let missing = self.missing().min(AHEAD_BYTES_MAX);
+        if self.reserved < missing.max(self.read_bytes / 2) {
+            self.reserved = missing.max(self.read_bytes);
+        }
+        let len_max = self.reserved;
+        self.buffer.reserve(len_max);
+        let mut free = (&mut self.buffer).limit(len_max);
         // `read_buf` keeps no state between polls, so it is safe to create a new future each time.
-        let read = pin!(stream.read_buf(&mut self.buffer)).poll(context);
+        let read = pin!(stream.read_buf(&mut free)).poll(context);
         if let Poll::Ready(Ok(len)) = read {
-            self.adapt(len, room);
+            self.reserved -= len;
+            self.adapt(len, len_max);
         }
         read
     }
@@ -78,12 +87,9 @@ impl ReadBuffer {
         }
     }
 
-    fn reserve(&mut self) {
-        let room = self.buffer.capacity() - self.buffer.len();
-        let missing = self.missing().min(AHEAD_BYTES_MAX);
-        if room < missing.max(self.read_bytes / 2) {
-            self.buffer.reserve(missing.max(self.read_bytes));
-        }
+    /// Returns the underlying buffer.
+    pub(crate) fn bytes(&mut self) -> &mut BytesMut {
+        &mut self.buffer
     }
 
     /// Returns the number of bytes still missing from the partial frame, or 0 if its length is
@@ -92,8 +98,8 @@ impl ReadBuffer {
         self.partial_frame_len().unwrap_or(0).saturating_sub(self.buffer.len())
     }
 
-    fn adapt(&mut self, len: usize, room: usize) {
-        if len == room {
+    fn adapt(&mut self, len: usize, len_max: usize) {
+        if len == len_max {
             self.small_reads = 0;
             self.read_bytes = (self.read_bytes * 2).min(self.read_bytes_max);
         } else if len < self.read_bytes / 4 {

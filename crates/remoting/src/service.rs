@@ -93,6 +93,11 @@ pub trait FastPath: Send {
     /// Frees the buffers that grew during a burst. It is called when the connection has become idle.
     fn release_memory(&mut self) {}
 
+    /// Returns false if [`FastPath::answers`] need not be called, which saves a scan of each header.
+    fn handles_responses(&self) -> bool {
+        true
+    }
+
     /// Receives the *response* frames of one read that [`FastPath::serve`] left, in order. Removes
     /// the responses to requests that this fast path wrote to `out`; the rest go to the callers of
     /// [`Connection::request`]. Pipelining clients use this. The default removes nothing.

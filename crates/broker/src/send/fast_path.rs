@@ -6,15 +6,18 @@
 //! and transaction commits and rollbacks also take this path. Unusual sends (an unknown topic, no
 //! queue ID, an illegal size, a full segment) stay in `frames` for the ordinary path.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use acl::SendVerifier;
 use message::{property, topic};
-use protocol::fast::{LastSend, SendView, end_transaction};
+use protocol::body::TopicConfig;
+use protocol::fast::{LastSend, end_transaction};
 use protocol::frame::Frame;
 use protocol::{RemotingCommand, SerializeType};
 use remoting::{Connection, FastPath, Outbox};
+use runtime::Monotonic;
 use store::{AppendError, Appended, QueueHandle};
 
 use crate::cluster::forward::Forwarder;
@@ -50,27 +53,66 @@ pub(crate) struct FastSendPath {
     targets: Vec<Target>,
     /// The version of the topic table that `targets` was built from.
     targets_at: u64,
-    /// The messages of the current read.
-    buffer: SendBuffer,
     /// The half message queue, cached on first use.
     half_messages: Option<QueueHandle>,
-    last: LastSend,
     verifier: Option<Box<SendVerifier>>,
     /// The end of the log after this connection's last append.
     log_end: u64,
-    /// The sends of the current read that are ready to be appended.
-    sends: Vec<FastSend>,
-    /// The indexes in `frames` of the requests that the fast path has appended or rejected.
-    appended: Vec<usize>,
     pending: PendingResponses,
     offset_responses: OffsetResponses,
     /// Set on a follower of a DLedger group, which forwards sends instead of appending them.
     forwarder: Option<Forwarder>,
 }
 
+/// The working memory for one socket read. The connections of a thread use it in turn, so that it
+/// stays in the CPU cache.
+struct Scratch {
+    /// The messages of the read.
+    buffer: SendBuffer,
+    decoder: LastSend,
+    /// The sends that are ready to be appended.
+    sends: Vec<FastSend>,
+    /// The indexes in `frames` of the requests that the fast path has appended or rejected.
+    handled: Vec<usize>,
+}
+
+thread_local! {
+    static SCRATCH: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
+}
+
+impl Scratch {
+    fn new() -> Box<Self> {
+        let (buffer, decoder) = (SendBuffer::new(BUFFER_MAX), LastSend::default());
+        Box::new(Self { buffer, decoder, sends: Vec::new(), handled: Vec::new() })
+    }
+
+    /// Rejects all prepared sends immediately, for flow control.
+    fn refuse(&mut self, refusal: &Refusal, out: &mut Outbox) {
+        for send in &self.sends {
+            self.handled.push(send.frame);
+            if !send.oneway {
+                let correlation =
+                    Correlation { opaque: send.opaque, serialize_type: send.serialize_type };
+                respond_refused(correlation, refusal, out);
+            }
+        }
+    }
+
+    /// Removes the requests that the fast path has handled from `frames`.
+    fn remove_handled(&mut self, frames: &mut Vec<Frame>) {
+        let mut handled = self.handled.drain(..).peekable();
+        let mut at = 0;
+        frames.retain(|_| {
+            let taken = handled.next_if_eq(&at).is_some();
+            at += 1;
+            !taken
+        });
+    }
+}
+
 /// A cached writable topic and the handles of its queues.
 struct Target {
-    topic: String,
+    config: Arc<TopicConfig>,
     /// See [`topics::sys_flag`].
     sys_flag: u32,
     queues: Vec<Option<QueueHandle>>,
@@ -116,13 +158,9 @@ impl FastSendPath {
             hosts,
             targets: Vec::new(),
             targets_at: 0,
-            buffer: SendBuffer::new(BUFFER_MAX),
             half_messages: None,
-            last: LastSend::default(),
             verifier: None,
             log_end: 0,
-            sends: Vec::new(),
-            appended: Vec::new(),
             pending: PendingResponses::new(state.clone(), hosts.store),
             offset_responses: OffsetResponses::default(),
             forwarder: Forwarder::for_follower(&state),
@@ -158,24 +196,18 @@ impl FastSendPath {
         frames.extract_if(.., is_denied).collect()
     }
 
-    /// Clears the topic cache if any topic has changed.
+    /// Clears the topic cache if it is full or if any topic has changed.
     fn refresh(&mut self) {
         let changes = self.state.tables.topics_changed().reached();
-        if changes != self.targets_at {
+        if changes != self.targets_at || self.targets.len() > TARGETS_MAX {
             self.targets.clear();
             self.targets_at = changes;
         }
     }
 
     /// Prepares one frame. Returns `None` to leave it to the ordinary path.
-    fn prepare(&mut self, at: usize, frame: &Frame) -> Option<FastSend> {
-        let mut last = std::mem::take(&mut self.last);
-        let prepared = last.view(frame).and_then(|view| self.prepare_view(at, frame, &view));
-        self.last = last;
-        prepared
-    }
-
-    fn prepare_view(&mut self, at: usize, frame: &Frame, view: &SendView<'_>) -> Option<FastSend> {
+    fn prepare(&mut self, scratch: &mut Scratch, at: usize, frame: &Frame) -> Option<FastSend> {
+        let view = scratch.decoder.view(frame)?;
         // The ordinary path deduplicates batches.
         if view.batch && self.state.deduplicator.is_some() {
             return None;
@@ -183,7 +215,7 @@ impl FastSendPath {
         let queue_id = u32::try_from(view.queue_id).ok()?;
         let target = self.target(view.topic, queue_id)?;
         let request = SendRequest {
-            topic: &self.targets[target].topic,
+            topic: &self.targets[target].config.topic_name,
             queue_id,
             topic_sys_flag: self.targets[target].sys_flag,
             is_dead_letter: false,
@@ -196,7 +228,7 @@ impl FastSendPath {
             properties: view.properties,
             body: &frame.body,
         };
-        let prepared = self.buffer.prepare(&self.state.writer(), &request).ok()?;
+        let prepared = scratch.buffer.prepare(&self.state.writer(), &request).ok()?;
         if prepared.check_after_ms.is_some() && self.half_messages.is_none() {
             // The ordinary path creates the half message topic.
             self.state.tables.topic(topic::TRANS_HALF)?;
@@ -217,13 +249,17 @@ impl FastSendPath {
     /// Returns the index of the topic in `targets`, caching it if it exists and is writable.
     /// Returns `None` if the topic lacks this queue.
     fn target(&mut self, topic: &[u8], queue_id: u32) -> Option<usize> {
-        let at = match self.targets.iter().position(|target| target.topic.as_bytes() == topic) {
+        let at = match self
+            .targets
+            .iter()
+            .position(|target| target.config.topic_name.as_bytes() == topic)
+        {
             Some(at) => at,
             None => self.add_target(std::str::from_utf8(topic).ok()?)?,
         };
-        let Target { topic, queues, .. } = &mut self.targets[at];
+        let Target { config, queues, .. } = &mut self.targets[at];
         let slot = queues.get_mut(queue_id as usize)?;
-        slot.get_or_insert_with(|| self.state.store.queue(topic, queue_id));
+        slot.get_or_insert_with(|| self.state.store.queue(&config.topic_name, queue_id));
         Some(at)
     }
 
@@ -236,14 +272,9 @@ impl FastSendPath {
         {
             return None;
         }
-        // Sends that are already prepared refer to targets by index, so the cache must not be
-        // cleared then.
-        if self.targets.len() >= TARGETS_MAX && self.sends.is_empty() {
-            self.targets.clear();
-        }
         let queues = vec![None; admission::queue_nums(&config) as usize];
         let sys_flag = topics::sys_flag(&config);
-        self.targets.push(Target { topic: name.to_owned(), sys_flag, queues });
+        self.targets.push(Target { config, sys_flag, queues });
         Some(self.targets.len() - 1)
     }
 
@@ -252,11 +283,17 @@ impl FastSendPath {
     ///
     /// # Errors
     /// Returns the response for all sends if flow control rejects them.
-    fn append(&mut self, frames: &[Frame], out: &mut Outbox) -> Result<(), Refusal> {
+    fn append(
+        &mut self,
+        scratch: &mut Scratch,
+        frames: &[Frame],
+        now: Monotonic,
+        out: &mut Outbox,
+    ) -> Result<(), Refusal> {
+        let Scratch { buffer, sends, handled, .. } = scratch;
         let state = &*self.state;
-        let due = state.clock.monotonic() + state.config.ack_timeout();
-        let queues =
-            self.sends.iter().filter_map(|it| it.queue(&self.targets, &self.half_messages));
+        let due = now + state.config.ack_timeout();
+        let queues = sends.iter().filter_map(|it| it.queue(&self.targets, &self.half_messages));
         queues.for_each(|queue| queue.touch());
         let admitted = state.store.admit();
         let mut appender = match admitted.and_then(|it| it.has_room(0).map(|()| it)) {
@@ -266,10 +303,10 @@ impl FastSendPath {
             Err(_) => return Ok(()),
         };
         let (mut must_wake, mut unwaited) = (false, Vec::new());
-        for send in &self.sends {
+        for send in &*sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
             let body = &frames[send.frame].body;
-            let mut puts = self.buffer.puts(&send.prepared, body, queue, self.hosts);
+            let mut puts = buffer.puts(&send.prepared, body, queue, self.hosts);
             let single = if send.is_batch { None } else { puts.next() };
             let fingerprint = single.as_ref().and_then(|put| put.fingerprint);
             let once = state.deduplicator.as_ref().zip(fingerprint);
@@ -281,7 +318,7 @@ impl FastSendPath {
                 Some(put) => match put.append(&mut appender) {
                     Ok(location) => {
                         state.activity.lock().record_message(put.queue, put.properties, &location);
-                        Ok((location, self.response_kind(send, &location)))
+                        Ok((location, self.response_kind(buffer, send, &location)))
                     }
                     // The disk failed during this write, so part of the data may have been stored.
                     Err(AppendError::Poisoned(closed)) => Err(ack::store_failed(&closed.reason)),
@@ -304,7 +341,7 @@ impl FastSendPath {
                     })
                 }
             };
-            self.appended.push(send.frame);
+            handled.push(send.frame);
             if let (Ok((location, _)), Some((deduplicator, key))) = (&stored, once) {
                 deduplicator.remember(key, queue, *location);
             }
@@ -344,12 +381,17 @@ impl FastSendPath {
     }
 
     /// Returns the kind of response for the message stored at `location`.
-    fn response_kind(&self, send: &FastSend, location: &Appended) -> ResponseKind {
-        let message = &self.buffer.messages(&send.prepared)[0];
-        let properties = self.buffer.properties(message);
+    fn response_kind(
+        &self,
+        buffer: &SendBuffer,
+        send: &FastSend,
+        location: &Appended,
+    ) -> ResponseKind {
+        let message = &buffer.messages(&send.prepared)[0];
+        let properties = buffer.properties(message);
         let kind = match (&message.delay_queue, send.prepared.check_after_ms) {
             (Some(queue), _) => {
-                let topic = &self.targets[send.target].topic;
+                let topic = &self.targets[send.target].config.topic_name;
                 recall_handle(&self.state.config, topic, queue, properties, location)
                     .map(|handle| ResponseKind::Delayed(send.queue_id, handle.into()))
             }
@@ -363,7 +405,7 @@ impl FastSendPath {
 
     /// Applies the transaction commits and rollbacks in `frames` that can be appended without
     /// waiting.
-    fn end_transactions(&mut self, frames: &[Frame]) {
+    fn end_transactions(&mut self, frames: &[Frame], handled: &mut Vec<usize>) {
         let (mut decisions, mut requests) = (Vec::new(), Vec::new());
         for (at, frame) in frames.iter().enumerate() {
             let Some(request) = end_transaction(frame) else { continue };
@@ -385,7 +427,7 @@ impl FastSendPath {
             .zip(transactions::try_resolve_all(&self.state.transaction_context(), &decisions))
         {
             let Some(location) = location else { continue };
-            self.appended.push(at);
+            handled.push(at);
             if let Some(correlation) = correlation {
                 self.pending.push(PendingResponse {
                     location,
@@ -395,29 +437,6 @@ impl FastSendPath {
                 });
             }
         }
-    }
-
-    /// Rejects all prepared sends immediately, for flow control.
-    fn refuse(&mut self, refusal: &Refusal, out: &mut Outbox) {
-        for send in &self.sends {
-            self.appended.push(send.frame);
-            if !send.oneway {
-                let correlation =
-                    Correlation { opaque: send.opaque, serialize_type: send.serialize_type };
-                respond_refused(correlation, refusal, out);
-            }
-        }
-    }
-
-    /// Removes the requests that the fast path has handled from `frames`.
-    fn take_out(&mut self, frames: &mut Vec<Frame>) {
-        let mut appended = self.appended.drain(..).peekable();
-        let mut at = 0;
-        frames.retain(|_| {
-            let taken = appended.next_if_eq(&at).is_some();
-            at += 1;
-            !taken
-        });
     }
 }
 
@@ -436,30 +455,32 @@ impl FastPath for FastSendPath {
             forwarder.accept(frames, out);
         }
         self.refresh();
+        let mut scratch = SCRATCH.take().unwrap_or_else(Scratch::new);
         if !runtime::buggify!("broker: sends take the ordinary path") {
             for (at, frame) in frames.iter().enumerate() {
-                if let Some(prepared) = self.prepare(at, frame) {
-                    self.sends.push(prepared);
+                if let Some(prepared) = self.prepare(&mut scratch, at, frame) {
+                    scratch.sends.push(prepared);
                 }
             }
         }
-        if !self.sends.is_empty() {
+        if !scratch.sends.is_empty() {
             let (decoded, before) = (self.state.clock.monotonic(), self.pending.len());
-            if let Err(refusal) = self.append(frames, out) {
-                self.refuse(&refusal, out);
+            if let Err(refusal) = self.append(&mut scratch, frames, decoded, out) {
+                scratch.refuse(&refusal, out);
             }
             let appended = self.state.clock.monotonic();
             self.pending.time(self.pending.len() - before, Stages { read, decoded, appended });
-            self.sends.clear();
-            self.take_out(frames);
+            scratch.sends.clear();
+            scratch.remove_handled(frames);
             self.pending.respond_acknowledged(out);
         }
-        self.buffer.clear();
-        self.end_transactions(frames);
-        if !self.appended.is_empty() {
-            self.take_out(frames);
+        scratch.buffer.clear();
+        self.end_transactions(frames, &mut scratch.handled);
+        if !scratch.handled.is_empty() {
+            scratch.remove_handled(frames);
             self.pending.respond_acknowledged(out);
         }
+        SCRATCH.set(Some(scratch));
         let committer = self.state.latest().committer();
         frames.retain(|frame| !self.offset_responses.accept(&committer, frame));
         frames.extend(denied);
@@ -477,10 +498,12 @@ impl FastPath for FastSendPath {
     }
 
     fn release_memory(&mut self) {
-        self.buffer = SendBuffer::new(BUFFER_MAX);
-        (self.sends, self.appended) = (Vec::new(), Vec::new());
-        (self.last, self.verifier) = (LastSend::default(), None);
+        self.verifier = None;
         self.pending.release_memory();
+    }
+
+    fn handles_responses(&self) -> bool {
+        false
     }
 
     fn unanswered(&self) -> usize {

@@ -66,17 +66,15 @@ impl Watermark {
         }
         state.reached = to;
         self.0.reached.store(to, Ordering::Release);
-        // Return early in the common case that no waiter is satisfied.
-        if state.waiters.first_key_value().is_none_or(|((target, _), _)| *target > to) {
-            return;
-        }
-        let still_waiting = match to.checked_add(1) {
-            Some(above) => state.waiters.split_off(&(above, 0)),
-            None => BTreeMap::new(),
-        };
-        let satisfied = std::mem::replace(&mut state.waiters, still_waiting);
+        let mut satisfied = std::iter::from_fn(|| {
+            state.waiters.first_entry().filter(|first| first.key().0 <= to).map(|it| it.remove())
+        });
+        // A single waiter is the common case, and needs no allocation.
+        let Some(first) = satisfied.next() else { return };
+        let others: Vec<Waker> = satisfied.collect();
         drop(state);
-        satisfied.into_values().for_each(Waker::wake);
+        first.wake();
+        others.into_iter().for_each(Waker::wake);
     }
 
     /// Lowers the watermark to `to`, because the log that it measures was truncated. A higher or
@@ -127,19 +125,21 @@ impl Future for Wait {
     type Output = Result<(), Closed>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let watermark = self.watermark.clone();
+        let Self { watermark, target, ticket } = &mut *self;
         let mut state = watermark.state();
-        if state.reached >= self.target {
+        if state.reached >= *target {
+            // The raise has already unregistered this waiter.
+            *ticket = None;
             return Poll::Ready(Ok(()));
         }
         if let Some(closed) = &state.closed {
             return Poll::Ready(Err(closed.clone()));
         }
-        let ticket = *self.ticket.get_or_insert_with(|| {
+        let ticket = *ticket.get_or_insert_with(|| {
             state.arrivals += 1;
             state.arrivals
         });
-        state.waiters.insert((self.target, ticket), context.waker().clone());
+        state.waiters.insert((*target, ticket), context.waker().clone());
         Poll::Pending
     }
 }
