@@ -5,8 +5,7 @@
 //! `POP_CK`, because the next consumer of a forwarded message would use that stale receipt handle.
 //! It adds `CLUSTER` and the properties that consumers need for message traces.
 
-use memchr::memchr;
-use message::property;
+use message::property::{self, pairs, split_pair};
 
 /// The length in bytes from which a message's properties are stored without the trace properties,
 /// so that those never cause a message to exceed the size limit.
@@ -33,7 +32,7 @@ pub(crate) struct SendOptions {
 
 impl SendOptions {
     /// Updates the options from one property.
-    fn note(&mut self, name: &[u8], value: &[u8]) {
+    pub(crate) fn note(&mut self, name: &[u8], value: &[u8]) {
         match name {
             b"WAIT" => self.no_wait = value.eq_ignore_ascii_case(b"false"),
             b"DELAY"
@@ -54,7 +53,7 @@ pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> SendO
     let mut options = SendOptions::default();
     let mut clustered = false;
     for pair in pairs(raw) {
-        let (name, value) = split(pair);
+        let (name, value) = split_pair(pair);
         options.note(name, value);
         clustered |= name == b"CLUSTER" && value == cluster.as_bytes();
         if !matches!(name, b"WAIT" | b"MSG_REGION" | b"TRACE_ON" | POP_CK) && !pair.is_empty() {
@@ -69,25 +68,35 @@ pub(crate) fn store_single(raw: &[u8], cluster: &str, to: &mut Vec<u8>) -> SendO
 }
 
 /// Appends the stored properties of one message of a batch to `to`: its own properties, `CLUSTER`,
-/// and the request's properties including `WAIT`.
-pub(crate) fn store_batched(own: &[u8], request: &[u8], cluster: &str, to: &mut Vec<u8>) {
-    let start = to.len();
-    extend_without_handle(own, to);
+/// and the request's properties including `WAIT`. Returns their send options.
+pub(crate) fn store_batched(
+    own: &[u8],
+    request: &[u8],
+    cluster: &str,
+    to: &mut Vec<u8>,
+) -> SendOptions {
+    let (start, mut options) = (to.len(), SendOptions::default());
+    extend_without_handle(own, &mut options, to);
     append_cluster(start, cluster, to);
     if !request.is_empty() {
         separate(start, to);
-        extend_without_handle(request, to);
+        extend_without_handle(request, &mut options, to);
     }
+    options
 }
 
-/// Appends the encoded properties `raw` to `to`, except for `POP_CK`.
-fn extend_without_handle(raw: &[u8], to: &mut Vec<u8>) {
-    for (index, pair) in pairs(raw).filter(|pair| split(pair).0 != POP_CK).enumerate() {
-        if index > 0 {
-            to.push(PAIR_END);
-        }
-        to.extend_from_slice(pair);
+/// Appends the encoded properties `raw` to `to`, except for `POP_CK`, and updates `options`.
+fn extend_without_handle(raw: &[u8], options: &mut SendOptions, to: &mut Vec<u8>) {
+    let mut has_handle = false;
+    for (name, value) in pairs(raw).map(split_pair) {
+        options.note(name, value);
+        has_handle |= name == POP_CK;
     }
+    if !has_handle {
+        return to.extend_from_slice(raw);
+    }
+    let kept: Vec<&[u8]> = pairs(raw).filter(|pair| split_pair(pair).0 != POP_CK).collect();
+    to.extend(kept.join(&PAIR_END));
 }
 
 /// Appends `MSG_REGION` to the properties that begin at `start` in `to`, because Java consumers
@@ -107,28 +116,10 @@ pub(crate) fn append_trace(start: usize, region: &str, trace_on: bool, to: &mut 
 pub(crate) fn options(raw: &[u8]) -> SendOptions {
     let mut options = SendOptions::default();
     for pair in pairs(raw) {
-        let (name, value) = split(pair);
+        let (name, value) = split_pair(pair);
         options.note(name, value);
     }
     options
-}
-
-/// Iterates over the encoded name-value pairs. A trailing separator yields an empty pair.
-fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = Some(raw);
-    std::iter::from_fn(move || {
-        let all = rest?;
-        let end = memchr(PAIR_END, all);
-        rest = end.map(|end| &all[end + 1..]);
-        Some(&all[..end.unwrap_or(all.len())])
-    })
-}
-
-fn split(pair: &[u8]) -> (&[u8], &[u8]) {
-    match memchr(NAME_END, pair) {
-        Some(at) => (&pair[..at], &pair[at + 1..]),
-        None => (pair, b""),
-    }
 }
 
 fn append_cluster(start: usize, cluster: &str, to: &mut Vec<u8>) {

@@ -211,13 +211,12 @@ impl SendBuffer {
         for item in batch::iter(request.body) {
             let item = item.map_err(|error| illegal_batch(&error.to_string()))?;
             let start = self.properties.len();
-            properties::store_batched(
+            let options = properties::store_batched(
                 item.properties,
                 request.properties,
                 cluster,
                 &mut self.properties,
             );
-            let options = properties::options(&self.properties[start..]);
             self.append_trace(writer, start);
             admission::check_kind(options, request.sys_flag)?;
             if options.transactional {
@@ -306,9 +305,11 @@ impl SendBuffer {
         }
         self.copy_to_scratch(start);
         let half = &mut self.scratch;
-        properties::set(half, property::REAL_TOPIC, request.topic);
-        properties::set(half, property::REAL_QID, &request.queue_id.to_string());
-        if property::find(half, property::PGROUP).is_none() {
+        let has_group = property::find(half, property::PGROUP).is_some();
+        properties::remove(half, &[property::REAL_TOPIC, property::REAL_QID]);
+        properties::append(0, property::REAL_TOPIC, request.topic, half);
+        properties::append(0, property::REAL_QID, &request.queue_id.to_string(), half);
+        if !has_group {
             // Transaction checks are sent to this producer group.
             properties::set(
                 half,

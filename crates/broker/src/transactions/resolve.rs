@@ -1,5 +1,7 @@
 //! Commits and rolls back half messages.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use message::record::{View, body_crc};
 use message::{PhysicalOffset, TransactionType, property, topic};
@@ -7,7 +9,8 @@ use protocol::ResponseCode;
 use store::{Appended, QueueHandle, Store};
 
 use crate::delay::{self, Due};
-use crate::properties;
+use crate::metrics::activity::Activity;
+use crate::properties::{self, SendOptions};
 use crate::response::Refusal;
 use crate::send::ack;
 use crate::send::put::{self, Put};
@@ -89,9 +92,10 @@ pub(crate) async fn resolve(
     if runtime::buggify!("broker: a transaction decision cannot be stored") {
         return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, "the store is busy"));
     }
-    let records = Records::new(cx, half, decision, view)?;
+    let ops = cx.store.queue(topic::TRANS_OP_HALF, QUEUE);
+    let records = Records::new(cx, &ops, half, decision, view)?;
     let end = put::put_and_wait(&cx.writer, &records.puts(), claim.mark_resolved()).await?;
-    records.count(cx);
+    records.count(&mut cx.writer.activity.lock(), cx.clock.now_ms());
     cx.writer.check_replicated(end)?;
     Ok(Resolution::Applied)
 }
@@ -134,19 +138,28 @@ pub(crate) fn try_resolve_all(
         cx.store.recent_message_at(PhysicalOffset(half.physical))
     };
     let half_messages: Vec<Option<Bytes>> = decisions.iter().map(read).collect();
+    let ops = cx.store.queue(topic::TRANS_OP_HALF, QUEUE);
     let mut ready: Vec<Option<Ready<'_>>> = decisions
         .iter()
         .zip(&half_messages)
-        .map(|((half, decision), record)| prepare(cx, *half, *decision, record.as_ref()?))
+        .map(|((half, decision), record)| prepare(cx, &ops, *half, *decision, record.as_ref()?))
         .collect();
     let mut appender = cx.store.admit().ok();
     let append = |ready: &mut Option<Ready<'_>>| {
         let Ready { records, claim } = ready.as_mut()?;
         let stored =
             put::append_all(appender.as_mut()?, &records.puts(), &mut claim.mark_resolved());
-        stored.ok()??.pop().inspect(|_| records.count(cx))
+        stored.ok()??.pop()
     };
-    ready.iter_mut().map(append).collect()
+    let locations: Vec<Option<Appended>> = ready.iter_mut().map(append).collect();
+    drop(appender);
+    let (now_ms, mut activity) = (cx.clock.now_ms(), cx.writer.activity.lock());
+    for (ready, location) in ready.iter().zip(&locations) {
+        if let (Some(ready), Some(_)) = (ready, location) {
+            ready.records.count(&mut activity, now_ms);
+        }
+    }
+    locations
 }
 
 /// A claimed decision that is ready to be appended.
@@ -158,6 +171,7 @@ struct Ready<'a> {
 /// Validates and claims a decision before the append lock is taken.
 fn prepare<'a>(
     cx: &'a TransactionContext<'a>,
+    ops: &'a QueueHandle,
     half: HalfMessageId<'_>,
     decision: Decision,
     record: &'a Bytes,
@@ -171,7 +185,7 @@ fn prepare<'a>(
     }
     let view = View::parse(record).ok()?;
     check(&view, half).ok()?;
-    let records = Records::new(cx, half, decision, view).ok()?;
+    let records = Records::new(cx, ops, half, decision, view).ok()?;
     if transactions.half_messages().claim(half.queue_offset) != Claim::Granted {
         return None;
     }
@@ -183,30 +197,37 @@ fn prepare<'a>(
 struct Records<'a> {
     half: View<'a>,
     physical: u64,
-    ops: QueueHandle,
+    /// The destination topic, if the half message names one.
+    topic: Option<&'a str>,
+    ops: &'a QueueHandle,
     /// The body of the op record, which is the queue offset of the half message.
     op_body: String,
     /// The destination queue and properties of the message, if the decision is a commit.
-    committed: Option<(QueueHandle, Vec<u8>)>,
+    committed: Option<(QueueHandle, Cow<'a, [u8]>)>,
 }
 
 impl<'a> Records<'a> {
     fn new(
         cx: &TransactionContext<'_>,
+        ops: &'a QueueHandle,
         half: HalfMessageId<'_>,
         decision: Decision,
         view: View<'a>,
     ) -> Result<Self, Refusal> {
+        let destination = destination(&view);
         let routed = match decision {
             Decision::RollBack => None,
             Decision::Commit => {
-                let (topic, queue_id) = destination(&view).ok_or_else(|| no_half(half))?;
+                let (topic, queue_id) = destination.ok_or_else(|| no_half(half))?;
                 // The message is dropped if its topic has been deleted.
                 cx.tables.route(topic, queue_id, half.physical).map(|queue_id| (topic, queue_id))
             }
         };
         let committed = match routed {
             None => None,
+            Some((topic, queue_id)) if is_unchanged_by_commit(view.properties) => {
+                Some((cx.store.queue(topic, queue_id), Cow::Borrowed(view.properties)))
+            }
             Some((topic, queue_id)) => {
                 let mut properties = view.properties.to_vec();
                 properties::remove(&mut properties, &HALF_MESSAGE_PROPERTIES);
@@ -219,19 +240,19 @@ impl<'a> Records<'a> {
                 };
                 let parked = delay::park(due, (topic, queue_id), &mut properties);
                 let (topic, queue_id) = parked.unwrap_or((topic, queue_id));
-                Some((cx.store.queue(topic, queue_id), properties))
+                Some((cx.store.queue(topic, queue_id), Cow::Owned(properties)))
             }
         };
-        let ops = cx.store.queue(topic::TRANS_OP_HALF, QUEUE);
+        let topic = destination.map(|(topic, _)| topic);
         let op_body = half.queue_offset.to_string();
-        Ok(Self { half: view, physical: half.physical, ops, op_body, committed })
+        Ok(Self { half: view, physical: half.physical, topic, ops, op_body, committed })
     }
 
     /// Counts the stored decision in the metrics.
-    fn count(&self, cx: &TransactionContext<'_>) {
-        let Some((topic, _)) = destination(&self.half) else { return };
-        let pending_ms = cx.clock.now_ms().saturating_sub(self.half.store_timestamp);
-        cx.writer.activity.lock().record_transaction(topic, self.committed.is_some(), pending_ms);
+    fn count(&self, activity: &mut Activity, now_ms: u64) {
+        let Some(topic) = self.topic else { return };
+        let pending_ms = now_ms.saturating_sub(self.half.store_timestamp);
+        activity.record_transaction(topic, self.committed.is_some(), pending_ms);
     }
 
     /// Returns the committed message, if any, followed by the op record. They are appended together
@@ -251,7 +272,7 @@ impl<'a> Records<'a> {
             body_crc: self.half.body_crc,
             properties,
         });
-        let op = op_record(&self.half, &self.ops, self.op_body.as_bytes());
+        let op = op_record(&self.half, self.ops, self.op_body.as_bytes());
         committed.into_iter().chain([op]).collect()
     }
 }
@@ -282,6 +303,15 @@ pub(super) fn op_record<'a>(
 /// The properties that only half messages carry.
 pub(super) const HALF_MESSAGE_PROPERTIES: [&str; 2] =
     [property::TRAN_PREPARED_QUEUE_OFFSET, property::TRANSACTION_CHECK_TIMES];
+
+/// Returns true if the committed message has the same properties as its half message.
+fn is_unchanged_by_commit(raw: &[u8]) -> bool {
+    let mut options = SendOptions::default();
+    property::pairs(raw).map(property::split_pair).all(|(name, value)| {
+        options.note(name, value);
+        !options.delayed && HALF_MESSAGE_PROPERTIES.iter().all(|it| it.as_bytes() != name)
+    })
+}
 
 /// Reads the half message's record and verifies that it matches the request.
 async fn find(store: &Store, half: HalfMessageId<'_>) -> Result<Bytes, Refusal> {
@@ -322,7 +352,9 @@ fn no_half(half: HalfMessageId<'_>) -> Refusal {
 
 /// Returns the destination topic and queue of a half message.
 pub(super) fn destination<'a>(view: &View<'a>) -> Option<(&'a str, u32)> {
-    let topic = std::str::from_utf8(view.property(property::REAL_TOPIC)?).ok()?;
-    let queue_id = std::str::from_utf8(view.property(property::REAL_QID)?).ok()?;
+    let [topic, queue_id] =
+        property::find_all(view.properties, [property::REAL_TOPIC, property::REAL_QID]);
+    let topic = std::str::from_utf8(topic?).ok()?;
+    let queue_id = std::str::from_utf8(queue_id?).ok()?;
     Some((topic, queue_id.parse().ok()?))
 }

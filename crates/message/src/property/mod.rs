@@ -16,4 +16,4 @@ mod raw;
 pub use format::{LEN_MAX, NAME_END, VALUE_END};
 pub use name::*;
 pub use properties::{Properties, PropertyError};
-pub use raw::{find, find_all, has_zero, iter};
+pub use raw::{find, find_all, has_zero, iter, pairs, split_pair};

@@ -1,38 +1,72 @@
 //! Reads encoded properties in place, without allocating.
 
-use memchr::{memchr, memrchr};
+use memchr::memchr;
 
 use super::format::{NAME_END, VALUE_END};
 
 /// Returns the value of `name` in the encoded properties. If the name is repeated, the last value
 /// wins.
+#[inline]
 pub fn find<'a>(raw: &'a [u8], name: &str) -> Option<&'a [u8]> {
-    let mut end = raw.len();
-    // Search backwards, because the last value wins.
-    loop {
-        let start = memrchr(VALUE_END, &raw[..end]).map_or(0, |at| at + 1);
-        if let Some(value) = value_of(name.as_bytes(), &raw[start..end]) {
-            return Some(value);
-        }
-        end = start.checked_sub(1)?;
-    }
+    find_all(raw, [name])[0]
 }
 
 /// Looks up several names like [`find`], but in a single pass. Intended for code that runs for
 /// every message.
 #[inline]
-pub fn find_all<'a, const N: usize>(mut raw: &'a [u8], names: [&str; N]) -> [Option<&'a [u8]>; N] {
+pub fn find_all<'a, const N: usize>(raw: &'a [u8], names: [&str; N]) -> [Option<&'a [u8]>; N] {
     let mut values = [None; N];
-    while !raw.is_empty() {
-        let end = memchr(VALUE_END, raw).unwrap_or(raw.len());
+    for pair in pairs(raw) {
         for (value, name) in values.iter_mut().zip(names) {
-            if let Some(found) = value_of(name.as_bytes(), &raw[..end]) {
+            if let Some(found) = value_of(name.as_bytes(), pair) {
                 *value = Some(found);
             }
         }
-        raw = raw.get(end + 1..).unwrap_or_default();
     }
     values
+}
+
+/// Iterates over the encoded name-value pairs. A trailing separator yields an empty pair.
+#[inline]
+pub fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = Some(raw);
+    std::iter::from_fn(move || {
+        let all = rest?;
+        let end = position(VALUE_END, all);
+        rest = end.map(|end| &all[end + 1..]);
+        Some(&all[..end.unwrap_or(all.len())])
+    })
+}
+
+/// Splits an encoded pair into its name and its value, which is empty if there is no separator.
+#[inline]
+pub fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
+    match position(NAME_END, pair) {
+        Some(at) => (&pair[..at], &pair[at + 1..]),
+        None => (pair, b""),
+    }
+}
+
+/// Returns the index of the first `separator`. Most pairs are so short that a call to `memchr` costs
+/// more than the search, so the first words are searched inline.
+#[inline]
+fn position(separator: u8, bytes: &[u8]) -> Option<usize> {
+    const INLINE_LEN: usize = 64;
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let mut at = 0;
+    while let Some(word) = bytes[at..].first_chunk() {
+        if at == INLINE_LEN {
+            return memchr(separator, &bytes[at..]).map(|found| at + found);
+        }
+        // Separators become zero bytes, and the lowest bit of `zeros` marks the first zero byte.
+        let word = u64::from_le_bytes(*word) ^ (ONES * u64::from(separator));
+        let zeros = word.wrapping_sub(ONES) & !word & (ONES << 7);
+        if zeros != 0 {
+            return Some(at + zeros.trailing_zeros() as usize / 8);
+        }
+        at += 8;
+    }
+    bytes[at..].iter().position(|byte| *byte == separator).map(|found| at + found)
 }
 
 /// Returns the value of `pair` if its name is `name` and its value is not empty. Inlining lets the
@@ -108,6 +142,20 @@ mod tests {
             };
             prop_assert_eq!(find(&raw, &name), last(&name));
             prop_assert_eq!(find_all(&raw, ["a", "b", &name]), [last("a"), last("b"), last(&name)]);
+        }
+    }
+
+    #[test]
+    fn first_separator_is_found_at_every_position_among_any_bytes() {
+        for other in (0..=u8::MAX).filter(|byte| *byte != VALUE_END) {
+            for len in 0..90 {
+                let mut bytes = vec![other; len];
+                assert_eq!(position(VALUE_END, &bytes), None);
+                for at in (0..len).rev() {
+                    bytes[at] = VALUE_END;
+                    assert_eq!(position(VALUE_END, &bytes), Some(at));
+                }
+            }
         }
     }
 }

@@ -91,6 +91,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the value of a property. If the name is repeated, the last value wins.
+    #[inline]
     pub fn property(&self, name: &str) -> Option<&'a [u8]> {
         crate::property::find(self.properties, name)
     }

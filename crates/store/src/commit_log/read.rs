@@ -61,7 +61,7 @@ pub(crate) fn next_at(segment: &Segment, offset: u64) -> Result<Found, BadRecord
 
 /// Reads and fully validates the record at `offset`.
 pub(crate) fn valid_record_at(segment: &Segment, offset: u64) -> Result<Bytes, BadRecord> {
-    let record = record_at(segment, offset)?;
+    let record = unchecked_record_at(segment, offset)?;
     check(&View::parse(&record)?, offset)?;
     Ok(record)
 }
@@ -89,6 +89,16 @@ pub(crate) fn check(view: &View<'_>, offset: u64) -> Result<(), BadRecord> {
 
 /// Reads the record at `offset` and validates its lengths and offset field, but not its body.
 pub(crate) fn record_at(segment: &Segment, offset: u64) -> Result<Bytes, BadRecord> {
+    let record = unchecked_record_at(segment, offset)?;
+    let view = View::parse(&record)?;
+    if view.physical_offset.0 != offset {
+        return Err(BadRecord::Position(view.physical_offset));
+    }
+    Ok(record)
+}
+
+/// Reads as many bytes as the size field at `offset` specifies.
+fn unchecked_record_at(segment: &Segment, offset: u64) -> Result<Bytes, BadRecord> {
     let left = segment.end() - offset;
     let head = segment.slice(offset..offset + left.min(BLANK_HEAD_LEN))?;
     let needed = match View::parse(&head) {
@@ -99,12 +109,7 @@ pub(crate) fn record_at(segment: &Segment, offset: u64) -> Result<Bytes, BadReco
     if needed > left {
         return Err(RecordError::Short { needed: needed as usize, have: left as usize }.into());
     }
-    let record = segment.slice(offset..offset + needed)?;
-    let view = View::parse(&record)?;
-    if view.physical_offset.0 != offset {
-        return Err(BadRecord::Position(view.physical_offset));
-    }
-    Ok(record)
+    Ok(segment.slice(offset..offset + needed)?)
 }
 
 #[cfg(test)]
