@@ -90,7 +90,8 @@ def references(table: Table, scratch: Path, size: Size) -> None:
         table.add(FLOOR, TAILING, **values)
     finally:
         floor.stop()
-    table.add(FLOOR, BATCHES, **{"log MB/s": device_rate(scratch, size) / 1e6})
+    table.add(FLOOR, BATCHES, **{"log MB/s": device_rate(scratch, size, os.O_DIRECT) / 1e6})
+    table.add(FLOOR, BATCHES, **{"page cache MB/s": device_rate(scratch, size, 0) / 1e6})
     unsigned = send_rate(scratch, size, [])
     with account(scratch / "accounts.yml") as settings:
         table.add(
@@ -111,12 +112,12 @@ def send_rate(scratch: Path, size: Size, settings: list[str]) -> float:
         shutil.rmtree(server.directory, ignore_errors=True)
 
 
-def device_rate(scratch: Path, size: Size) -> float:
-    """Returns the bytes per second of durable direct writes of 8 MiB to a new file."""
+def device_rate(scratch: Path, size: Size, flags: int) -> float:
+    """Returns the bytes per second of durable writes of 8 MiB to a new file that is opened with `flags`."""
     length, count = 8 << 20, 40 * size["send"]
     with tempfile.TemporaryDirectory(dir=scratch) as directory, mmap.mmap(-1, length) as source:
         source.write(os.urandom(length))
-        file = os.open(f"{directory}/device", os.O_CREAT | os.O_WRONLY | os.O_DIRECT)
+        file = os.open(f"{directory}/device", os.O_CREAT | os.O_WRONLY | flags)
         try:
             os.posix_fallocate(file, 0, length * count)
             began = time.monotonic()
