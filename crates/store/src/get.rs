@@ -68,7 +68,8 @@ pub enum GetStatus {
 pub struct GetResult {
     /// The outcome of the read.
     pub status: GetStatus,
-    /// The offset for the next read. Following it never skips a matching message and never loops.
+    /// The offset for the next read. Following it never skips a matching message, and loops only
+    /// with [`OnLoss::Stop`].
     pub next_begin: QueueOffset,
     /// The offset of the first message that is still stored.
     pub min_offset: QueueOffset,
@@ -86,12 +87,23 @@ pub struct GetResult {
 /// instead.
 pub type RecordFilter<'a> = &'a (dyn Fn(&View<'_>) -> bool + Sync);
 
+/// How a read treats a message that is corrupt or lost in this store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnLoss {
+    /// Continue with the next message.
+    Skip,
+    /// End the read before the message, because another replica may have it. If it is the first
+    /// message, the status is [`GetStatus::MessageWasRemoving`] and `next_begin` does not advance.
+    Stop,
+}
+
 /// Reads messages from a queue. Returns only messages that may be acknowledged, because dispatch
 /// never passes that point.
 pub(crate) async fn get(
     log: &CommitLog,
     request: &GetRequest<'_>,
     wants: Option<RecordFilter<'_>>,
+    on_loss: OnLoss,
 ) -> GetResult {
     let queue = request.queue.queue();
     // Read this before the visible end. Any recovered message that is not visible by then will
@@ -110,10 +122,10 @@ pub(crate) async fn get(
         _ if from == max => (GetStatus::OffsetOverflowOne, from),
         _ if from > max => (GetStatus::OffsetOverflowBadly, max),
         _ => {
-            return scan(log, request, wants, (min, max)).await;
+            return scan(log, request, wants, on_loss, (min, max)).await;
         }
     };
-    Batch::new(log, request, wants).result(status, next_begin, min, max)
+    Batch::new(log, request, wants, on_loss).result(status, next_begin, min, max)
 }
 
 /// Scans the entries of one queue file, starting at the requested offset. If it finds corruption,
@@ -122,6 +134,7 @@ async fn scan(
     log: &CommitLog,
     request: &GetRequest<'_>,
     wants: Option<RecordFilter<'_>>,
+    on_loss: OnLoss,
     (min, max): (u64, u64),
 ) -> GetResult {
     let (queue, from) = (request.queue.queue(), request.from.0);
@@ -129,7 +142,7 @@ async fn scan(
     let retries = budget;
     for _attempt in 0..=retries {
         let repairs = log.repairs();
-        let mut batch = Batch::new(log, request, wants);
+        let mut batch = Batch::new(log, request, wants, on_loss);
         let Some(scanned) = batch.take_from(queue, budget).await.transpose() else {
             return without_file(batch, max);
         };
@@ -162,7 +175,7 @@ async fn scan(
         let next = scanned.unwrap_or(from);
         return batch.result(status, next, min, max);
     }
-    Batch::new(log, request, wants).result(GetStatus::ReadFailed, from, min, max)
+    Batch::new(log, request, wants, on_loss).result(GetStatus::ReadFailed, from, min, max)
 }
 
 /// Handles a failed scan by repairing or recording the corrupt record or queue entry. Returns true
@@ -275,6 +288,7 @@ struct Batch<'a> {
     log: &'a CommitLog,
     request: &'a GetRequest<'a>,
     wants: Option<RecordFilter<'a>>,
+    on_loss: OnLoss,
     messages: Vec<Bytes>,
     count: u64,
     bytes: u64,
@@ -300,11 +314,13 @@ impl<'a> Batch<'a> {
         log: &'a CommitLog,
         request: &'a GetRequest<'a>,
         wants: Option<RecordFilter<'a>>,
+        on_loss: OnLoss,
     ) -> Self {
         Self {
             log,
             request,
             wants,
+            on_loss,
             messages: Vec::new(),
             count: 0,
             bytes: 0,
@@ -354,8 +370,9 @@ impl<'a> Batch<'a> {
             let entry = bytes.first_chunk().and_then(Entry::decode);
             let lost = entry.is_some_and(|entry| entry.is_filler());
             if lost || self.log.quarantine().is_corrupt_entry(queue, next) {
-                // The message at this offset is lost.
-                self.skip();
+                if !self.skip() {
+                    break;
+                }
             } else if let Some(entry) = entry {
                 if (self.request.filter)(entry.tags_code) && !self.offer(&entry, next).await? {
                     break;
@@ -375,8 +392,7 @@ impl<'a> Batch<'a> {
         let mut entry = *entry;
         if self.log.quarantine().end_of(entry.physical).is_some() {
             let Some(rebuilt_entry) = self.rebuilt_entry(&entry, queue_offset).await? else {
-                self.skip();
-                return Ok(true);
+                return Ok(self.skip());
             };
             entry = rebuilt_entry;
         }
@@ -473,10 +489,12 @@ impl<'a> Batch<'a> {
         Ok(before.is_none_or(|before| !within.contains(&before.physical)))
     }
 
-    /// Counts a lost message as skipped.
-    fn skip(&mut self) {
-        self.skipped += 1;
+    /// Counts a lost message. Returns false if the scan must stop before it.
+    fn skip(&mut self) -> bool {
+        let skips = self.on_loss == OnLoss::Skip;
+        self.skipped += u64::from(skips);
         self.removed += 1;
+        skips
     }
 
     /// Returns the segment that contains the record, trying the previous record's segment first.

@@ -63,7 +63,7 @@ pub use deleted::QueueStarts;
 pub use deliver::DelayProgress;
 pub use error::{AppendError, CopyError, DeleteError, OpenError, ReadError, ShutdownError};
 pub use flow::Busy;
-pub use get::{BYTES_MAX, COUNT_MAX, GetRequest, GetResult, GetStatus, RecordFilter};
+pub use get::{BYTES_MAX, COUNT_MAX, GetRequest, GetResult, GetStatus, OnLoss, RecordFilter};
 pub use histogram::{Histogram, Timings};
 pub use hours::{Hours, HoursError};
 pub use index::{QUERY_COUNT_MAX, QueryRequest, QueryResult};

@@ -29,7 +29,7 @@ use crate::deleted::{Deleted, Deleter};
 use crate::disk_guard::Partition;
 use crate::dispatch::Progress;
 use crate::error::{AppendError, CopyError, DeleteError, OpenError, ReadError, ShutdownError};
-use crate::get::{GetRequest, GetResult, RecordFilter, get};
+use crate::get::{GetRequest, GetResult, OnLoss, RecordFilter, get};
 use crate::histogram::Timings;
 use crate::index::{Index, QueryRequest, QueryResult, query};
 use crate::layout::{Layout, join, parent};
@@ -626,13 +626,24 @@ impl Store {
 
     /// Reads messages from a queue.
     pub async fn get(&self, request: &GetRequest<'_>) -> GetResult {
-        get(&self.0.log, request, None).await
+        self.get_with(request, None, OnLoss::Skip).await
     }
 
     /// Like [`Store::get`], but also filters by record contents, which the queue entries do not
     /// contain. Records that `wants` rejects are skipped like those with other tags.
     pub async fn get_where(&self, request: &GetRequest<'_>, wants: RecordFilter<'_>) -> GetResult {
-        get(&self.0.log, request, Some(wants)).await
+        self.get_with(request, Some(wants), OnLoss::Skip).await
+    }
+
+    /// Like [`Store::get_where`], but the filter is optional, and `on_loss` determines whether corrupt
+    /// messages are skipped.
+    pub async fn get_with(
+        &self,
+        request: &GetRequest<'_>,
+        wants: Option<RecordFilter<'_>>,
+        on_loss: OnLoss,
+    ) -> GetResult {
+        get(&self.0.log, request, wants, on_loss).await
     }
 
     /// Returns the record at `offset` if a valid, visible message starts there. State records are

@@ -14,7 +14,7 @@ use filter::Expression;
 use message::property;
 use message::record::View;
 use runtime::sync::yield_now;
-use store::{GetRequest, GetResult, GetStatus, Store};
+use store::{GetRequest, GetResult, GetStatus, OnLoss, Store};
 
 use crate::consume::subscription::Filter;
 
@@ -26,13 +26,20 @@ const LOOKUP_COST: usize = 32;
 const SCANS_MAX: usize = 8;
 
 /// Reads the messages that match both the request's tags code filter and `filter`.
-pub(crate) async fn read(store: &Store, request: &GetRequest<'_>, filter: &Filter) -> GetResult {
+pub(crate) async fn read(
+    store: &Store,
+    request: &GetRequest<'_>,
+    filter: &Filter,
+    on_loss: OnLoss,
+) -> GetResult {
     match filter {
-        Filter::Properties(expression) => read_by_properties(store, request, expression).await,
-        Filter::Tags(tags) if tags.needs_record() => {
-            store.get_where(request, &|record| tags.matches_record(record)).await
+        Filter::Properties(expression) => {
+            read_by_properties(store, request, expression, on_loss).await
         }
-        Filter::Tags(_) => store.get(request).await,
+        Filter::Tags(tags) if tags.needs_record() => {
+            store.get_with(request, Some(&|record| tags.matches_record(record)), on_loss).await
+        }
+        Filter::Tags(_) => store.get_with(request, None, on_loss).await,
     }
 }
 
@@ -40,6 +47,7 @@ async fn read_by_properties(
     store: &Store,
     request: &GetRequest<'_>,
     expression: &Expression,
+    on_loss: OnLoss,
 ) -> GetResult {
     let (work, first_skipped) = (AtomicUsize::new(0), AtomicU64::new(u64::MAX));
     let matches = |record: &View<'_>| {
@@ -54,7 +62,7 @@ async fn read_by_properties(
         work.fetch_add(cost, Relaxed);
         is_match
     };
-    let mut result = store.get_where(request, &matches).await;
+    let mut result = store.get_with(request, Some(&matches), on_loss).await;
     if work.into_inner() >= WORK_MAX {
         if result.status != GetStatus::OffsetTooSmall {
             result.next_begin.0 = result.next_begin.0.min(first_skipped.into_inner());

@@ -12,7 +12,7 @@ use protocol::{RemotingCommand, ResponseCode};
 use remoting::{Connection, Reply};
 use runtime::Clock;
 use runtime::sync::{Either, Stop, race};
-use store::{GetRequest, GetResult, GetStatus, QueueHandle, Store};
+use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle, Store};
 
 use crate::clients::registry::ClientRegistry;
 use crate::config::BrokerConfig;
@@ -148,9 +148,10 @@ fn has_master(ha: Option<&Ha>) -> bool {
 }
 
 /// Returns the broker ID that the consumer should pull from next. With `slaveReadEnable`, a
-/// consumer that reads data too old to be in memory is redirected to a slave.
+/// consumer that reads data too old to be in memory is redirected to a slave. A consumer that
+/// reaches a lost message is redirected to the master.
 fn suggested(cx: &PullContext<'_>, header: &PullMessageRequestHeader, result: &GetResult) -> i64 {
-    if !cx.config.slave_read {
+    if !cx.config.slave_read || result.status == GetStatus::MessageWasRemoving {
         return 0;
     }
     let first = result.messages.first().and_then(|record| View::parse(record).ok());
@@ -183,7 +184,7 @@ struct Pull {
 }
 
 impl Pull {
-    async fn read(&self, store: &Store, from: QueueOffset) -> GetResult {
+    async fn read(&self, cx: &PullContext<'_>, from: QueueOffset) -> GetResult {
         let request = GetRequest {
             queue: &self.queue,
             from,
@@ -191,7 +192,9 @@ impl Pull {
             bytes_max: self.bytes_max,
             filter: &|code| self.filter.matches_code(code),
         };
-        filtered_read::read(store, &request, &self.filter).await
+        // A consumer never returns to a skipped message, and the master may have a valid copy.
+        let on_loss = if cx.config.is_slave() { OnLoss::Stop } else { OnLoss::Skip };
+        filtered_read::read(cx.store, &request, &self.filter, on_loss).await
     }
 }
 
@@ -216,10 +219,13 @@ async fn read_or_wait(
         // the restart.
         let hidden_to = (!pull.queue.is_caught_up()).then(|| pull.queue.known_end());
         let reading = if has_waited { cx.clock.monotonic() } else { begun };
-        let mut result = pull.read(cx.store, from).await;
+        let mut result = pull.read(cx, from).await;
         record_read_time(cx.statistics, cx.clock.monotonic().since(reading));
         if let Some(end) = hidden_to.filter(|_| cx.store.is_recovered_log_visible()) {
             result.max_offset = result.max_offset.max(end);
+        }
+        if result.status == GetStatus::MessageWasRemoving && result.next_begin == from {
+            return defer_to_master(cx.ha, result);
         }
         let code = if cx.config.is_slave() && may_be_unreplicated(result.status) {
             result.next_begin = from;
@@ -266,6 +272,23 @@ async fn read_or_wait(
         }
         pull = now;
     }
+}
+
+/// Returns the response to a pull whose next message is corrupt on this slave. Without a master, it
+/// is an error, so that the consumer backs off before it retries.
+fn defer_to_master(
+    ha: Option<&Ha>,
+    result: GetResult,
+) -> Result<(GetResult, ResponseCode), Refusal> {
+    if has_master(ha) {
+        return Ok((result, ResponseCode::PULL_RETRY_IMMEDIATELY));
+    }
+    let remark = format!(
+        "failed to read the message at offset {}: it is corrupt on this slave and the master is \
+         unavailable; start the master, or promote this slave to skip the message",
+        result.next_begin
+    );
+    Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark))
 }
 
 /// Validates the request in RocketMQ's order.

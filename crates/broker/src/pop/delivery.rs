@@ -12,7 +12,7 @@ use message::record::{View, views, with_reconsume_times};
 use protocol::ResponseCode;
 use protocol::body::SubscriptionGroupConfig;
 use runtime::Monotonic;
-use store::{GetRequest, GetResult, GetStatus, QueueHandle};
+use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 
 use crate::consume::consumer_offset::is_first_message_recent;
 use crate::consume::filtered_read;
@@ -390,7 +390,7 @@ async fn read(
         bytes_max: u64::from(cx.config.pull_bytes_max),
         filter: &|code| filter.matches_code(code),
     };
-    let result = filtered_read::read(cx.store, &request, filter).await;
+    let result = filtered_read::read(cx.store, &request, filter, OnLoss::Skip).await;
     if result.status == GetStatus::ReadFailed || runtime::buggify!("broker: a POP read fails") {
         let remark = format!("failed to read the messages at offset {from} from the disk");
         return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use broker::{BrokerConfig, Role};
 use protocol::header::{
-    DeleteTopicRequestHeader, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
+    DeleteTopicRequestHeader, PullMessageResponseHeader, QueryConsumerOffsetRequestHeader,
+    QueryConsumerOffsetResponseHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
@@ -134,6 +135,20 @@ impl Pair {
         self.until_in_sync(at, 0).await;
     }
 
+    /// Flips a bit in the stored message with this body.
+    fn corrupt(&self, at: usize, body: &str) {
+        let node = &self.nodes[at];
+        let files = self.control.disk_image(node).cache;
+        let (path, log) = files.iter().find(|(path, _)| path.contains("commitlog/")).unwrap();
+        let offset = log.windows(body.len()).position(|it| it == body.as_bytes()).unwrap();
+        assert!(sim::fault::bit_rot::flip(&self.control, node, path, (offset as u64, 3)));
+    }
+
+    async fn pull(&self, at: usize, offset: i64) -> RemotingCommand {
+        let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(offset));
+        self.ask(at, request).await.expect("the server responds")
+    }
+
     /// Returns the body of every message in queue 0, by offset.
     async fn everything(&self, at: usize) -> BTreeMap<i64, String> {
         self.everything_from(at, 0).await
@@ -142,10 +157,8 @@ impl Pair {
     async fn everything_from(&self, at: usize, first: i64) -> BTreeMap<i64, String> {
         let mut found = BTreeMap::<i64, String>::new();
         loop {
-            let header = pull_header(found.keys().next_back().map_or(first, |last| last + 1));
-            let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
-            let request = RemotingCommand { ..request };
-            let pulled = Pulled::of(self.ask(at, request).await.expect("the server responds"));
+            let next = found.keys().next_back().map_or(first, |last| last + 1);
+            let pulled = Pulled::of(self.pull(at, next).await);
             if pulled.messages.is_empty() {
                 return found;
             }
@@ -566,15 +579,59 @@ fn corrupt_message_is_repaired_from_an_intact_replica() {
         }
         pair.control.sleep(SECOND).await;
         for (at, body) in [(0, "<first>"), (0, "<third>"), (1, "<third>")] {
-            let node = &pair.nodes[at];
-            let files = pair.control.disk_image(node).cache;
-            let (path, log) = files.iter().find(|(path, _)| path.contains("commitlog/")).unwrap();
-            let offset = log.windows(body.len()).position(|it| it == body.as_bytes()).unwrap();
-            assert!(sim::fault::bit_rot::flip(&pair.control, node, path, (offset as u64, 3)));
+            pair.corrupt(at, body);
         }
         // The second reader waits while the first reader's repair is in progress.
         let (one, other) = tokio::join!(pair.everything(0), pair.everything(0));
         assert_eq!(one.values().collect::<Vec<_>>(), ["<first>", "<second>", "<fourth>"]);
         assert_eq!(one, other);
+    });
+}
+
+#[test]
+fn a_slave_does_not_skip_a_corrupt_message_until_it_is_promoted() {
+    for master_returns in [true, false] {
+        run(1, (FlushMode::Sync, Role::SyncMaster), |pair| async move {
+            pair.until_in_sync(0, 1).await;
+            for body in ["<first>", "<second>", "<third>"] {
+                assert_eq!(pair.send(0, body).await.unwrap().code, ResponseCode::SUCCESS);
+            }
+            pair.control.sleep(2 * SECOND).await;
+            pair.end(0, false);
+            pair.control.sleep(10 * SECOND).await;
+            pair.corrupt(1, "<second>");
+            assert_eq!(Pulled::of(pair.pull(1, 0).await).bodies(), ["<first>"]);
+            let blocked = pair.pull(1, 1).await;
+            assert_eq!(blocked.response_code(), ResponseCode::SYSTEM_ERROR);
+            assert!(blocked.remark.unwrap().contains("corrupt on this slave"));
+            if master_returns {
+                pair.revive(0);
+                pair.until_in_sync(0, 1).await;
+                assert_eq!(Pulled::of(pair.pull(0, 1).await).bodies(), ["<second>", "<third>"]);
+            } else {
+                pair.promote(1).await;
+                assert_eq!(Pulled::of(pair.pull(1, 1).await).bodies(), ["<third>"]);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_slave_redirects_the_pull_of_a_corrupt_message_to_its_master() {
+    run(1, (FlushMode::Sync, Role::SyncMaster), |pair| async move {
+        pair.end(1, false);
+        pair.control.restart(&pair.nodes[1]);
+        pair.start_as(1, BrokerConfig { slave_read: true, ..pair.config(1) });
+        pair.until_in_sync(0, 1).await;
+        for body in ["<first>", "<second>"] {
+            assert_eq!(pair.send(0, body).await.unwrap().code, ResponseCode::SUCCESS);
+        }
+        pair.control.sleep(2 * SECOND).await;
+        (0..2).for_each(|at| pair.corrupt(at, "<first>"));
+        let redirected = pair.pull(1, 0).await;
+        assert_eq!(redirected.response_code(), ResponseCode::PULL_RETRY_IMMEDIATELY);
+        let header: PullMessageResponseHeader = redirected.header().unwrap();
+        assert_eq!((header.suggest_which_broker_id, header.next_begin_offset), (0, 0));
+        assert_eq!(Pulled::of(pair.pull(0, 0).await).bodies(), ["<second>"]);
     });
 }
