@@ -51,6 +51,8 @@ def run_loads(table: Table, name: str, server: Server, size: Size) -> None:
         if server.is_ours:
             held = sample(server, "hotfire_store_append_lock_seconds_total") - before[0]
             table.add(name, work, **{"append lock µs": held * 1e6 / figures["messages"]})
+        if server.is_ours and work == TRANSACTIONS:
+            table.add(name, work, **{"log KB": (log_bytes(server) - before[1]) / figures["messages"] / 1e3})
         if server.is_ours and work == BATCHES:
             table.add(name, work, **{"log MB/s": (log_bytes(server) - before[1]) / figures["seconds"] / 1e6})
         if work == PIPELINED:
@@ -90,8 +92,9 @@ def references(table: Table, scratch: Path, size: Size) -> None:
         table.add(FLOOR, TAILING, **values)
     finally:
         floor.stop()
-    table.add(FLOOR, BATCHES, **{"log MB/s": device_rate(scratch, size, os.O_DIRECT) / 1e6})
-    table.add(FLOOR, BATCHES, **{"page cache MB/s": device_rate(scratch, size, 0) / 1e6})
+    table.add(FLOOR, BATCHES, **{"log MB/s": measure_writes(scratch, size, os.O_DIRECT)[0] / 1e6})
+    rate, cpu_per_byte = measure_writes(scratch, size, 0)
+    table.add(FLOOR, BATCHES, **{"page cache MB/s": rate / 1e6, "page cache CPU-µs per KB": cpu_per_byte * 1e9})
     unsigned = send_rate(scratch, size, [])
     with account(scratch / "accounts.yml") as settings:
         table.add(
@@ -112,19 +115,20 @@ def send_rate(scratch: Path, size: Size, settings: list[str]) -> float:
         shutil.rmtree(server.directory, ignore_errors=True)
 
 
-def device_rate(scratch: Path, size: Size, flags: int) -> float:
-    """Returns the bytes per second of durable writes of 8 MiB to a new file that is opened with `flags`."""
+def measure_writes(scratch: Path, size: Size, flags: int) -> tuple[float, float]:
+    """Returns the bytes per second and the CPU seconds per byte of durable writes of 8 MiB to a new file."""
     length, count = 8 << 20, 40 * size["send"]
     with tempfile.TemporaryDirectory(dir=scratch) as directory, mmap.mmap(-1, length) as source:
         source.write(os.urandom(length))
         file = os.open(f"{directory}/device", os.O_CREAT | os.O_WRONLY | flags)
         try:
             os.posix_fallocate(file, 0, length * count)
-            began = time.monotonic()
+            began, cpu_began = time.monotonic(), time.process_time()
             for number in range(count):
                 os.pwrite(file, source, number * length)
                 os.fdatasync(file)
-            return length * count / (time.monotonic() - began)
+            total = length * count
+            return total / (time.monotonic() - began), (time.process_time() - cpu_began) / total
         finally:
             os.close(file)
 
