@@ -25,6 +25,13 @@ pub(crate) const RETRY_AFTER_OVERLOAD_MS: u64 = 100;
 impl Refusal {
     /// Creates an error with this code and remark.
     pub(crate) fn new(code: ResponseCode, remark: impl Into<String>) -> Self {
+        let is_pull_result = matches!(
+            code,
+            ResponseCode::PULL_NOT_FOUND
+                | ResponseCode::PULL_RETRY_IMMEDIATELY
+                | ResponseCode::PULL_OFFSET_MOVED
+        );
+        runtime::always!(!is_pull_result, "a response with code {code} has no offsets");
         Self { code, remark: remark.into(), retry_after_ms: None, suppress_response: false }
     }
 

@@ -12,7 +12,7 @@ use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::query::KeyQuery;
-use crate::transport::invalid_response;
+use crate::transport::{invalid_response, is_redirect};
 
 /// The bit of a pull's `sysFlag` that marks a request with its own subscription.
 const HAS_SUBSCRIPTION: i32 = 4;
@@ -72,7 +72,7 @@ impl Inspector {
             ResponseCode::PULL_OFFSET_MOVED,
         ];
         match response.header::<PullMessageResponseHeader>() {
-            Ok(header) if has_offsets.contains(&code) => {
+            Ok(header) if has_offsets.contains(&code) && !is_redirect(code, &header, from) => {
                 Ok((self.messages(response)?, header.next_begin_offset.max(0).unsigned_abs()))
             }
             Err(error) if code == ResponseCode::SUCCESS => {

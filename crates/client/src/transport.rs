@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use protocol::header::PullMessageResponseHeader;
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::RemotingError;
 use runtime::Net;
@@ -149,4 +150,15 @@ pub(crate) fn check_success(
 /// Builds the error for a malformed response.
 pub(crate) fn invalid_response(address: &str, reason: impl ToString) -> ClientError {
     ClientError::Answer { address: address.to_owned(), reason: reason.to_string() }
+}
+
+/// Returns true if a slave has redirected the pull at offset `from` to its master. Such a response
+/// does not show whether the queue has messages.
+pub(crate) fn is_redirect(
+    code: ResponseCode,
+    header: &PullMessageResponseHeader,
+    from: u64,
+) -> bool {
+    code == ResponseCode::PULL_RETRY_IMMEDIATELY
+        && u64::try_from(header.next_begin_offset) == Ok(from)
 }

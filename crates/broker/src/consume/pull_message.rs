@@ -33,6 +33,8 @@ use crate::sync::Locked;
 const SUSPEND: i32 = 2;
 /// The `sysFlag` bit that is set if the header carries the filter expression.
 const SUBSCRIPTION: i32 = 4;
+/// How long a slave delays the response that redirects a long poll to the master.
+const REDIRECT_DELAY: Duration = Duration::from_millis(100);
 
 /// The parts of the broker's state that are used for pulls.
 pub(crate) struct PullContext<'a> {
@@ -59,8 +61,8 @@ pub(crate) async fn serve(
     let header: PullMessageRequestHeader = request.header()?;
     if cx.config.is_slave() && !cx.config.slave_read && has_master(cx.ha) {
         // A consumer that kept reading here would miss the messages that only the master has.
-        let remark = "this broker is a slave and its master is available; see slaveReadEnable";
-        return Err(Refusal::new(ResponseCode::PULL_RETRY_IMMEDIATELY, remark));
+        delay_redirect(cx, connection, &header, &permit).await;
+        return Ok(redirect_to_master(cx.store, &header, request));
     }
     let pull = admit(cx, connection, &header).await?;
     if let Some(redirection) = redirect_after_reset(cx, &header, &pull.queue, request) {
@@ -82,6 +84,41 @@ pub(crate) async fn serve(
     drop(statistics);
     let from = suggested(cx, &header, &result);
     Ok(reply(request, result, code, from))
+}
+
+/// Returns the response that makes the consumer repeat its pull on the master. The offsets are
+/// required, because the Go client restarts at offset 0 if `nextBeginOffset` is missing.
+fn redirect_to_master(
+    store: &Store,
+    header: &PullMessageRequestHeader,
+    request: &RemotingCommand,
+) -> Reply {
+    let from = header.queue_offset;
+    let queue_id = u32::try_from(header.queue_id).ok();
+    let queue = queue_id.and_then(|id| store.find_queue(&header.topic, id));
+    let unchanged = PullMessageResponseHeader {
+        suggest_which_broker_id: 0,
+        next_begin_offset: from,
+        min_offset: queue.as_ref().map_or(from, |it| from.min(it.min_offset().0 as i64)),
+        max_offset: queue.as_ref().map_or(from, |it| from.max(it.max_offset().0 as i64)),
+    };
+    let remark = "this broker is a slave and its master is available; see slaveReadEnable";
+    let response = RemotingCommand::response_to(request, ResponseCode::PULL_RETRY_IMMEDIATELY);
+    response.with_header(&unchanged).with_remark(remark).into()
+}
+
+/// Delays the redirection of a long poll. RocketMQ's clients retry without a backoff, and return to
+/// this slave until their next route refresh.
+async fn delay_redirect(
+    cx: &PullContext<'_>,
+    connection: &Connection,
+    header: &PullMessageRequestHeader,
+    permit: &Permit,
+) {
+    if let Some(hold) = hold(cx.config, header) {
+        let _held = (permit.pause(), connection.suspend());
+        cx.clock.sleep(hold.min(REDIRECT_DELAY)).await;
+    }
 }
 
 /// Ends the queue's pending offset reset, if any. Returns PULL_OFFSET_MOVED unless the consumer
@@ -225,6 +262,7 @@ async fn read_or_wait(
             result.max_offset = result.max_offset.max(end);
         }
         if result.status == GetStatus::MessageWasRemoving && result.next_begin == from {
+            delay_redirect(cx, connection, header, permit).await;
             return defer_to_master(cx.ha, result);
         }
         let code = if cx.config.is_slave() && may_be_unreplicated(result.status) {

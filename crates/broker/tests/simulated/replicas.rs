@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use broker::{BrokerConfig, Role};
 use protocol::header::{
-    DeleteTopicRequestHeader, PullMessageResponseHeader, QueryConsumerOffsetRequestHeader,
-    QueryConsumerOffsetResponseHeader,
+    DeleteTopicRequestHeader, PullMessageRequestHeader, PullMessageResponseHeader,
+    QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
@@ -633,5 +633,30 @@ fn a_slave_redirects_the_pull_of_a_corrupt_message_to_its_master() {
         let header: PullMessageResponseHeader = redirected.header().unwrap();
         assert_eq!((header.suggest_which_broker_id, header.next_begin_offset), (0, 0));
         assert_eq!(Pulled::of(pair.pull(0, 0).await).bodies(), ["<second>"]);
+    });
+}
+
+#[test]
+fn a_redirected_pull_keeps_its_offset_and_a_long_poll_is_delayed() {
+    run(1, (FlushMode::Sync, Role::SyncMaster), |pair| async move {
+        pair.until_in_sync(0, 1).await;
+        for body in ["<first>", "<second>"] {
+            assert_eq!(pair.send(0, body).await.unwrap().code, ResponseCode::SUCCESS);
+        }
+        pair.control.sleep(2 * SECOND).await;
+        let clock = pair.control.runtime(&pair.client).clock;
+        // The slave may not have replicated the consumer's offset or queue yet.
+        for (queue_id, from, sys_flag, max) in [(0, 1, 4, 2), (0, 7, 6, 7), (99, 7, 6, 7)] {
+            let header = PullMessageRequestHeader { queue_id, sys_flag, ..pull_header(from) };
+            let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
+            let began = clock.monotonic();
+            let response = pair.ask(1, request).await.unwrap();
+            let is_delayed = clock.monotonic().since(began) >= Duration::from_millis(100);
+            assert_eq!(is_delayed, sys_flag == 6);
+            assert_eq!(response.response_code(), ResponseCode::PULL_RETRY_IMMEDIATELY);
+            let header: PullMessageResponseHeader = header_of(&response);
+            assert_eq!(header.suggest_which_broker_id, 0);
+            assert_eq!((header.next_begin_offset, header.max_offset), (from, max));
+        }
     });
 }

@@ -21,7 +21,7 @@ use crate::decompress::{PULL_SIZE_MAX, decompress_up_to};
 use crate::error::ClientError;
 use crate::route::MASTER_ID;
 use crate::subscription::Subscription;
-use crate::transport::{check_success, invalid_response};
+use crate::transport::{check_success, invalid_response, is_redirect};
 
 /// The parameters of a pull request.
 pub(crate) struct PullRequest<'a> {
@@ -244,6 +244,11 @@ impl Client {
         let code = response.response_code();
         let offset = |value: i64| QueueOffset(value.max(0) as u64);
         match response.header::<PullMessageResponseHeader>() {
+            Ok(header) if is_redirect(code, &header, request.from.0) => {
+                self.request_route_refresh();
+                let remark = response.remark.unwrap_or_default();
+                Err(ClientError::Refused { address, code, remark })
+            }
             Ok(header) => Ok(PullResponse {
                 code,
                 remark: response.remark.unwrap_or_default(),
