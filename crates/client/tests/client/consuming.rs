@@ -1,12 +1,13 @@
 //! Consumer tests: queue assignment, delivery and offset commits.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hotfire_client::{
-    ConsumeFrom, ConsumeStatus, Delivery, MessageListener, PullConsumer, PullOptions, PullStatus,
-    PushConfig, PushConsumer, Subscription,
+    ClientError, ConsumeFrom, ConsumeStatus, Delivery, MessageListener, PullConsumer, PullOptions,
+    PullStatus, PushConfig, PushConsumer, Subscription,
 };
 use message::{MessageQueue, QueueOffset};
 use runtime::Boxed;
@@ -503,5 +504,26 @@ fn pull_consumer_reads_any_offset_and_commits() {
         assert_eq!(reader.committed(&at).await.expect("a response"), None);
         reader.commit(&at, QueueOffset(2)).await.expect("a response");
         assert_eq!(reader.committed(&at).await.expect("a response"), Some(QueueOffset(2)));
+    });
+}
+
+#[test]
+fn a_redirected_pull_is_an_error_and_refreshes_the_routes() {
+    let cluster = TestCluster::new(1, 1, 1);
+    cluster.run(async || {
+        send(&cluster, &["0", "1"]).await;
+        let (client, at, broker) = (cluster.client("r"), queue("a", 0), &cluster.brokers[0]);
+        let reader = PullConsumer::new(&client, "readers").expect("valid");
+        reader.queues(TOPIC).await.expect("a route");
+        cluster.pause(2).await;
+        let route_requests = || cluster.namesrvs[0].route_requests.load(Ordering::Relaxed);
+        let before = route_requests();
+        broker.state().redirects = true;
+        let pulled = reader.pull(&at, QueueOffset(1), 1, &PullOptions::default()).await;
+        assert!(matches!(pulled, Err(ClientError::Refused { .. })));
+        cluster.pause(2).await;
+        assert_eq!(route_requests(), before + 1);
+        let read = client.inspect(&broker.address).read("readers", &at, 1, 1).await;
+        assert!(matches!(read, Err(ClientError::Refused { .. })));
     });
 }

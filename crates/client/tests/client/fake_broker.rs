@@ -60,6 +60,8 @@ pub(crate) struct State {
     pub(crate) sends: Vec<SendMessageRequestHeader>,
     /// The number of heartbeats received.
     pub(crate) heartbeats: u32,
+    /// Whether the broker redirects all pulls, like a slave whose master is available.
+    pub(crate) redirects: bool,
     /// The number of pull responses sent.
     pub(crate) pulls: u32,
     /// The number of pulls from groups that no heartbeat had registered. A real broker rejects such
@@ -253,7 +255,9 @@ impl State {
         let (queue_id, from) = (header.queue_id as u32, header.queue_offset as u64);
         let (min, max) = (self.min(queue_id), self.max(queue_id));
         let moved = |to| Some((ResponseCode::PULL_OFFSET_MOVED, to, Bytes::new()));
-        let found = if from < min {
+        let found = if self.redirects {
+            Some((ResponseCode::PULL_RETRY_IMMEDIATELY, from, Bytes::new()))
+        } else if from < min {
             moved(min)
         } else if from > max {
             moved(max)
