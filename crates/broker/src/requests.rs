@@ -311,8 +311,8 @@ impl Route {
         config.fast_failure.then(|| Duration::from_millis(ms))
     }
 
-    /// Returns true if the request may start in the connection's task, because it usually completes
-    /// without waiting.
+    /// Returns true if the request may run in the connection's task, because it usually needs little
+    /// CPU time.
     pub(crate) fn starts_inline(self) -> bool {
         self.queue == Queue::Pull
     }
@@ -367,7 +367,7 @@ async fn execute(
     let Route { served_by, auditing, .. } = route(code);
     let is_follower = state.config.peers.is_some() && state.config.is_slave();
     if matches!(served_by, ServedBy::Leader | ServedBy::LeaderOrSlave) && is_follower {
-        return forward::forward_request(state, request.clone()).await;
+        return Box::pin(forward::forward_request(state, request.clone())).await;
     }
     let is_audited = auditing == Auditing::Audited;
     let account = grant.filter(|_| is_audited).and_then(|grant| grant.account(request));

@@ -98,6 +98,7 @@ pub(crate) async fn drive(stream: Stream, ordinary: Ordinary, frame_budget: Arc<
         _ => tracing::debug!(%peer, %local, "connection closed: {end}"),
     }
     driver.shared.fail(&end.to_string());
+    driver.ordinary.detach_inline();
     drop(driver);
     service.closed(&connection);
     connection.shared().ended.stop();
@@ -178,6 +179,7 @@ impl Driver {
         if !self.has_grown {
             self.buffers().acquire();
         }
+        self.ordinary.poll_inline(context, &mut self.out);
         let polled = self.run_rounds(context);
         if !self.has_grown && polled.is_pending() {
             self.buffers().release();
@@ -268,6 +270,7 @@ impl Driver {
         self.read_buffer.release_memory();
         self.out.release_memory();
         self.shared.release_memory();
+        self.ordinary.release_memory();
         (self.frames, self.responses) = (Vec::new(), Vec::new());
         self.fast.iter_mut().for_each(|fast| fast.release_memory());
     }
@@ -376,7 +379,7 @@ impl Driver {
             self.separate_responses();
             self.dispatch_responses()?;
         }
-        self.dispatch_requests()?;
+        self.dispatch_requests(context)?;
         // Complete frames before the invalid data are still served, because the peer may rely on
         // having sent them.
         invalid.map_or(Ok(true), Err)
@@ -432,7 +435,7 @@ impl Driver {
         Ok(())
     }
 
-    fn dispatch_requests(&mut self) -> Result<(), End> {
+    fn dispatch_requests(&mut self, context: &Context<'_>) -> Result<(), End> {
         let mut requests = std::mem::take(&mut self.frames);
         let mut number = 0;
         for frame in requests.drain(..) {
@@ -440,7 +443,7 @@ impl Driver {
             if command.is_response() {
                 self.resolve(command);
             } else {
-                self.ordinary.start(command, number, &mut self.out);
+                self.ordinary.start(command, number, context, &mut self.out);
                 number += 1;
             }
         }

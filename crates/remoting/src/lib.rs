@@ -3,8 +3,8 @@
 //!
 //! One task drives each connection. It reads, splits the data into frames, and delivers responses
 //! to the waiting callers. It passes the requests of one read to the service's [`FastPath`] as a
-//! batch, spawns a task for each remaining request, and sends pending responses with vectored
-//! writes. The fast path needs no task, channel, timer or allocation per message.
+//! batch, runs the remaining requests inline or in their own tasks, and sends pending responses with
+//! vectored writes. The fast path needs no task, channel, timer or allocation per message.
 //!
 //! Every resource is bounded. If too many requests are in flight, the peer receives `SYSTEM_BUSY`.
 //! If too many outgoing requests await a response, the caller receives an error. If too many bytes
@@ -21,6 +21,7 @@ mod drive;
 mod error;
 mod frame_budget;
 mod handles;
+mod inline;
 mod open;
 mod ordinary;
 mod outbox;

@@ -39,6 +39,7 @@ pub(crate) fn open(stream: Stream, with: OpenOptions) -> (Connection, Boxed<'sta
         service: with.service,
         tasks: with.tasks,
         limiter: with.limiter,
+        inline: None,
     };
     (connection, Box::pin(drive(stream, ordinary, with.frame_budget)))
 }

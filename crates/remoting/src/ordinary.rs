@@ -1,13 +1,16 @@
-//! The ordinary request path, which runs one task per request, subject to the in-flight limits.
+//! The ordinary request path, which decodes each request and passes it to the service, subject to
+//! the in-flight limits. A request runs in its own task or, if it is quick, in the connection's task.
 
+use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use protocol::{RemotingCommand, RequestCode, ResponseCode, SerializeType};
-use runtime::Tasks;
+use runtime::{Boxed, Tasks};
 
 use crate::connection::Connection;
+use crate::inline::InlineSet;
 use crate::outbox::{FrameTooLarge, Outbox};
 use crate::reply::Reply;
 use crate::request_limiter::RequestLimiter;
@@ -16,7 +19,11 @@ use crate::shared::Shared;
 
 /// The maximum number of requests per read that start inline in the connection task. Further
 /// requests get their own tasks, to spread them across CPUs.
-const QUICK_MAX: usize = 4;
+const QUICK_MAX: usize = 16;
+
+/// Requests also get their own tasks once this many bytes are waiting to be written, which is four
+/// pulls of 32 messages of 1 KiB.
+const QUICK_BYTES_MAX: usize = 128 << 10;
 
 /// The ordinary path of one connection.
 pub(crate) struct Ordinary {
@@ -24,19 +31,36 @@ pub(crate) struct Ordinary {
     pub(crate) service: Arc<dyn Service>,
     pub(crate) tasks: Tasks,
     pub(crate) limiter: Arc<RequestLimiter>,
+    /// The quick requests that are waiting. The first quick request creates the set.
+    pub(crate) inline: Option<InlineSet<InlineRequest>>,
 }
 
 impl Ordinary {
     /// Starts serving a request. `number` is its index within the current read. An immediate
     /// response is written to `out`.
-    pub(crate) fn start(&self, request: RemotingCommand, number: usize, out: &mut Outbox) {
+    pub(crate) fn start(
+        &mut self,
+        request: RemotingCommand,
+        number: usize,
+        context: &Context<'_>,
+        out: &mut Outbox,
+    ) {
         // Do not run inline while responses are queued, because inline responses would starve them.
         let is_quick = number < QUICK_MAX
             && self.service.is_quick(&request)
-            && out.len_bytes() < Shared::REFILL_BYTES
-            && !self.connection.shared().has_queued();
+            && out.len_bytes() < QUICK_BYTES_MAX
+            && !self.inline.as_ref().is_some_and(InlineSet::is_full)
+            && !self.connection.shared().has_queued()
+            && !runtime::buggify!("remoting: a quick request gets its own task");
         match self.admit() {
-            Ok(permit) if is_quick => self.start_inline(permit, request, out),
+            Ok(permit) if is_quick => {
+                let responder = Some((permit, RequestInfo::of(&request)));
+                let serving = self.service.serve(self.connection.clone(), request);
+                let inline = self.inline.get_or_insert_with(|| InlineSet::new(context));
+                if let Some(served) = inline.start(InlineRequest { serving, responder }) {
+                    served.write(out);
+                }
+            }
             Ok(permit) => {
                 let (service, connection) = (self.service.clone(), self.connection.clone());
                 let patience = self.service.patience(&request);
@@ -66,18 +90,25 @@ impl Ordinary {
         }
     }
 
-    /// Serves a request inline in the connection task, and moves it to its own task if it has to
-    /// wait.
-    fn start_inline(&self, permit: Permit, request: RemotingCommand, out: &mut Outbox) {
-        let info = RequestInfo::of(&request);
-        let mut serving = self.service.serve(self.connection.clone(), request);
-        // A no-op waker is enough, because a pending future is polled again by its own task.
-        let Poll::Ready(reply) = serving.as_mut().poll(&mut Context::from_waker(Waker::noop()))
-        else {
-            let rest = async move { permit.respond(&info, serving.await) };
-            return self.tasks.detach("request", rest);
-        };
-        permit.respond_with(&info, reply, |reply| out.push_command(&reply.command, reply.body));
+    /// Continues the inline requests that were woken, and writes their responses to `out`. Call it
+    /// even if `out` is full, because a request may hold a resource that other connections need.
+    pub(crate) fn poll_inline(&mut self, context: &Context<'_>, out: &mut Outbox) {
+        if let Some(inline) = &mut self.inline {
+            inline.poll(context, |served| served.write(out));
+        }
+    }
+
+    /// Moves the inline requests to their own tasks, so that they complete after the connection has
+    /// ended.
+    pub(crate) fn detach_inline(&mut self) {
+        for request in self.inline.take().into_iter().flat_map(InlineSet::into_futures) {
+            self.tasks.detach("request", async move { drop(request.await) });
+        }
+    }
+
+    /// Frees the set of inline requests, unless a request is waiting.
+    pub(crate) fn release_memory(&mut self) {
+        self.inline.take_if(|inline| inline.is_empty());
     }
 
     fn admit(&self) -> Result<Permit, String> {
@@ -96,6 +127,37 @@ impl Ordinary {
             ));
         }
         Ok(Permit { shared: shared.clone(), limiter: self.limiter.clone() })
+    }
+}
+
+/// A request that runs in the connection task.
+pub(crate) struct InlineRequest {
+    serving: Boxed<'static, Option<Reply>>,
+    /// `None` once the request has completed.
+    responder: Option<(Permit, RequestInfo)>,
+}
+
+/// A completed inline request.
+pub(crate) struct Served {
+    permit: Permit,
+    info: RequestInfo,
+    reply: Option<Reply>,
+}
+
+impl Future for InlineRequest {
+    type Output = Served;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Served> {
+        let reply = ready!(self.serving.as_mut().poll(context));
+        let (permit, info) = self.responder.take().expect("a request completes only once");
+        Poll::Ready(Served { permit, info, reply })
+    }
+}
+
+impl Served {
+    fn write(self, out: &mut Outbox) {
+        let Self { permit, info, reply } = self;
+        permit.respond_with(&info, reply, |reply| out.push_command(&reply.command, reply.body));
     }
 }
 

@@ -39,7 +39,7 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// Handles one request on the ordinary path, in its own task. Returns `None` to send no
+    /// Handles one request on the ordinary path. Returns `None` to send no
     /// response, or if the response is sent elsewhere. The response to a oneway request is
     /// discarded. Requests of one connection run concurrently and can complete in any order.
     fn serve(
@@ -55,9 +55,8 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// Returns true if this request usually completes quickly and without waiting. The first few
-    /// such requests from each socket read run inline in the connection task, and move to their own
-    /// task only if they must wait.
+    /// Returns true if this request needs little CPU time, although it may wait. A limited number of
+    /// such requests run inline in the connection task instead of in their own tasks.
     fn is_quick(&self, _request: &RemotingCommand) -> bool {
         false
     }

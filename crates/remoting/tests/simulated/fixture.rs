@@ -43,6 +43,8 @@ pub(crate) fn request(code: RequestCode, body: impl Into<Bytes>) -> RemotingComm
 pub(crate) struct TestService {
     pub(crate) gate: Stop,
     pub(crate) served: AtomicUsize,
+    /// The number of [`HELD`] requests that have passed the gate.
+    pub(crate) resumed: Arc<AtomicUsize>,
     pub(crate) closed: AtomicUsize,
     pub(crate) connections: Mutex<Vec<Connection>>,
 }
@@ -54,7 +56,7 @@ impl Service for TestService {
 
     fn serve(&self, on: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
         self.served.fetch_add(1, Ordering::Relaxed);
-        let gate = self.gate.clone();
+        let (gate, resumed) = (self.gate.clone(), self.resumed.clone());
         let response = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
         Box::pin(async move {
             match request.request_code() {
@@ -63,6 +65,7 @@ impl Service for TestService {
                 HELD => {
                     let _waiting = on.suspend();
                     gate.stopped().await;
+                    resumed.fetch_add(1, Ordering::Relaxed);
                 }
                 BACK => {
                     let back = self::request(ECHO, request.body.clone());

@@ -6,10 +6,43 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::fixture::{ADDRESS, ECHO, FOREVER, GATED, NEVER, fixture, request};
+use crate::fixture::{ADDRESS, ECHO, FOREVER, GATED, HELD, NEVER, fixture, request};
 use remoting::{Handles, RemotingError, Server, ServerConfig};
 use runtime::{Boxed, Listener, ListenerBackend, Net, NetBackend, Stream};
 use sim::fault;
+
+#[test]
+fn waiting_requests_complete_whether_or_not_their_connection_is_still_open() {
+    // This is more than a connection's task runs inline.
+    const COUNT: usize = 100;
+    for closes in [false, true] {
+        let fixture = fixture(1);
+        fixture.world.block_on(async {
+            let _server = fixture.server(ServerConfig::default()).await;
+            let client = fixture.client();
+            let connection = client.connection(ADDRESS).await.unwrap();
+            let responses = Arc::new(AtomicUsize::new(0));
+            for _ in 0..COUNT {
+                let (connection, responses) = (connection.clone(), responses.clone());
+                fixture.client_runtime().tasks.detach("held", async move {
+                    let response = connection.request(request(HELD, "x"), FOREVER).await;
+                    let is_echo = response.is_ok_and(|response| response.body == "x");
+                    responses.fetch_add(usize::from(is_echo), Ordering::Relaxed);
+                });
+                fixture.world.sleep(Duration::from_millis(100)).await;
+            }
+            if closes {
+                connection.close();
+            }
+            fixture.world.sleep(Duration::from_secs(10)).await;
+            assert_eq!(fixture.service.closed.load(Ordering::Relaxed), usize::from(closes));
+            fixture.service.gate.stop();
+            fixture.world.sleep(Duration::from_secs(10)).await;
+            assert_eq!(fixture.service.resumed.load(Ordering::Relaxed), COUNT);
+            assert_eq!(responses.load(Ordering::Relaxed), if closes { 0 } else { COUNT });
+        });
+    }
+}
 
 #[test]
 fn shutdown_completes_in_flight_requests_and_refuses_new_connections() {
