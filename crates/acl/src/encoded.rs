@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::BytesMut;
 use hmac::{Hmac, Mac};
-use protocol::fast::{SignedView, insert_fields, signed_view};
+use protocol::fast::{LastSigned, SignedView, insert_fields};
 use protocol::frame::next_frame;
 use protocol::{Frame, RequestCode, SerializeType};
 use sha1::Sha1;
@@ -30,6 +30,7 @@ pub struct Signer {
     /// A placeholder for the signature and the access key, as JSON members. `None` if the access
     /// key needs escaping.
     members: Option<String>,
+    scanner: LastSigned,
     content: Vec<u8>,
 }
 
@@ -41,7 +42,8 @@ impl Signer {
         let members = is_plain.then(|| {
             format!("{BEFORE_SIGNATURE}{:SIGNATURE_LEN$}\",\"AccessKey\":\"{access_key}\",", "")
         });
-        Self { key: keyed(secret_key), credentials, members, content: Vec::new() }
+        let (scanner, content) = Default::default();
+        Self { key: keyed(secret_key), credentials, members, scanner, content }
     }
 
     /// Signs the frame that fills `buffer` from `start`. Removes a frame that is malformed.
@@ -59,7 +61,7 @@ impl Signer {
 
     fn sign_in_place(&mut self, buffer: &mut BytesMut, start: usize) -> Option<()> {
         let (header, at) = insert_fields(buffer, start, self.members.as_ref()?.as_bytes())?;
-        signed_view(SerializeType::Json, &buffer[header.clone()], &mut self.content)?;
+        self.scanner.view(SerializeType::Json, &buffer[header.clone()], &mut self.content)?;
         let mac = self.key.clone().chain_update(&self.content).chain_update(&buffer[header.end..]);
         let signature = &mut buffer[at + BEFORE_SIGNATURE.len()..][..SIGNATURE_LEN];
         BASE64_STANDARD.encode_slice(mac.finalize().into_bytes(), signature).ok().map(drop)
@@ -71,6 +73,7 @@ impl Signer {
 #[derive(Default)]
 pub struct SendVerifier {
     account: Option<KnownAccount>,
+    scanner: LastSigned,
     content: Vec<u8>,
 }
 
@@ -88,9 +91,8 @@ impl SendVerifier {
     /// denied, is another request or is unusual, and the caller must then use [`Acl::check`].
     /// `peer` must be the same in every call.
     pub fn allows(&mut self, acl: &Arc<Acl>, frame: &Frame, peer: IpAddr) -> bool {
-        let Some(view) = signed_view(frame.serialize_type, &frame.header, &mut self.content) else {
-            return false;
-        };
+        let view = self.scanner.view(frame.serialize_type, &frame.header, &mut self.content);
+        let Some(view) = view else { return false };
         let Some(topic) = topic_of_send(&view) else { return false };
         if acl.trusted.contain(peer) {
             return true;
@@ -101,6 +103,7 @@ impl SendVerifier {
                 && it.topics.contains(topic)
         };
         let Some(account) = self.account.as_ref().filter(is_known) else {
+            let topic = topic.to_vec();
             return self.check_and_remember(acl, frame, peer, topic).is_some();
         };
         let mut proof = [0; SIGNATURE_LEN];
@@ -115,7 +118,7 @@ impl SendVerifier {
         acl: &Arc<Acl>,
         frame: &Frame,
         peer: IpAddr,
-        topic: &[u8],
+        topic: Vec<u8>,
     ) -> Option<()> {
         let request = frame.decode().ok()?;
         acl.check(&request, peer).ok()?;
@@ -132,7 +135,7 @@ impl SendVerifier {
             key: keyed(&account.secret_key),
             topics: BTreeSet::new(),
         });
-        known.topics.insert(topic.to_vec());
+        known.topics.insert(topic);
         Some(())
     }
 }

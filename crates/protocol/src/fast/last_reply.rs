@@ -43,7 +43,7 @@ impl LastReply {
             return Some((opaque, ResponseCode(self.code), queue_id, queue_offset as u64));
         }
         let view = send_reply_view(frame)?;
-        let is_learned = self.pattern.learn(frame, |name| match name {
+        let is_learned = self.pattern.learn(&frame.header, |name| match name {
             b"msgId" => Some(MESSAGE_ID),
             b"queueId" => Some(QUEUE_ID),
             b"queueOffset" => Some(QUEUE_OFFSET),

@@ -11,7 +11,7 @@ use crate::serialize_type::SerializeType;
 use crate::swar::string_stop;
 
 /// The slot number of the ACL signature, which the decoder skips.
-const SIGNATURE: usize = OPAQUE - 1;
+pub(super) const SIGNATURE: usize = OPAQUE - 1;
 
 /// A decoder for send requests.
 ///
@@ -84,7 +84,7 @@ impl LastSend {
                 b"Signature" => Some(SIGNATURE),
                 _ => slot(name).filter(|slot| changes.contains(slot)),
             };
-            if pattern.learn(frame, number) {
+            if pattern.learn(&frame.header, number) {
                 *rest = view.without_strings();
                 *default_topic = range_of(view.default_topic, &frame.header);
             }
@@ -95,7 +95,7 @@ impl LastSend {
 
 /// Consumes a string of ASCII characters without escapes, up to its closing quote.
 #[inline]
-fn take_ascii<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn take_ascii<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let end = string_stop(rest).filter(|stop| stop.is_ascii && rest[stop.at] == b'"')?;
     rest.split_off(..end.at)
 }
@@ -103,7 +103,10 @@ fn take_ascii<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 /// Consumes the properties string up to its closing quote. If it has escapes, it is unescaped into
 /// `scratch` and the returned flag is true. Only the escapes of the two separators are supported.
 #[inline]
-fn take_properties<'a>(rest: &mut &'a [u8], scratch: &mut Vec<u8>) -> Option<(&'a [u8], bool)> {
+pub(super) fn take_properties<'a>(
+    rest: &mut &'a [u8],
+    scratch: &mut Vec<u8>,
+) -> Option<(&'a [u8], bool)> {
     let text = *rest;
     let (mut plain, mut is_ascii) = (text, true);
     scratch.clear();

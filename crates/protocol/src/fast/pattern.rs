@@ -6,8 +6,8 @@ use std::ops::Range;
 use bytes::{BufMut, BytesMut};
 
 use crate::codec::json_scan::range_of;
-use crate::fast::walk::walk;
-use crate::frame::Frame;
+use crate::fast::walk::walk_header;
+use crate::serialize_type::SerializeType;
 use crate::swar::eight_digits;
 
 /// The slot number of `opaque`, which is always variable. The caller numbers the other variable
@@ -60,28 +60,29 @@ impl Pattern {
         to.put_slice(&self.header[at..]);
     }
 
-    /// Records a mismatch and possibly adopts the valid header in `frame` as the new template.
-    /// Returns true if it did.
+    /// Records a mismatch and possibly adopts the valid JSON `header` as the new template. Returns
+    /// true if it did.
     ///
     /// The template is replaced only when the number of consecutive mismatches is a power of two,
     /// because further mismatches are then likely. `number` returns the slot number of each
     /// variable field.
-    pub(crate) fn learn(&mut self, frame: &Frame, number: impl Fn(&[u8]) -> Option<usize>) -> bool {
+    pub(crate) fn learn(&mut self, header: &[u8], number: impl Fn(&[u8]) -> Option<usize>) -> bool {
         self.misses = self.misses.saturating_add(1);
         let is_worth_it = self.misses.is_power_of_two();
         if is_worth_it {
-            self.set(frame, number);
+            self.set(header, number);
         }
         is_worth_it
     }
 
-    /// Adopts the valid header in `frame` as the template.
-    pub(crate) fn set(&mut self, frame: &Frame, number: impl Fn(&[u8]) -> Option<usize>) {
-        let header = &frame.header[..];
+    /// Adopts the valid JSON `header` as the template.
+    pub(crate) fn set(&mut self, header: &[u8], number: impl Fn(&[u8]) -> Option<usize>) {
         self.changing.clear();
         self.header.clear();
         let changing = &mut self.changing;
-        let walked = walk(frame, |name, value| {
+        let walked = walk_header(SerializeType::Json, header, |name, value| {
+            // The search below would mistake this field for the request ID.
+            (name != b"opaque").then_some(())?;
             changing.extend(number(name).map(|number| (number, range_of(value.bytes, header))));
             Some(())
         });

@@ -29,7 +29,7 @@ impl SendForm {
         let frame = next_frame(&mut bytes).ok().flatten();
         let frame = frame.filter(|frame| frame.serialize_type == SerializeType::Json)?;
         let changes = [TOPIC, QUEUE_ID, BORN_TIMESTAMP, PROPERTIES];
-        pattern.set(&frame, |name| slot(name).filter(|slot| changes.contains(slot)));
+        pattern.set(&frame.header, |name| slot(name).filter(|slot| changes.contains(slot)));
         (!pattern.header().is_empty()).then(|| Self {
             pattern,
             properties: String::new(),

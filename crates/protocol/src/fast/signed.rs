@@ -33,8 +33,19 @@ pub fn signed_view<'a>(
     header: &'a [u8],
     content: &mut Vec<u8>,
 ) -> Option<SignedView<'a>> {
+    content.clear();
+    visit_signed_values(serialize_type, header, |_, value| append_value(value, content))
+}
+
+/// Like [`signed_view`], but calls `visit` with each name and value that a signature covers, sorted
+/// by name.
+pub(super) fn visit_signed_values<'a>(
+    serialize_type: SerializeType,
+    header: &'a [u8],
+    mut visit: impl FnMut(&'a [u8], Raw<'a>) -> Option<()>,
+) -> Option<SignedView<'a>> {
     let mut view = SignedView::default();
-    let (mut fields, mut count) = ([(0, Raw::text(&[])); FIELDS_MAX], 0);
+    let (mut fields, mut count) = ([(0, &b""[..], Raw::text(&[])); FIELDS_MAX], 0);
     view.code = walk_header(serialize_type, header, |name, value| {
         match name {
             b"AccessKey" => view.access_key = value.plain()?,
@@ -45,25 +56,28 @@ pub fn signed_view<'a>(
             b"_UNIQUE_KEY_QUERY" => return None,
             _ => {}
         }
-        *fields.get_mut(count)? = (sort_key(name)?, value);
+        *fields.get_mut(count)? = (sort_key(name)?, name, value);
         count += 1;
         Some(())
     })?
     .code;
     let fields = &mut fields[..count];
-    fields.sort_unstable_by_key(|(key, _)| *key);
+    fields.sort_unstable_by_key(|(key, ..)| *key);
     if fields.windows(2).any(|pair| pair[0].0 == pair[1].0) {
         return None;
     }
-    content.clear();
-    let signature = sort_key(b"Signature")?;
-    for (_, value) in fields.iter().filter(|(key, _)| *key != signature) {
-        match value.has_escapes() {
-            true => unescape(value.utf8()?, content)?,
-            false => content.extend_from_slice(value.utf8()?),
-        }
-    }
+    let mut signed = fields.iter().filter(|(_, name, _)| *name != b"Signature");
+    signed.try_for_each(|(_, name, value)| visit(name, *value))?;
     Some(view)
+}
+
+/// Appends the unescaped `value` to `content`. Returns `None` if the value needs the ordinary path.
+pub(super) fn append_value(value: Raw<'_>, content: &mut Vec<u8>) -> Option<()> {
+    match value.has_escapes() {
+        true => unescape(value.utf8()?, content)?,
+        false => content.extend_from_slice(value.utf8()?),
+    }
+    Some(())
 }
 
 /// Returns a number that orders names by their first 16 bytes, or `None` if the name is not printable
