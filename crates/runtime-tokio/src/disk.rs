@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use runtime::{Boxed, DiskBackend, DiskLock, DiskSpace, Entry, SegmentBackend, SegmentFile};
 use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 
 use crate::file::{BackingFile, quota_as_full};
 use crate::memory::Advice;
@@ -328,11 +329,13 @@ struct AsyncSegment<S> {
     segment: S,
     handle: Handle,
     pattern: Mutex<WritePattern>,
+    /// The latest job that starts a write-back.
+    write_back: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl<S: BackingFile> AsyncSegment<S> {
     fn new(segment: S, handle: Handle) -> Self {
-        Self { segment, handle, pattern: Mutex::default() }
+        Self { segment, handle, pattern: Mutex::default(), write_back: Mutex::default() }
     }
 
     fn pattern(&self) -> MutexGuard<'_, WritePattern> {
@@ -362,6 +365,16 @@ impl<S: BackingFile> AsyncSegment<S> {
         synced
     }
 
+    /// Starts writing `range` to the device, unless the previous such call is still blocked. A
+    /// stalled device would otherwise occupy all blocking threads.
+    fn start_write_back(&self, range: Range<u64>) {
+        let mut job = self.write_back.lock().unwrap_or_else(PoisonError::into_inner);
+        if job.as_ref().is_none_or(JoinHandle::is_finished) {
+            let segment = self.segment.clone();
+            *job = Some(self.handle.spawn_blocking(move || segment.start_write_back(range)));
+        }
+    }
+
     /// Runs `work` on a blocking thread, so that it does not stall other tasks.
     async fn run_hint(&self, work: impl FnOnce(&S) + Send + 'static) {
         let segment = self.segment.clone();
@@ -387,6 +400,9 @@ impl<S: BackingFile> SegmentBackend for AsyncSegment<S> {
             Some(Preparation::HugePages(range)) if self.segment.appends_to_page_cache() => {
                 let segment = self.segment.clone();
                 self.handle.spawn_blocking(move || segment.prepare(range));
+            }
+            Some(Preparation::WriteBack(range)) if self.segment.appends_to_page_cache() => {
+                self.start_write_back(range);
             }
             Some(Preparation::Prezero) => self.segment.prezero(end),
             _ => {}

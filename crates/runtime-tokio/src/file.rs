@@ -131,8 +131,11 @@ pub(crate) trait BackingFile: Clone + Send + Sync + 'static {
     /// [`PREZERO_LEN`]. The first write to a block changes file system metadata, which an fsync
     /// would otherwise have to wait for.
     fn prezero(&self, _end: u64) {}
-    /// Returns true if appends go through the page cache, so that [`BackingFile::prepare`] is
-    /// useful.
+    /// Starts writing `range` to the device, which can block the calling thread. The data is not
+    /// durable before the next fsync, which also reports any error.
+    fn start_write_back(&self, _range: Range<u64>) {}
+    /// Returns true if appends go through the page cache, so that [`BackingFile::prepare`] and
+    /// [`BackingFile::start_write_back`] are useful.
     fn appends_to_page_cache(&self) -> bool {
         true
     }

@@ -33,9 +33,13 @@ pub(crate) fn is_readable(bytes: &[u8]) -> bool {
     true
 }
 
-/// Starts loading the first and the last byte into the CPU cache. Never faults or blocks.
+/// Starts loading the beginning of `bytes` into the CPU cache. The hardware prefetcher loads the
+/// rest while it is read. Never faults or blocks.
 pub(crate) fn prefetch(bytes: &[u8]) {
-    bytes.first().into_iter().chain(bytes.last()).for_each(cpu::prefetch);
+    const CACHE_LINE: usize = 64;
+    let first = &bytes[..bytes.len().min(PAGE)];
+    first.iter().step_by(CACHE_LINE).for_each(cpu::prefetch);
+    bytes.last().into_iter().for_each(cpu::prefetch);
 }
 
 /// Installs [`on_bus_error`] and returns the previous action.

@@ -264,6 +264,12 @@ impl BackingFile for Segment {
             .and_then(|()| platform::start_write_back(&self.shared.file, chunk_at(range.start)));
     }
 
+    fn start_write_back(&self, range: Range<u64>) {
+        // This call does not wait, so it does not clear the file's error for the next fsync.
+        let _ =
+            platform::start_write_back(&self.shared.file, range.start as usize..range.end as usize);
+    }
+
     fn appends_to_page_cache(&self) -> bool {
         self.in_ring.is_none()
     }

@@ -1,5 +1,5 @@
-//! Detects a segment's write pattern: high throughput, frequent small fsyncs, or a single sender
-//! that waits for each fsync.
+//! Detects a segment's write pattern: high throughput, frequent small fsyncs, rare large fsyncs, or
+//! a single sender that waits for each fsync.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -36,11 +36,14 @@ pub(crate) struct WritePattern {
     single_sender_syncs: u32,
 }
 
-/// A preparation that makes upcoming appends cheaper.
+/// A preparation that makes upcoming appends or fsyncs cheaper.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Preparation {
     HugePages(Range<u64>),
     Prezero,
+    /// Start writing this range to the device. An fsync of 4 MiB of small pages would otherwise
+    /// occupy a CPU for a millisecond, which delays the requests that are queued on that CPU.
+    WriteBack(Range<u64>),
 }
 
 impl WritePattern {
@@ -50,14 +53,31 @@ impl WritePattern {
         range: Range<u64>,
         now: impl Fn() -> Instant,
     ) -> Option<Preparation> {
-        const PAGE: u64 = HUGE_PAGE as u64;
+        const STEP: u64 = PREZERO_LEN as u64;
         self.last_append = range.clone();
-        if range.start / PREZERO_LEN as u64 == range.end / PREZERO_LEN as u64 {
+        let filled = range.start / STEP * STEP..range.end / STEP * STEP;
+        if filled.is_empty() {
             return None;
         }
-        if std::mem::take(&mut self.syncs) >= SHORT_SYNCS_MIN {
+        let syncs = std::mem::take(&mut self.syncs);
+        if syncs >= SHORT_SYNCS_MIN {
             return Some(Preparation::Prezero);
         }
+        if let Some(pages) = self.huge_pages_after(&range, now) {
+            return Some(Preparation::HugePages(pages));
+        }
+        // A huge page would be written again for each part of it.
+        let has_small_pages = filled.start >= self.prepared_to;
+        (syncs == 0 && has_small_pages).then_some(Preparation::WriteBack(filled))
+    }
+
+    /// Returns the huge pages to prepare if the append of `range` has just filled one quickly.
+    fn huge_pages_after(
+        &mut self,
+        range: &Range<u64>,
+        now: impl Fn() -> Instant,
+    ) -> Option<Range<u64>> {
+        const PAGE: u64 = HUGE_PAGE as u64;
         let page = range.end / PAGE;
         if range.start / PAGE == page {
             return None;
@@ -66,7 +86,7 @@ impl WritePattern {
         self.page_begun.replace(now).filter(|begun| now - *begun <= FILLED_WITHIN)?;
         let from = self.prepared_to.max((page + 1) * PAGE);
         self.prepared_to = (page + 1 + PAGES_AHEAD) * PAGE;
-        Some(Preparation::HugePages(from..self.prepared_to))
+        Some(from..self.prepared_to)
     }
 
     /// Returns true if an fsync of `range` is expected to be fast, with no concurrent appends.
@@ -98,6 +118,8 @@ mod tests {
     fn asked(len: u64, interval: Duration) -> Vec<Preparation> {
         let (mut pattern, mut now, mut asked) =
             (WritePattern::default(), Instant::now(), Vec::new());
+        // A segment is fsynced when it is created.
+        pattern.synced(&(0..7 * MIB), interval);
         for range in (0..7 * MIB / len).map(|number| number * len..(number + 1) * len) {
             now += interval;
             asked.extend(pattern.appended(range.clone(), || now));
@@ -112,6 +134,26 @@ mod tests {
         assert_eq!(asked(500_000, Duration::from_millis(1)), pages);
         assert_eq!(asked(500_000, Duration::from_secs(1)), []);
         assert_eq!(asked(1000, Duration::ZERO), [const { Preparation::Prezero }; 27]);
+    }
+
+    #[test]
+    fn only_filled_small_pages_are_written_back_before_the_fsync() {
+        let written_back = |interval: Duration| {
+            let (mut pattern, mut now, mut end) = (WritePattern::default(), Instant::now(), 0);
+            for appended in (0..100).map(|number| number * 100_000..(number + 1) * 100_000) {
+                now += interval;
+                if let Some(Preparation::WriteBack(range)) =
+                    pattern.appended(appended.clone(), || now)
+                {
+                    assert!(range.start == end && range.end <= appended.end, "{range:?}");
+                    end = range.end;
+                }
+            }
+            end
+        };
+        assert_eq!(written_back(Duration::from_millis(5)), 38 * PREZERO_LEN as u64);
+        // The second page shows that the log is fast.
+        assert_eq!(written_back(Duration::from_millis(1)), 4 * MIB - PREZERO_LEN as u64);
     }
 
     #[test]

@@ -130,6 +130,20 @@ fn queues_at_once() -> usize {
     if runtime::buggify!("store: two queues are many") { 1 } else { QUEUES_AT_ONCE }
 }
 
+/// Starts loading the data that dispatch will read a few records after the record of `len` bytes at
+/// `offset`, assuming that they have the same length. Dispatch skips bodies, which defeats the
+/// hardware prefetcher, so each record would otherwise wait for several cache misses in sequence.
+fn prefetch_ahead(segment: &Segment, offset: u64, len: u64, end: u64) {
+    const RECORDS_AHEAD: u64 = 4;
+    /// The typical lengths of a record's topic and properties, and of the next record's head.
+    const TAIL_LEN: u64 = 192;
+    const HEAD_LEN: u64 = 96;
+    let boundary = offset + RECORDS_AHEAD * len;
+    if len > TAIL_LEN + HEAD_LEN && boundary + HEAD_LEN <= end {
+        segment.prefetch(&(boundary - TAIL_LEN..boundary + HEAD_LEN));
+    }
+}
+
 /// An error from dispatching a record.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DispatchError {
@@ -453,6 +467,7 @@ impl Dispatcher {
             match View::parse(&chunk[at..]) {
                 Ok(view) => {
                     let len = u64::from(view.store_size);
+                    prefetch_ahead(&segment, self.at.position, len, end);
                     let [tags, dequeued, keys @ ..] =
                         property::find_all(view.properties, LOOKED_UP);
                     let (log, events) = (self.log.segments(), &mut self.delay_events);

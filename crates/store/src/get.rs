@@ -1,4 +1,6 @@
 //! Reads messages from a queue. Every result has a RocketMQ status and the offset to continue from.
+//!
+//! The futures of rare steps are boxed, because every pull allocates and copies the future of a read.
 
 use std::io;
 use std::ops::Range;
@@ -22,6 +24,8 @@ const SCAN_MAX: u64 = 800;
 pub const BYTES_MAX: u64 = 256 << 10;
 /// The default message limit of a pull. RocketMQ's `maxTransferCountOnMessageInMemory`.
 pub const COUNT_MAX: u64 = 32;
+/// The number of runs that are loading into the CPU cache while one run is verified.
+const PREFETCHED_RUNS: usize = 4;
 
 /// A request to read messages from a queue.
 pub struct GetRequest<'a> {
@@ -163,14 +167,16 @@ async fn scan(
                 budget = queue_offset - from;
                 continue;
             }
-            Err(scan_error) => match resolve_corruption(log, queue, &scan_error, repairs).await {
-                Ok(true) => continue,
-                known => {
-                    let queue = request.queue;
-                    tracing::error!(?queue, from, %scan_error, ?known, "failed to read a message");
-                    return batch.result(GetStatus::ReadFailed, from, min, max);
+            Err(scan_error) => {
+                match Box::pin(resolve_corruption(log, queue, &scan_error, repairs)).await {
+                    Ok(true) => continue,
+                    known => {
+                        let queue = request.queue;
+                        tracing::error!(?queue, from, %scan_error, ?known, "failed to read a message");
+                        return batch.result(GetStatus::ReadFailed, from, min, max);
+                    }
                 }
-            },
+            }
         };
         let next = scanned.unwrap_or(from);
         return batch.result(status, next, min, max);
@@ -245,21 +251,10 @@ fn is_wanted(segment: &Segment, range: &Range<u64>, wants: RecordFilter<'_>) -> 
     Ok(View::parse(&record).map_or(true, |view| wants(&view)))
 }
 
-/// Reads one byte of each cache line. These loads overlap in the CPU, whereas the cache misses
-/// during verification would happen sequentially.
-fn prefetch(slices: &[Bytes]) {
-    const CACHE_LINE: usize = 64;
-    /// Beyond this length, the hardware prefetcher takes over.
-    const LEN_MAX: usize = 4096;
-    for slice in slices {
-        let lines = slice[..slice.len().min(LEN_MAX)].iter().step_by(CACHE_LINE);
-        std::hint::black_box(lines.chain(slice.last()).fold(0, |all, byte| all | byte));
-    }
-}
-
 /// A sequence of records that are adjacent in both the log and the queue.
 struct Run {
-    segment: Segment,
+    /// The index of the records' segment in [`Batch::segments`].
+    segment: usize,
     range: Range<u64>,
     /// The queue offset of the first record.
     queue_offset: u64,
@@ -271,10 +266,10 @@ impl Run {
     /// Attributes a failed read of the run to its first unreadable record. `lens` starts with the
     /// lengths of the run's records.
     #[cold]
-    fn locate(&self, error: io::Error, lens: &[u32]) -> ScanError {
+    fn locate(&self, segment: &Segment, error: io::Error, lens: &[u32]) -> ScanError {
         let mut at = self.range.start;
         for (queue_offset, len) in (self.queue_offset..).zip(&lens[..self.count]) {
-            if let Err(source) = self.segment.slice(at..at + u64::from(*len)) {
+            if let Err(source) = segment.slice(at..at + u64::from(*len)) {
                 return ScanError::Unreadable { at, queue_offset, source };
             }
             at += u64::from(*len);
@@ -303,6 +298,9 @@ struct Batch<'a> {
     skipped: u64,
     /// A range of the log that is known to be in memory.
     loaded: Range<u64>,
+    /// The segments that the scan has visited. A clone per record would contend with other readers
+    /// for the reference count.
+    segments: Vec<Segment>,
     /// The records to return after they are verified.
     runs: Vec<Run>,
     /// The length of each record in `runs`, according to its queue entry.
@@ -329,6 +327,7 @@ impl<'a> Batch<'a> {
             on_disk: false,
             skipped: 0,
             loaded: log.recent(),
+            segments: Vec::new(),
             runs: Vec::new(),
             lens: Vec::new(),
         }
@@ -391,14 +390,15 @@ impl<'a> Batch<'a> {
     async fn offer(&mut self, entry: &Entry, queue_offset: u64) -> Result<bool, ScanError> {
         let mut entry = *entry;
         if self.log.quarantine().end_of(entry.physical).is_some() {
-            let Some(rebuilt_entry) = self.rebuilt_entry(&entry, queue_offset).await? else {
+            let Some(rebuilt_entry) = Box::pin(self.rebuilt_entry(&entry, queue_offset)).await?
+            else {
                 return Ok(self.skip());
             };
             entry = rebuilt_entry;
         }
         let range = entry.physical..entry.end();
-        let Some(segment) = self.segment_of(&entry) else {
-            if self.is_gone(&entry, queue_offset).await? {
+        let Some(at) = self.segment_of(&entry) else {
+            if Box::pin(self.is_gone(&entry, queue_offset)).await? {
                 self.removed += 1;
                 // All earlier records, including lost and filtered ones, have been deleted as well.
                 if self.count == 0 {
@@ -412,26 +412,27 @@ impl<'a> Batch<'a> {
         if self.gone_to > 0 {
             return Ok(false);
         }
-        if range.end > segment.end() {
+        if range.end > self.segments[at].end() {
             let cause = format!("{range:?} extends beyond its segment");
             return Err(VerifyError { at: range.start, queue_offset, cause }.into());
         }
-        let is_cold = self.is_cold(&segment, &range);
+        let is_cold = self.is_cold(at, &range);
         self.on_disk |= is_cold;
         if self.is_full(&entry) {
             return Ok(false);
         }
+        let segment = &self.segments[at];
         if is_cold {
-            self.log.load(&segment, range.clone()).await;
+            Box::pin(self.log.load(segment, range.clone())).await;
         }
         let is_wanted = match self.wants {
-            Some(wants) => is_wanted(&segment, &range, wants).map_err(|source| {
+            Some(wants) => is_wanted(segment, &range, wants).map_err(|source| {
                 ScanError::Unreadable { at: range.start, queue_offset, source }
             })?,
             None => true,
         };
         if is_wanted {
-            self.add(segment, range, queue_offset);
+            self.add(at, range, queue_offset);
         }
         Ok(true)
     }
@@ -497,16 +498,19 @@ impl<'a> Batch<'a> {
         skips
     }
 
-    /// Returns the segment that contains the record, trying the previous record's segment first.
-    fn segment_of(&self, entry: &Entry) -> Option<Segment> {
-        let last = self.runs.last().map(|run| &run.segment);
-        let last = last.filter(|last| last.base <= entry.physical && entry.end() <= last.end());
-        last.cloned().or_else(|| self.log.segments().find(entry.physical))
+    /// Returns the index in `segments` of the segment that contains the record.
+    fn segment_of(&mut self, entry: &Entry) -> Option<usize> {
+        let contains = |last: &Segment| last.base <= entry.physical && entry.end() <= last.end();
+        if !self.segments.last().is_some_and(contains) {
+            self.segments.push(self.log.segments().find(entry.physical)?);
+        }
+        Some(self.segments.len() - 1)
     }
 
     /// Returns true if reading `range` would wait for the device. One residency check covers many
     /// records, and recently appended data is not checked at all.
-    fn is_cold(&mut self, segment: &Segment, range: &Range<u64>) -> bool {
+    fn is_cold(&mut self, segment: usize, range: &Range<u64>) -> bool {
+        let segment = &self.segments[segment];
         if self.loaded.start <= range.start && range.end <= self.loaded.end {
             return false;
         }
@@ -535,16 +539,16 @@ impl<'a> Batch<'a> {
     }
 
     /// Adds a record to the last run if it is adjacent to it, or starts a new run.
-    fn add(&mut self, segment: Segment, record: Range<u64>, queue_offset: u64) {
+    fn add(&mut self, segment: usize, record: Range<u64>, queue_offset: u64) {
         // The cast is safe because the length comes from the entry's `u32` field.
         let len = (record.end - record.start) as u32;
         self.count += 1;
         self.bytes += u64::from(len);
         self.lens.push(len);
         match self.runs.last_mut() {
-            Some(Run { segment, range, queue_offset: first, count })
+            Some(Run { segment: own, range, queue_offset: first, count })
                 if (range.end, *first + *count as u64) == (record.start, queue_offset)
-                    && record.end <= segment.end() =>
+                    && *own == segment =>
             {
                 range.end = record.end;
                 *count += 1;
@@ -556,18 +560,18 @@ impl<'a> Batch<'a> {
     /// Reads the runs from the log and verifies every record in them.
     fn end_runs(&mut self) -> Result<(), ScanError> {
         let mut slices = Vec::with_capacity(self.runs.len());
-        self.runs.iter().for_each(|run| run.segment.prefetch(&run.range));
-        let mut lens = &self.lens[..];
-        for run in &self.runs {
-            let slice = run.segment.slice(run.range.clone());
-            slices.push(slice.map_err(|error| run.locate(error, lens))?);
-            lens = &lens[run.count..];
-        }
-        prefetch(&slices);
+        let prefetch = |run: &Run| self.segments[run.segment].prefetch(&run.range);
+        let mut ahead = self.runs.iter();
+        ahead.by_ref().take(PREFETCHED_RUNS).for_each(prefetch);
         let (queue, mut lens) = (self.request.queue.queue(), &self.lens[..]);
-        for (run, slice) in self.runs.iter().zip(&slices) {
+        for run in &self.runs {
+            let segment = &self.segments[run.segment];
+            let slice = segment.slice(run.range.clone());
+            let slice = slice.map_err(|error| run.locate(segment, error, lens))?;
+            ahead.next().into_iter().for_each(prefetch);
             let (own, others) = lens.split_at(run.count);
-            verify_records(slice, run.range.start, queue, run.queue_offset, own)?;
+            verify_records(&slice, run.range.start, queue, run.queue_offset, own)?;
+            slices.push(slice);
             lens = others;
         }
         self.messages = slices;
