@@ -338,7 +338,7 @@ fn remove<T>(table: &mut QueueTable<T>, key: &str, queue_id: i32) {
 }
 
 fn key(topic: &str, group: &str) -> String {
-    format!("{topic}@{group}")
+    [topic, "@", group].concat()
 }
 
 /// Splits a key into topic and group. A topic never contains `@`, but a group created by RocketMQ

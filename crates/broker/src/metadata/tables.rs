@@ -223,7 +223,8 @@ impl Tables {
         }
         check_group(name)?;
         if !self.config.is_slave() {
-            self.log.submit(vec![create_group(name)]).await?;
+            // Without the box, this rare step would enlarge the future of every pull.
+            Box::pin(self.log.submit(vec![create_group(name)])).await?;
         }
         Ok(Some(self.group(name).unwrap_or_else(|| Arc::new(groups::plain(name)))))
     }

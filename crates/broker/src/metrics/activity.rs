@@ -17,11 +17,14 @@ const MESSAGE_BYTES: &[u64] = &[1 << 10, 4 << 10, 512 << 10, 1 << 20, 2 << 20, 4
 const DELAY_MS: &[u64] = &[60_000, 600_000, 3_600_000, 43_200_000, 86_400_000, 259_200_000];
 const TRANSACTION_MS: &[u64] = &[5_000, 60_000, 600_000, 3_600_000, 43_200_000, 86_400_000];
 
+/// The code under which all unknown request and response codes are recorded.
+const UNKNOWN_CODE: i32 = i32::MIN;
+
 /// The recorded activity of a broker. Its lock may be taken under the append lock.
 #[derive(Clone, Debug)]
 pub(crate) struct Activity {
-    /// The latencies by request name and response name. A oneway request has no response name.
-    pub(super) requests: BTreeMap<(&'static str, Option<&'static str>), Distribution>,
+    /// The latencies by request code and response code. A oneway request has no response code.
+    requests: BTreeMap<(i32, Option<i32>), Distribution>,
     /// The latencies of gRPC calls by method and status.
     pub(super) grpc_calls: BTreeMap<(&'static str, &'static str), Distribution>,
     /// The record sizes of the messages that producers sent.
@@ -61,10 +64,20 @@ impl Activity {
         took: Duration,
         count: u64,
     ) {
-        let response = response.map(|code| code.name().unwrap_or("UNKNOWN"));
-        let entry = self.requests.entry((request.name().unwrap_or("UNKNOWN"), response));
+        let response = response.map(|code| code.name().map_or(UNKNOWN_CODE, |_| code.0));
+        let entry =
+            self.requests.entry((request.name().map_or(UNKNOWN_CODE, |_| request.0), response));
         let latencies = entry.or_insert_with(|| Distribution::new(REQUEST_MICROS));
         latencies.record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), count);
+    }
+
+    /// Returns the latencies by request name and response name.
+    pub(super) fn requests(&self) -> BTreeMap<(&'static str, Option<&'static str>), &Distribution> {
+        let named = self.requests.iter().map(|(&(request, response), latencies)| {
+            let response = response.map(|code| ResponseCode(code).name().unwrap_or("UNKNOWN"));
+            ((RequestCode(request).name().unwrap_or("UNKNOWN"), response), latencies)
+        });
+        named.collect()
     }
 
     /// Records a gRPC call.

@@ -57,7 +57,8 @@ pub(super) fn collect(state: &State, page: &mut Page) {
 
 fn request_metrics(node: [(&str, &str); 3], activity: &Activity, page: &mut Page) {
     let [cluster, kind, id] = node;
-    for ((request, response), latencies) in &activity.requests {
+    let requests = activity.requests();
+    for ((request, response), latencies) in &requests {
         let labels = [
             cluster,
             kind,
@@ -77,7 +78,7 @@ fn request_metrics(node: [(&str, &str); 3], activity: &Activity, page: &mut Page
     for (name, prefix) in CREATIONS {
         for (status, is_success) in [("success", true), ("failure", false)] {
             let mut all = Distribution::new(REQUEST_MICROS);
-            for ((request, response), latencies) in &activity.requests {
+            for ((request, response), latencies) in &requests {
                 let has_status = response.is_some_and(|code| (code == "SUCCESS") == is_success);
                 if request.starts_with(prefix) && has_status {
                     all.merge(latencies);

@@ -67,7 +67,7 @@ pub(crate) async fn authorize<'a>(
     if (is_relayed || !caller.is_trusted())
         && let Some(offset) = named_message(request)?
     {
-        let record = read_message(state, offset).await?;
+        let record = Box::pin(read_message(state, offset)).await?;
         let message = View::parse(&record).map_err(|_| no_message(offset))?;
         let check = |caller: &Caller<'_>| {
             caller.check_message(code, &message)?;

@@ -20,11 +20,19 @@ use crate::send::admission;
 use crate::send::deduplication::Fingerprint;
 use crate::send::put::{self, Put};
 use crate::send::writer::Writer;
-use crate::transactions::state::immunity_ms;
+use crate::transactions::state::immunity_ms_of;
 
 /// The maximum total size in bytes of a batch's stored properties. Each message also stores the
 /// request's properties, so a small request can expand to a large size.
 pub(crate) const BATCH_PROPERTIES_MAX: usize = 32 << 20;
+
+/// The properties that a half message needs. They are found in a single pass.
+const HALF_LOOKED_UP: [&str; 4] = [
+    property::PGROUP,
+    property::CHECK_IMMUNITY_TIME_IN_SECONDS,
+    property::REAL_TOPIC,
+    property::REAL_QID,
+];
 
 /// A send request whose destination is resolved.
 pub(crate) struct SendRequest<'a> {
@@ -303,22 +311,26 @@ impl SendBuffer {
             let remark = "this broker rejects transactional messages (rejectTransactionMessage)";
             return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
         }
-        self.copy_to_scratch(start);
-        let half = &mut self.scratch;
-        let has_group = property::find(half, property::PGROUP).is_some();
-        properties::remove(half, &[property::REAL_TOPIC, property::REAL_QID]);
-        properties::append(0, property::REAL_TOPIC, request.topic, half);
-        properties::append(0, property::REAL_QID, &request.queue_id.to_string(), half);
+        let [group, immunity, real_topic, real_queue_id] =
+            property::find_all(&self.properties[start..], HALF_LOOKED_UP);
+        let (has_group, immunity_ms) = (group.is_some(), immunity_ms_of(writer.config, immunity));
+        if !has_group || real_topic.or(real_queue_id).is_some() {
+            self.copy_to_scratch(start);
+            properties::remove(&mut self.scratch, &[property::REAL_TOPIC, property::REAL_QID]);
+            if !has_group {
+                properties::remove(&mut self.scratch, &[property::PGROUP]);
+            }
+            self.replace_from_scratch(start);
+        }
+        let half = &mut self.properties;
+        properties::append(start, property::REAL_TOPIC, request.topic, half);
+        properties::append(start, property::REAL_QID, &request.queue_id.to_string(), half);
         if !has_group {
             // Transaction checks are sent to this producer group.
-            properties::set(
-                half,
-                property::PGROUP,
-                &String::from_utf8_lossy(request.producer_group),
-            );
+            let group = String::from_utf8_lossy(request.producer_group);
+            properties::append(start, property::PGROUP, &group, half);
         }
-        self.replace_from_scratch(start);
-        Ok(immunity_ms(writer.config, &self.scratch))
+        Ok(immunity_ms)
     }
 
     fn append_trace(&mut self, writer: &Writer<'_>, start: usize) {

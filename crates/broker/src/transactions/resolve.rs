@@ -214,7 +214,7 @@ impl<'a> Records<'a> {
         decision: Decision,
         view: View<'a>,
     ) -> Result<Self, Refusal> {
-        let destination = destination(&view);
+        let HalfProperties { destination, is_unchanged_by_commit } = HalfProperties::of(&view);
         let routed = match decision {
             Decision::RollBack => None,
             Decision::Commit => {
@@ -225,7 +225,7 @@ impl<'a> Records<'a> {
         };
         let committed = match routed {
             None => None,
-            Some((topic, queue_id)) if is_unchanged_by_commit(view.properties) => {
+            Some((topic, queue_id)) if is_unchanged_by_commit => {
                 Some((cx.store.queue(topic, queue_id), Cow::Borrowed(view.properties)))
             }
             Some((topic, queue_id)) => {
@@ -304,13 +304,30 @@ pub(super) fn op_record<'a>(
 pub(super) const HALF_MESSAGE_PROPERTIES: [&str; 2] =
     [property::TRAN_PREPARED_QUEUE_OFFSET, property::TRANSACTION_CHECK_TIMES];
 
-/// Returns true if the committed message has the same properties as its half message.
-fn is_unchanged_by_commit(raw: &[u8]) -> bool {
-    let mut options = SendOptions::default();
-    property::pairs(raw).map(property::split_pair).all(|(name, value)| {
-        options.note(name, value);
-        !options.delayed && HALF_MESSAGE_PROPERTIES.iter().all(|it| it.as_bytes() != name)
-    })
+/// The values that a commit needs from the properties of a half message. One scan finds them.
+struct HalfProperties<'a> {
+    /// The destination topic and queue.
+    destination: Option<(&'a str, u32)>,
+    /// True if the committed message has the same properties as its half message.
+    is_unchanged_by_commit: bool,
+}
+
+impl<'a> HalfProperties<'a> {
+    fn of(view: &View<'a>) -> Self {
+        let (mut topic, mut queue_id) = (None, None);
+        let (mut options, mut has_half_property) = (SendOptions::default(), false);
+        for (name, value) in property::pairs(view.properties).map(property::split_pair) {
+            options.note(name, value);
+            has_half_property |= HALF_MESSAGE_PROPERTIES.iter().any(|it| it.as_bytes() == name);
+            if name == property::REAL_TOPIC.as_bytes() && !value.is_empty() {
+                topic = std::str::from_utf8(value).ok();
+            } else if name == property::REAL_QID.as_bytes() && !value.is_empty() {
+                queue_id = std::str::from_utf8(value).ok().and_then(|id| id.parse().ok());
+            }
+        }
+        let is_unchanged_by_commit = !options.delayed && !has_half_property;
+        Self { destination: topic.zip(queue_id), is_unchanged_by_commit }
+    }
 }
 
 /// Reads the half message's record and verifies that it matches the request.
@@ -352,9 +369,5 @@ fn no_half(half: HalfMessageId<'_>) -> Refusal {
 
 /// Returns the destination topic and queue of a half message.
 pub(super) fn destination<'a>(view: &View<'a>) -> Option<(&'a str, u32)> {
-    let [topic, queue_id] =
-        property::find_all(view.properties, [property::REAL_TOPIC, property::REAL_QID]);
-    let topic = std::str::from_utf8(topic?).ok()?;
-    let queue_id = std::str::from_utf8(queue_id?).ok()?;
-    Some((topic, queue_id.parse().ok()?))
+    HalfProperties::of(view).destination
 }

@@ -118,7 +118,11 @@ pub(crate) fn monotonic_ms(clock: &Clock) -> u64 {
 
 /// Returns the time in ms between storing a half message and its first transaction check.
 pub(crate) fn immunity_ms(config: &BrokerConfig, properties: &[u8]) -> u64 {
-    let asked = property::find(properties, property::CHECK_IMMUNITY_TIME_IN_SECONDS);
+    immunity_ms_of(config, property::find(properties, property::CHECK_IMMUNITY_TIME_IN_SECONDS))
+}
+
+/// Like [`immunity_ms`], given the value of the property.
+pub(crate) fn immunity_ms_of(config: &BrokerConfig, asked: Option<&[u8]>) -> u64 {
     let asked = asked.and_then(|text| std::str::from_utf8(text).ok()?.trim().parse::<u64>().ok());
     asked.map_or(config.transaction_timeout_ms, |seconds| seconds.saturating_mul(1_000))
 }
