@@ -264,7 +264,12 @@ impl Entry {
 
 /// The fault log: an append-only list of all faults in a run, ordered by true time.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger(Vec<Entry>);
+pub struct Ledger {
+    entries: Vec<Entry>,
+    /// The node of each shutdown request, and the index of the next entry. A request is not an entry
+    /// itself, because it excuses no violation of the guarantees that clients observe.
+    shutdown_requests: Vec<(String, usize)>,
+}
 
 impl Ledger {
     /// Creates an empty fault log.
@@ -277,23 +282,36 @@ impl Ledger {
     /// # Panics
     /// Panics if `at_ms` is earlier than the last entry.
     pub fn append(&mut self, at_ms: u64, node: impl Into<String>, fault: Fault) -> usize {
-        let index = self.0.len();
+        let index = self.entries.len();
         assert!(
-            self.0.last().is_none_or(|last| last.at_ms <= at_ms),
+            self.entries.last().is_none_or(|last| last.at_ms <= at_ms),
             "true time must not run backwards"
         );
-        self.0.push(Entry { index, at_ms, node: node.into(), fault });
+        self.entries.push(Entry { index, at_ms, node: node.into(), fault });
         index
+    }
+
+    /// Records that the running process of `node` was requested to shut down gracefully.
+    pub(crate) fn request_shutdown(&mut self, node: &str) {
+        self.shutdown_requests.push((node.to_owned(), self.entries.len()));
+    }
+
+    /// Returns true if the process that `end` terminated had been requested to shut down.
+    pub(crate) fn was_shutting_down(&self, end: &Entry) -> bool {
+        self.shutdown_requests.iter().filter(|(node, _)| *node == end.node).any(|(node, from)| {
+            let next_end = self.of(node).find(|entry| entry.index >= *from && entry.fault.ends());
+            next_end.is_some_and(|entry| entry.index == end.index)
+        })
     }
 
     /// Returns all entries, oldest first.
     pub fn entries(&self) -> &[Entry] {
-        &self.0
+        &self.entries
     }
 
     /// Returns the entries of `node`, oldest first.
     pub fn of<'a>(&'a self, node: &str) -> impl DoubleEndedIterator<Item = &'a Entry> {
-        self.0.iter().filter(move |entry| entry.node == node)
+        self.entries.iter().filter(move |entry| entry.node == node)
     }
 
     /// Returns the fault that terminated `node`, or `None` if the node is running.

@@ -315,6 +315,11 @@ impl Run {
         self.fault_on("n", fault);
     }
 
+    /// Records a request for a graceful shutdown of `node`.
+    pub(crate) fn request_shutdown(&mut self, node: &str) {
+        self.watch.shutdown_requested(node);
+    }
+
     /// Advances the clock by 1 ms and records a fault on `node`.
     pub(crate) fn fault_on(&mut self, node: &str, fault: Fault) {
         self.now_ms += 1;

@@ -54,6 +54,11 @@ impl Watch {
         self.ledger.append(at_ms, node, fault)
     }
 
+    /// Records that the running process of `node` was requested to shut down gracefully.
+    pub fn shutdown_requested(&mut self, node: &str) {
+        self.ledger.request_shutdown(node);
+    }
+
     /// Checks the startup of a node on an existing disk. The history must contain exactly the
     /// client events up to the time at which the disk images were taken.
     pub fn recovered(&mut self, recovery: &Recovery) {

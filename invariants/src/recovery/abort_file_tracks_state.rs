@@ -25,7 +25,8 @@ const CLAIM: Claim = Claim {
              failed startup does not count, nor does a restarted master that does not lead yet, \
              because both can close the store gracefully. After a lost \
              disk or a disk error, checks resume at the next successful startup, unless the node \
-             served and then had a fatal error, which must leave the abort file in place.",
+             served and then had a fatal error, which must leave the abort file in place. A crash \
+             after a requested shutdown has removed the file is checked as a graceful shutdown.",
 };
 
 /// Returns the fault log entry that terminated the node's last process.
@@ -79,6 +80,25 @@ fn was_recovering_tail(world: &World<'_>, node: &str, end: &Entry) -> bool {
         && world.ledger.of(node).rfind(is_step).is_some_and(is_restart)
 }
 
+/// Returns true if `end` is a crash during a requested shutdown that had removed the abort file.
+fn is_crash_after_shutdown(world: &World<'_>, end: &Entry, disk: &NodeDisk) -> bool {
+    end.fault != Fault::DiskLost
+        && world.ledger.was_shutting_down(end)
+        && !gave_up(world, &end.node, end)
+        && !disk.abort
+}
+
+/// Checks that a startup succeeded without modifying the log or the queues.
+fn check_clean_startup(recovery: &Recovery, found: &mut Found) {
+    let Recovery { end, before, after, .. } = recovery;
+    let is_same = *end == RecoveryEnd::Started
+        && before.log.records == after.log.records
+        && before.queues == after.queues;
+    found.check(is_same, [], || {
+        "the startup after a graceful shutdown failed or changed the log or queues".to_owned()
+    });
+}
+
 impl Invariant for AbortFileTracksState {
     fn claim(&self) -> &'static Claim {
         &CLAIM
@@ -104,14 +124,12 @@ impl Invariant for AbortFileTracksState {
                 found.check(!before.abort && !before.abort_is_durable(), [], || {
                     "the abort file exists after a graceful shutdown".to_owned()
                 });
-                let after = &recovery.after;
-                let is_same = recovery.end == RecoveryEnd::Started
-                    && before.log.records == after.log.records
-                    && before.queues == after.queues;
-                found.check(is_same, [], || {
-                    "the startup after a graceful shutdown failed or changed the log or queues"
-                        .to_owned()
-                });
+                check_clean_startup(recovery, found);
+            }
+            // Removing the file is the last step of a shutdown. A crash after that step is
+            // equivalent to a graceful shutdown, so the store must be clean.
+            Some(end) if is_crash_after_shutdown(world, end, before) => {
+                check_clean_startup(recovery, found);
             }
             Some(end) if end.fault != Fault::DiskLost => {
                 // A process that was killed before it served may not have created the file yet,
@@ -186,6 +204,31 @@ mod tests {
         run.fault(Fault::Started);
         run.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
         run.assert_green();
+    }
+
+    #[test]
+    fn crash_at_the_end_of_a_shutdown_must_leave_a_clean_store() {
+        let (mut clean, a) = run();
+        clean.request_shutdown("n");
+        clean.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
+        clean.assert_green();
+        let (mut truncated, a) = run();
+        truncated.request_shutdown("n");
+        truncated.restart(Fault::ProcessKill, disk(&[a]), raised(&[]));
+        truncated.assert_red(&[]);
+    }
+
+    #[test]
+    fn shutdown_request_applies_only_to_the_process_that_received_it() {
+        let (mut other_node, a) = run();
+        other_node.request_shutdown("other");
+        other_node.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
+        other_node.assert_red(&[]);
+        let (mut next_process, a) = run();
+        next_process.request_shutdown("n");
+        next_process.restart(Fault::ProcessKill, raised(&[a]), raised(&[a]));
+        next_process.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
+        next_process.assert_red(&[]);
     }
 
     #[test]

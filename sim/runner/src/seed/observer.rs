@@ -136,6 +136,11 @@ impl Observer {
         self.watch.fault(self.control.now_true_ms(), node, fault);
     }
 
+    /// Records that the running process of `node` was requested to shut down gracefully.
+    pub(crate) fn shutdown_requested(&mut self, node: &str) {
+        self.watch.shutdown_requested(node);
+    }
+
     /// Records that all faults end now.
     pub(crate) fn healed(&mut self) {
         self.healed_at_ms = Some(self.control.now_true_ms());

@@ -363,9 +363,8 @@ impl Director {
         }
         let Some(node) = self.control.find(&strike.node) else { return };
         let Some(faults) = inject::apply(&self.control, &strike) else { return };
-        if strike.kind == NemesisKind::Stop {
-            let Some(stop) = self.stops.get(&node) else { return };
-            stop.stop();
+        if strike.kind == NemesisKind::Stop && !self.request_shutdown(&node) {
+            return;
         }
         if let Some(class) = class::of_strike(&strike) {
             self.observer.count(&class);
@@ -403,6 +402,16 @@ impl Director {
         for fault in faults {
             self.observer.fault(node.name(), fault);
         }
+    }
+
+    /// Requests a graceful shutdown. Returns false if no server has been started on `node`.
+    fn request_shutdown(&mut self, node: &Node) -> bool {
+        let Some(stop) = self.stops.get(node) else { return false };
+        stop.stop();
+        if self.lives(node) {
+            self.observer.shutdown_requested(node.name());
+        }
+        true
     }
 
     /// Records possible split brain. A returning master may accept messages alongside the promoted

@@ -133,11 +133,8 @@ impl Director {
                 config.slave_catch_up_rate = Some(strike.bytes);
             }
         }
-        if let Some(stop) =
-            self.operations.unconverted.first().and_then(|it| self.stops.get(&it.node))
-        {
-            self.operations.is_converting = true;
-            stop.stop();
+        if let Some(node) = self.operations.unconverted.first().map(|it| it.node.clone()) {
+            self.operations.is_converting |= self.request_shutdown(&node);
         }
     }
 
