@@ -44,7 +44,14 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
         &[Fault(Kind::WipeDisk)],
         &[Fault(Kind::ReplaceMachine)],
     ]),
-    // The same applies if the master fails while its slave is on an empty disk.
+    // replication.md: a group continues if a minority has lost its disks. After a member of a group of
+    // five is removed, two of the four voters are not a minority.
+    Exclusion(&[
+        &[Fault(Kind::RemoveMember)],
+        &[Fault(Kind::WipeDisk)],
+        &[Fault(Kind::ReplaceMachine)],
+    ]),
+    // A pair also has no guarantee if the master fails while its slave is on an empty disk.
     Exclusion(&[PAIRS, DISK_LOSS, &[Fault(Kind::Promote)]]),
     // guarantees.md, Deduplication: a resent message is stored again under another broker name, after
     // the clock has jumped past the window, and if the original was lost or is corrupt.
@@ -54,3 +61,20 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     Exclusion(&[&[Resend], DISK_LOSS]),
     Exclusion(&[&[Resend], &[Fault(Kind::BitRot), Fault(Kind::MisdirectedWrite)]]),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn group_of_five_may_lose_two_disks_unless_a_member_is_removed() {
+        let is_excluded = |kinds: &[Kind]| {
+            let features = Vec::from_iter(kinds.iter().copied().map(Fault).chain([Raft5]));
+            EXCLUSIONS.iter().any(|exclusion| exclusion.matches(&features))
+        };
+        assert!(is_excluded(&[Kind::RemoveMember, Kind::WipeDisk, Kind::ReplaceMachine]));
+        assert!(!is_excluded(&[Kind::WipeDisk, Kind::ReplaceMachine]));
+        assert!(!is_excluded(&[Kind::RemoveMember, Kind::WipeDisk]));
+        assert!(!is_excluded(&[Kind::RemoveMember, Kind::ReplaceMachine]));
+    }
+}
