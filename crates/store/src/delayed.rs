@@ -1,5 +1,7 @@
 //! Listing and recalling pending delayed messages.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use message::record::{View, body_crc};
 use message::{PhysicalOffset, SysFlag, message_id, property, topic};
@@ -50,6 +52,10 @@ impl Store {
     ) -> Result<bool, ReadError> {
         let failed = |source| ReadError::Disk { offset: PhysicalOffset(0), source };
         let (mut scan, mut read) = (self.delays().index().scan(), 0);
+        // Simulated scans are otherwise too short to overlap with a merge or a delivery.
+        if runtime::buggify!("store: a scan of the delay index is slow") {
+            self.clock().sleep(Duration::from_millis(200)).await;
+        }
         while let Some(entry) = scan.next().map_err(failed)? {
             if entry.due_ms < from_ms || self.delays().index().is_done(&entry) {
                 continue;
