@@ -57,8 +57,12 @@ def run_loads(table: Table, name: str, server: Server, size: Size) -> None:
             table.add(name, work, **{"log MB/s": (log_bytes(server) - before[1]) / figures["seconds"] / 1e6})
         if work == PIPELINED:
             os.sync()
-            read = bench(server, "consume", "--topic", "pipelined", "--connections", 4, "--count", size["read"])
-            table.add(name, "catch-up reads", **{"messages/s": read["messagesPerSecond"], "server CPU-µs": read["cpu"]})
+            catch_up(table, name, server, size)
+
+
+def catch_up(table: Table, name: str, server: Server, size: Size) -> None:
+    read = bench(server, "consume", "--topic", "pipelined", "--connections", 4, "--count", size["read"])
+    table.add(name, "catch-up reads", **{"messages/s": read["messagesPerSecond"], "server CPU-µs": read["cpu"]})
 
 
 def log_bytes(server: Server) -> float:
@@ -86,7 +90,8 @@ def references(table: Table, scratch: Path, size: Size) -> None:
     try:
         for work in (PIPELINED, CONNECTIONS, TRANSACTIONS, BATCHES):
             table.add_sends(FLOOR, work, bench(floor, *LOADS[work], *duration))
-        # The floor has no messages to deliver, so it serves only the producers of this load.
+        catch_up(table, FLOOR, floor, size)
+        # The floor delivers no new messages, so it serves only the producers of this load.
         figures = bench(floor, "produce", *LOADS[TAILING][1:], *duration)
         values = {"end-to-end P99 ms": figures["latencyMicros"]["p99"] / 1000, "server CPU-µs": figures["cpu"]}
         table.add(FLOOR, TAILING, **values)

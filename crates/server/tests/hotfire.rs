@@ -418,6 +418,24 @@ fn benchmarks_report_their_results() {
 }
 
 #[test]
+fn floor_serves_the_send_and_catch_up_benchmarks() {
+    let mut floor = hotfire();
+    floor.args(["bench", "floor", "--listen", "127.0.0.1:0"]).stderr(Stdio::piped());
+    let (mut floor, mut line) = (floor.spawn().unwrap(), String::new());
+    let mut errors = BufReader::new(floor.stderr.take().unwrap());
+    errors.read_line(&mut line).unwrap();
+    let address = line.split([' ', ';']).nth(2).unwrap_or_default();
+    let outputs = ["produce", "consume"]
+        .map(|verb| run(&["bench", verb, "-n", address, "--json", "--count", "512"], ""));
+    floor.kill().unwrap();
+    floor.wait().unwrap();
+    for output in outputs {
+        let report: serde_json::Value = serde_json::from_str(&text_of(&output)).unwrap();
+        assert_eq!(report["messages"], 512, "{report}");
+    }
+}
+
+#[test]
 fn write_error_fails_but_closed_pipe_does_not() {
     let data = tempfile::tempdir().unwrap();
     let mut server = Standalone::start(data.path(), &[]);

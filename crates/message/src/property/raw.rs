@@ -29,13 +29,22 @@ pub fn find_all<'a, const N: usize>(raw: &'a [u8], names: [&str; N]) -> [Option<
 /// Iterates over the encoded name-value pairs. A trailing separator yields an empty pair.
 #[inline]
 pub fn pairs(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = Some(raw);
-    std::iter::from_fn(move || {
-        let all = rest?;
+    Pairs(Some(raw))
+}
+
+/// The iterator of [`pairs`], which contains the remaining bytes.
+struct Pairs<'a>(Option<&'a [u8]>);
+
+impl<'a> Iterator for Pairs<'a> {
+    type Item = &'a [u8];
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let all = self.0?;
         let end = position(VALUE_END, all);
-        rest = end.map(|end| &all[end + 1..]);
+        self.0 = end.map(|end| &all[end + 1..]);
         Some(&all[..end.unwrap_or(all.len())])
-    })
+    }
 }
 
 /// Splits an encoded pair into its name and its value, which is empty if there is no separator.
@@ -49,7 +58,7 @@ pub fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
 
 /// Returns the index of the first `separator`. Most pairs are so short that a call to `memchr` costs
 /// more than the search, so the first words are searched inline.
-#[inline]
+#[inline(always)]
 fn position(separator: u8, bytes: &[u8]) -> Option<usize> {
     const INLINE_LEN: usize = 64;
     const ONES: u64 = u64::from_le_bytes([1; 8]);

@@ -102,9 +102,9 @@ impl<'a> View<'a> {
     /// This check is needed because, after a power failure, a different message may occupy the
     /// offset that a client refers to.
     pub fn is_called(&self, id: &str) -> bool {
-        let key = self.property(crate::property::UNIQ_KEY).filter(|_| !id.is_empty());
+        let key = || self.property(crate::property::UNIQ_KEY);
         let place = || crate::message_id::encode(self.store_host, self.physical_offset);
-        key.is_none_or(|key| key == id.as_bytes() || place() == id)
+        id.is_empty() || key().is_none_or(|key| key == id.as_bytes() || place() == id)
     }
 
     /// Converts the view to an owned [`MessageExt`]. `record` must be the buffer from which this

@@ -1,15 +1,22 @@
 //! `hotfire bench floor`: a server that reads each frame and returns a fixed response.
 //!
-//! It uses the broker's runtime and connection code but stores nothing. A send benchmark against it
-//! therefore measures the cost of the network alone.
+//! It uses the broker's runtime and connection code but stores nothing. A send or catch-up benchmark
+//! against it therefore measures the cost of the network alone.
 
-use std::sync::Arc;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use clap::Args;
-use message::permission;
+use message::record::{Fields, body_crc};
+use message::{PhysicalOffset, QueueOffset, SysFlag, permission};
 use protocol::body::{BrokerData, QueueData, TopicRouteData};
 use protocol::fast::{SendReply, encode_send_reply, peek};
+use protocol::header::{
+    GetMaxOffsetResponseHeader, GetMinOffsetResponseHeader, PullMessageRequestHeader,
+    PullMessageResponseHeader,
+};
 use protocol::{Frame, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, FastPath, Outbox, Reply, Server, ServerConfig, Service};
 use runtime::Boxed;
@@ -22,6 +29,33 @@ use crate::failure::Failure;
 const NAME: &str = "floor";
 /// The message ID in every send response.
 const MESSAGE_ID: &str = "7F00000100002A9F0000000000000000";
+/// The reported length of every queue.
+const QUEUE_LEN: i64 = 1 << 20;
+/// The number of messages in every pull response.
+const PULLED_COUNT: usize = 32;
+
+/// The body of every pull response. Its messages have the default size of `bench produce`.
+static PULLED: LazyLock<Bytes> = LazyLock::new(|| {
+    let (body, host) = ([b'x'; 1024], SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let record = Fields {
+        queue_id: 0,
+        flag: 0,
+        queue_offset: QueueOffset(0),
+        physical_offset: PhysicalOffset(0),
+        sys_flag: SysFlag(0),
+        born_timestamp: 0,
+        born_host: host,
+        store_timestamp: 0,
+        store_host: host,
+        reconsume_times: 0,
+        prepared_transaction_offset: PhysicalOffset(0),
+        body_crc: body_crc(&body),
+        body: &body,
+        topic: NAME,
+        properties: &[b"UNIQ_KEY\x01", MESSAGE_ID.as_bytes()],
+    };
+    record.encode().repeat(PULLED_COUNT).into()
+});
 
 /// Arguments of `bench floor`.
 #[derive(Debug, Args)]
@@ -57,12 +91,42 @@ impl Service for Floor {
         connection: Connection,
         request: RemotingCommand,
     ) -> Boxed<'static, Option<Reply>> {
-        let mut response = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
-        if request.request_code() == RequestCode::GET_ROUTEINFO_BY_TOPIC {
-            response = response.with_body(route(connection.local_addr().to_string()).encode());
-        }
+        let response = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
+        let response = match request.request_code() {
+            RequestCode::GET_ROUTEINFO_BY_TOPIC => {
+                response.with_body(route(connection.local_addr().to_string()).encode())
+            }
+            RequestCode::GET_MIN_OFFSET => {
+                response.with_header(&GetMinOffsetResponseHeader { offset: 0 })
+            }
+            RequestCode::GET_MAX_OFFSET => {
+                response.with_header(&GetMaxOffsetResponseHeader { offset: QUEUE_LEN })
+            }
+            RequestCode::PULL_MESSAGE => pull_response(&request),
+            _ => response,
+        };
         Box::pin(std::future::ready(Some(response.into())))
     }
+
+    fn is_quick(&self, _: &RemotingCommand) -> bool {
+        true
+    }
+}
+
+/// Returns the fixed messages. A pull at the end of the queue fails, because no message will arrive.
+fn pull_response(request: &RemotingCommand) -> RemotingCommand {
+    let from = request.header().map(|header: PullMessageRequestHeader| header.queue_offset);
+    let Ok(from @ ..QUEUE_LEN) = from else {
+        return RemotingCommand::response_to(request, ResponseCode::SYSTEM_ERROR)
+            .with_remark("the floor server does not deliver new messages");
+    };
+    let header = PullMessageResponseHeader {
+        next_begin_offset: from + PULLED_COUNT as i64,
+        max_offset: QUEUE_LEN,
+        ..PullMessageResponseHeader::default()
+    };
+    let response = RemotingCommand::response_to(request, ResponseCode::SUCCESS);
+    response.with_header(&header).with_body(PULLED.clone())
 }
 
 impl FastPath for Floor {
