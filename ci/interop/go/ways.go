@@ -232,7 +232,8 @@ func pullsFrom(p rocketmq.Producer) error {
 		came = append(came, string(msg.Body))
 	}
 	if fmt.Sprint(came) != "[pulls-4 pulls-5 pulls-6]" || result.NextBeginOffset != 7 || result.MaxOffset != 10 {
-		return fmt.Errorf("%v: %v", came, result)
+		return fmt.Errorf("received %v with status %d, next offset %d and maximum offset %d",
+			came, result.Status, result.NextBeginOffset, result.MaxOffset)
 	}
 	return nil
 }

@@ -23,7 +23,9 @@ use crate::consume::subscription::{Filter, unsupported};
 use crate::limiter::{Limiter, Permit};
 use crate::metadata::tables::Tables;
 use crate::metrics::statistics::Statistics;
-use crate::query::queue_offset::{CATCH_UP_WAIT_MAX, bytes_behind, still_recovering};
+use crate::query::queue_offset::{
+    CATCH_UP_WAIT_MAX, await_acknowledged, bytes_behind, still_recovering,
+};
 use crate::replicated::change::{Change, GroupOffset};
 use crate::response::{HandlerResult, RETRY_AFTER_OVERLOAD_MS, Refusal};
 use crate::send::admission::SEE_FAQ;
@@ -237,7 +239,8 @@ impl Pull {
 
 /// Reads messages. At the end of the queue, waits for a matching message if the client allows long
 /// polling. While the queue is being recovered after a restart, waits in any case, because its end
-/// is not yet known.
+/// is not yet known. An offset is reported as too high only after the acknowledged messages are
+/// visible, because the consumer would otherwise move back from a valid offset.
 ///
 /// The request is validated again after each wait. Otherwise, if the group changed its subscription
 /// during the wait, the old filter would skip messages that match the new one.
@@ -251,6 +254,7 @@ async fn read_or_wait(
     let begun = cx.clock.monotonic();
     let mut from = pull.from;
     let mut has_waited = false;
+    let mut is_end_current = false;
     loop {
         // Check before reading, so that the response never reports a lower queue end than before
         // the restart.
@@ -271,6 +275,17 @@ async fn read_or_wait(
         } else {
             code_of(&result, from)?
         };
+        if code == ResponseCode::PULL_OFFSET_MOVED
+            && !is_end_current
+            && result.max_offset < from.min(pull.queue.appended_end())
+        {
+            let held = (permit.pause(), connection.suspend());
+            Box::pin(await_acknowledged(cx.clock, cx.store, &pull.queue)).await?;
+            drop(held);
+            is_end_current = true;
+            pull = admit(cx, connection, header).await?;
+            continue;
+        }
         let nothing = code == ResponseCode::PULL_NOT_FOUND;
         // If the new messages do not match the filter, keep waiting after them.
         let unwanted = nothing

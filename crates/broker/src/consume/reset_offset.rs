@@ -20,7 +20,7 @@ use crate::consume::offsets::Offsets;
 use crate::consume::progress::known_topic;
 use crate::metadata::tables::Tables;
 use crate::pop::table::PopTable;
-use crate::query::queue_offset::{CATCH_UP_WAIT_MAX, find_recovered_within};
+use crate::query::queue_offset::find_current;
 use crate::replicated::change::{Change, GroupOffset};
 use crate::replicated::log::Ticket;
 use crate::response::{HandlerResult, Refusal, success};
@@ -72,8 +72,7 @@ async fn target_offset(
     queue_id: i32,
 ) -> Result<i64, Refusal> {
     let topic = &header.topic;
-    let queue =
-        find_recovered_within(cx.clock, cx.store, topic, queue_id, CATCH_UP_WAIT_MAX).await?;
+    let queue = find_current(cx.clock, cx.store, topic, queue_id).await?;
     let range = queue.as_ref().map(|queue| (queue.min_offset().0, queue.max_offset().0));
     let (min, max) = range.map_or((0, 0), |(min, max)| (min as i64, max as i64));
     // `isForce` does not apply here, because mqadmin never sets it together with an offset.

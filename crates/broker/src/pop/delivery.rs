@@ -308,10 +308,10 @@ impl Selection {
             self.delivered.push((view.queue_offset.0, Lease { deliveries: 1, ..Lease::default() }));
             next = next.max(view.queue_offset.0 + 1);
         }
-        // The group's offset moves back only if it is beyond the end of the queue.
+        // The group's offset moves back only if it is also beyond the messages that are not visible.
         let is_beyond_end = self.delivered.is_empty()
             && matches!(new.status, GetStatus::OffsetOverflowBadly | GetStatus::NoMessageInQueue)
-            && next > self.queue.known_end().0;
+            && next > self.queue.known_end().max(self.queue.appended_end()).0;
         self.update.next =
             if is_beyond_end { new.next_begin.0 } else { next.max(new.next_begin.0) };
         self.records.extend(new.messages);

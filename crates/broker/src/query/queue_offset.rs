@@ -11,11 +11,12 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, ResponseCode};
 use runtime::Clock;
+use runtime::sync::{Either, race};
 use store::{Boundary, QueueHandle, ReadError, Store};
 
 use crate::response::{HandlerResult, Refusal, success};
 
-/// Maximum time that a query waits after a restart for the recovered messages of a queue to become
+/// Maximum time that a request waits for the recovered or acknowledged messages of a queue to become
 /// visible.
 pub(crate) const CATCH_UP_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -23,18 +24,46 @@ fn find(store: &Store, topic: &str, queue_id: i32) -> Option<QueueHandle> {
     store.find_queue(topic, u32::try_from(queue_id).ok()?)
 }
 
-/// Returns the queue once all of its recovered messages are visible. Until then its end is unknown
-/// and must not be reported.
-pub(crate) async fn find_recovered(
+/// Returns the queue once all of its recovered and acknowledged messages are visible.
+pub(crate) async fn find_current(
     clock: &Clock,
     store: &Store,
     topic: &str,
     queue_id: i32,
 ) -> Result<Option<QueueHandle>, Refusal> {
-    find_recovered_within(clock, store, topic, queue_id, CATCH_UP_WAIT_MAX).await
+    let queue = find_recovered_within(clock, store, topic, queue_id, CATCH_UP_WAIT_MAX).await?;
+    if let Some(queue) = &queue {
+        await_acknowledged(clock, store, queue).await?;
+    }
+    Ok(queue)
 }
 
-/// Like [`find_recovered`], but waits for at most `wait_max`.
+/// Waits until the queue's acknowledged messages are visible. A send is acknowledged before it is
+/// dispatched, so a client can know an offset beyond the visible end of the queue.
+pub(crate) async fn await_acknowledged(
+    clock: &Clock,
+    store: &Store,
+    queue: &QueueHandle,
+) -> Result<(), Refusal> {
+    let appended = queue.appended_end().0;
+    if queue.max_offset().0 >= appended {
+        return Ok(());
+    }
+    // The queue's last messages may never be acknowledged. The store's progress excludes them, but
+    // advances only after the queue entries are written.
+    let acknowledged = store.dispatched().wait(store.promised().reached());
+    let visible = race(queue.dispatched().wait(appended), acknowledged);
+    if let Ok(Either::Left(Ok(())) | Either::Right(Ok(()))) =
+        clock.timeout(CATCH_UP_WAIT_MAX, visible).await
+    {
+        return Ok(());
+    }
+    let remark = format!("the latest messages of {queue:?} are not visible yet; try again");
+    Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark))
+}
+
+/// Returns the queue once all of its recovered messages are visible, waiting for at most `wait_max`.
+/// Until then its end is unknown and must not be reported.
 pub(crate) async fn find_recovered_within(
     clock: &Clock,
     store: &Store,
@@ -73,7 +102,7 @@ pub(crate) async fn search(
     let upper = header.boundary_type.as_deref().is_some_and(|b| b.eq_ignore_ascii_case("UPPER"));
     let boundary = if upper { Boundary::Upper } else { Boundary::Lower };
     let timestamp = u64::try_from(header.timestamp).unwrap_or(0);
-    let offset = match find_recovered(clock, store, &header.topic, header.queue_id).await? {
+    let offset = match find_current(clock, store, &header.topic, header.queue_id).await? {
         Some(queue) => {
             store.search_offset(&queue, timestamp, boundary).await.map_err(unreadable)?.0 as i64
         }
@@ -86,14 +115,7 @@ pub(crate) async fn search(
 /// A new group starts at this offset, and must not receive messages that predate it.
 pub(crate) async fn max(clock: &Clock, store: &Store, request: &RemotingCommand) -> HandlerResult {
     let header: GetMaxOffsetRequestHeader = request.header()?;
-    let queue = find_recovered(clock, store, &header.topic, header.queue_id).await?;
-    if let Some(queue) = queue.as_ref().filter(|queue| queue.max_offset() < queue.appended_end()) {
-        let dispatched = store.dispatched().wait(store.promised().reached());
-        if !matches!(clock.timeout(CATCH_UP_WAIT_MAX, dispatched).await, Ok(Ok(()))) {
-            let remark = format!("the latest messages of {queue:?} are not visible yet; try again");
-            return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark));
-        }
-    }
+    let queue = find_current(clock, store, &header.topic, header.queue_id).await?;
     let offset = queue.map_or(0, |queue| queue.max_offset().0 as i64);
     Ok(success(request).with_header(&GetMaxOffsetResponseHeader { offset }).into())
 }
@@ -113,7 +135,7 @@ pub(crate) async fn earliest_time(
     request: &RemotingCommand,
 ) -> HandlerResult {
     let header: GetEarliestMsgStoreTimeRequestHeader = request.header()?;
-    let earliest = match find_recovered(clock, store, &header.topic, header.queue_id).await? {
+    let earliest = match find_current(clock, store, &header.topic, header.queue_id).await? {
         Some(queue) => store.earliest_time(&queue).await.map_err(unreadable)?,
         None => None,
     };

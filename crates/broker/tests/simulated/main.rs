@@ -14,6 +14,7 @@ mod cluster_secret;
 mod dead_letters;
 mod delay;
 mod deployment;
+mod dispatch_lag;
 mod durability;
 mod failover;
 mod flow;

@@ -24,13 +24,13 @@ use crate::scene::{
 
 /// A popped message and its receipt handle in the clients' format.
 #[derive(Clone, Debug)]
-struct Popped {
+pub(crate) struct Popped {
     message: MessageExt,
     handle: String,
 }
 
 impl Popped {
-    fn body(&self) -> &str {
+    pub(crate) fn body(&self) -> &str {
         std::str::from_utf8(&self.message.message.body).expect("text")
     }
 
@@ -79,7 +79,7 @@ fn popped(answer: &RemotingCommand) -> Vec<Popped> {
     messages.into_iter().map(|message| Popped { handle: handle(&message), message }).collect()
 }
 
-async fn pop(scene: &Scene) -> Vec<Popped> {
+pub(crate) async fn pop(scene: &Scene) -> Vec<Popped> {
     pop_with(scene, &header()).await
 }
 
