@@ -32,8 +32,9 @@ struct Acked {
 
 const CLAIM: Claim = Claim {
     id: "Q8",
-    sentence: "A pull at or below the offset of a message that was acknowledged more than 10 s \
-               earlier never reports that there are no messages.",
+    sentence: "A pull at or below the offset of an acknowledged message never reports that the \
+               offset is too high, and 10 s after the acknowledgement it never reports that there \
+               are no messages.",
     source: "dispatch lags the log; Jepsen's real-time lag",
     limits: "Covers readers outside consumer groups. The time limit restarts after a startup or \
              stall, and a full disk adds a minute. After a disk error, nothing is checked until a \
@@ -78,7 +79,11 @@ impl VisibleInTime {
         if !world.calm(&pull.queue, since_ms) || !world.is_served(&pull.queue) {
             return;
         }
-        let due = &acked[..acked.partition_point(|acked| acked.at_ms <= since_ms)];
+        // The replica that acknowledged a message knows its offset before the message is visible.
+        let knows_all = pull.status == PullStatus::Illegal
+            && world.is_one_copy(&pull.queue, (pull.started_ms, event.at_ms));
+        let due_ms = if knows_all { pull.started_ms - 1 } else { since_ms };
+        let due = &acked[..acked.partition_point(|acked| acked.at_ms <= due_ms)];
         let Some(last) = due.last() else { return };
         let hidden = || due.iter().filter(|acked| acked.offset >= pull.from);
         let sents = || hidden().filter_map(|acked| world.history.sent(acked.id));
@@ -128,6 +133,21 @@ mod tests {
         run.pass(2 * VISIBLE_MS_MAX);
         nothing_at(&mut run, 0);
         run.assert_green();
+    }
+
+    #[test]
+    fn rejected_offset_of_a_recent_message_fails() {
+        let mut run = Run::new(VisibleInTime::default(), Flush::Sync);
+        run.pass(VISIBLE_MS_MAX + 1);
+        run.send(0, 0);
+        run.send(1, 1);
+        run.pass(1);
+        let (started_ms, max) = (run.now_ms(), QueueOffset(0));
+        for (status, from) in [(PullStatus::NotFound, 1), (PullStatus::Illegal, 3)] {
+            run.event(What::Pulled(Pull { started_ms, status, max, ..pull(from) }));
+        }
+        run.event(What::Pulled(Pull { started_ms, status: PullStatus::Illegal, max, ..pull(1) }));
+        run.assert_red(&[2, 3, 6]);
     }
 
     #[test]
