@@ -128,8 +128,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         queue_entries: checkpointed.queue_entries,
         log_first: first,
     });
-    let is_follower = config.copies == Copies::Followed;
-    let log_view = queues::LogView::new(&segments, &quarantine, checkpointed, is_follower);
+    let log_view = queues::LogView::new(&segments, &quarantine, checkpointed);
     let whole = queues::restore_offsets(disk, layout, &queues, stamp).await?
         || queues::cut(&queues, &log_view).await?;
     // Repeat this for all queues, including those whose files reappeared after a power loss and

@@ -149,20 +149,13 @@ pub(super) struct LogView<'a> {
     pub(super) quarantine: &'a Quarantine,
     /// The checkpoint covers everything below this offset.
     pub(super) checkpointed: u64,
-    /// True if the log continues with the records of a leader.
-    is_follower: bool,
     /// For each segment, the offset up to which it has been scanned for corruption.
     examined: Mutex<BTreeMap<u64, u64>>,
 }
 
 impl<'a> LogView<'a> {
-    pub(super) fn new(
-        log: &'a SegmentSet,
-        quarantine: &'a Quarantine,
-        checkpointed: u64,
-        is_follower: bool,
-    ) -> Self {
-        Self { log, quarantine, checkpointed, is_follower, examined: Mutex::default() }
+    pub(super) fn new(log: &'a SegmentSet, quarantine: &'a Quarantine, checkpointed: u64) -> Self {
+        Self { log, quarantine, checkpointed, examined: Mutex::default() }
     }
 
     /// Returns true if the log is corrupt at the checkpointed `offset`, in which case an entry that
@@ -202,10 +195,10 @@ pub(super) async fn cut(queues: &Queues, log_view: &LogView<'_>) -> Result<bool,
 
 async fn cut_one(queues: &Queues, queue: &Arc<Queue>, log_view: &LogView<'_>) -> io::Result<bool> {
     remove_misaligned_files(queue).await?;
-    let mut scanned = checkpointed_end(queue, log_view.checkpointed).await?;
-    if let Some(end) = scanned.filter(|_| log_view.is_follower) {
-        scanned = Some(before_fillers(queue, end).await?);
-    }
+    let scanned = match checkpointed_end(queue, log_view.checkpointed).await? {
+        Some(end) => before_fillers(queue, end).await?,
+        None => None,
+    };
     let end = match scanned {
         Some(scanned) => matching_end(queue, log_view, scanned).await?,
         None => None,
@@ -278,18 +271,23 @@ async fn checkpointed_end(queue: &Queue, checkpointed: u64) -> io::Result<Option
     in_order(queue, file.first()..low, checkpointed).await.map(Some)
 }
 
-/// Returns the offset of the fillers between the last message and `end`.
+/// Returns the offset after the last entry before `end` that is not a filler, if there is one.
 ///
-/// They stand for corrupt records, which recovery may truncate. The leader then sends those records
-/// again, and dispatch needs their queue offsets. Otherwise dispatch writes the fillers again.
-async fn before_fillers(queue: &Queue, end: u64) -> io::Result<u64> {
-    let first = queue.spans().first().map_or(end, |span| span.first());
-    for at in (first.max(end.saturating_sub(LAST_ENTRIES))..end).rev() {
-        if !queue.entry(at).await?.is_some_and(|entry| entry.is_filler()) {
-            return Ok(at + 1);
+/// Trailing fillers stand for corrupt records, which recovery may truncate. Another replica then
+/// sends those records again, even to a master, and dispatch needs their queue offsets. Otherwise
+/// dispatch writes the fillers again.
+async fn before_fillers(queue: &Queue, mut end: u64) -> io::Result<Option<u64>> {
+    let filler = Entry::FILLER.encode();
+    while let Some(file) = end.checked_sub(1).and_then(|last| queue.span(last)) {
+        let from = file.first().max(end.saturating_sub(LAST_ENTRIES));
+        let entries = queue.entries(from, end - from).await?;
+        let mut entries = entries.chunks_exact(ENTRY_LEN as usize);
+        if let Some(last) = entries.rposition(|entry| entry != filler) {
+            return Ok(Some(from + last as u64 + 1));
         }
+        end = from;
     }
-    Ok(end)
+    Ok(None)
 }
 
 /// Returns true if there is an entry at `at` and the checkpoint covers it.

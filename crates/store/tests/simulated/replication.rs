@@ -350,34 +350,60 @@ fn log_can_be_truncated_inside_a_quarantined_range() {
     });
 }
 
-/// The filler stayed after the truncation, so the record that was sent again got no queue entry.
-#[test]
-fn follower_drops_the_fillers_of_a_truncated_corrupt_range() {
+/// Replicates `valid` messages, a corrupt range of `corrupt` messages and one more message. Then
+/// truncates the range, reopens the store as `copies`, and replicates the same messages again.
+fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, corrupt: u64) {
     let world = World::new(9);
     let (one, two) = (world.node("one"), world.node("two"));
     world.block_on(async {
-        let config = small(FlushMode::Sync);
+        let config = StoreConfig { segment_size: 256 << 10, ..small(FlushMode::Sync) };
         let master = open(&world, &one, config.clone()).await.unwrap();
         let copy = open(&world, &two, replica_config(&config)).await.unwrap();
+        append(&master, &master.queue("Other", 0), b"other").await.unwrap();
         let queue = master.queue("Orders", 0);
-        let from = append(&master, &queue, b"one").await.unwrap().end;
+        for _ in 0..valid {
+            append(&master, &queue, b"valid").await.unwrap();
+        }
         master.flush().await.unwrap();
         catch_up(&world, &master, &copy).await;
-        let to = append(&master, &queue, b"two").await.unwrap().end;
-        append(&master, &queue, b"three").await.unwrap();
+        let from = master.appended().reached();
+        for _ in 0..corrupt {
+            append(&master, &queue, b"corrupt").await.unwrap();
+        }
+        let to = master.appended().reached();
+        append(&master, &queue, b"last").await.unwrap();
         master.flush().await.unwrap();
         copy.append_copied(&Part::Damaged { from, to }).await.unwrap();
         catch_up(&world, &master, &copy).await;
-        // Wait for a checkpoint that covers the filler.
+        // Wait for a checkpoint that covers the fillers.
         world.sleep(Duration::from_secs(5)).await;
 
         copy.cut_at_next_open(from).await.unwrap();
         world.restart(&two);
-        let copy = open(&world, &two, replica_config(&config)).await.unwrap();
-        assert_eq!(copy.queue("Orders", 0).max_offset().0, 1);
+        let copy = open(&world, &two, StoreConfig { copies, ..config }).await.unwrap();
+        assert_eq!(copy.queue("Orders", 0).max_offset().0, valid, "{copies:?}");
         catch_up(&world, &master, &copy).await;
-        assert_eq!(read_everything(&copy).await.len(), 3);
+        assert_eq!(read_everything(&copy).await.len() as u64, valid + corrupt + 2, "{copies:?}");
     });
+}
+
+/// A filler that stays after a truncation hides the record that is replicated again. A master also
+/// replicates, when it recovers its log tail from a slave.
+#[test]
+fn fillers_of_a_truncated_corrupt_range_are_dropped_in_every_role() {
+    for copies in [Copies::Followed, Copies::Counted, Copies::Ignored] {
+        assert_truncated_fillers_are_dropped(copies, 1, 1);
+    }
+}
+
+#[test]
+fn fillers_of_a_truncated_corrupt_range_are_dropped_at_the_start_of_a_queue() {
+    assert_truncated_fillers_are_dropped(Copies::Followed, 0, 1);
+}
+
+#[test]
+fn fillers_of_a_long_truncated_corrupt_range_are_dropped() {
+    assert_truncated_fillers_are_dropped(Copies::Followed, 1, 600);
 }
 
 /// Opens a master with three flushed messages, of which the first is dispatched. Then corrupts the
