@@ -317,11 +317,11 @@ async fn in_order(queue: &Queue, range: Range<u64>, checkpointed: u64) -> io::Re
     Ok(at)
 }
 
-/// Returns the offset after the last entry before `end` that [`matches()`] its record.
+/// Returns the offset after the last entry before `end` that [`matches()`] its record. Skips the
+/// fillers before a mismatch, because the entries before those fillers may not be checkpointed.
 async fn matching_end(queue: &Queue, log_view: &LogView<'_>, end: u64) -> io::Result<Option<u64>> {
-    let Some(first) = queue.spans().first().copied() else { return Ok(None) };
-    let mut end = end;
-    while end > first.first() {
+    let mut next = Some(end);
+    while let Some(end) = next {
         if matches(queue, log_view, end - 1).await? {
             return Ok(Some(end));
         }
@@ -332,7 +332,7 @@ async fn matching_end(queue: &Queue, log_view: &LogView<'_>, end: u64) -> io::Re
             at = end - 1,
             "a ConsumeQueue entry does not match its record"
         );
-        end -= 1;
+        next = before_fillers(queue, end - 1).await?;
     }
     Ok(None)
 }

@@ -350,9 +350,10 @@ fn log_can_be_truncated_inside_a_quarantined_range() {
     });
 }
 
-/// Replicates `valid` messages, a corrupt range of `corrupt` messages and one more message. Then
-/// truncates the range, reopens the store as `copies`, and replicates the same messages again.
-fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, corrupt: u64) {
+/// Replicates `valid` messages, and then alternating runs of corrupt and valid messages with the
+/// lengths in `runs`. Then truncates those runs, reopens the store as `copies`, and replicates the
+/// same messages again.
+fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, runs: &[u64]) {
     let world = World::new(9);
     let (one, two) = (world.node("one"), world.node("two"));
     world.block_on(async {
@@ -367,14 +368,19 @@ fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, corrupt: u64
         master.flush().await.unwrap();
         catch_up(&world, &master, &copy).await;
         let from = master.appended().reached();
-        for _ in 0..corrupt {
-            append(&master, &queue, b"corrupt").await.unwrap();
+        for (number, len) in runs.iter().enumerate() {
+            let from = master.appended().reached();
+            for _ in 0..*len {
+                append(&master, &queue, b"truncated").await.unwrap();
+            }
+            master.flush().await.unwrap();
+            if number % 2 == 0 {
+                let to = master.appended().reached();
+                copy.append_copied(&Part::Damaged { from, to }).await.unwrap();
+            } else {
+                catch_up(&world, &master, &copy).await;
+            }
         }
-        let to = master.appended().reached();
-        append(&master, &queue, b"last").await.unwrap();
-        master.flush().await.unwrap();
-        copy.append_copied(&Part::Damaged { from, to }).await.unwrap();
-        catch_up(&world, &master, &copy).await;
         // Wait for a checkpoint that covers the fillers.
         world.sleep(Duration::from_secs(5)).await;
 
@@ -383,7 +389,8 @@ fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, corrupt: u64
         let copy = open(&world, &two, StoreConfig { copies, ..config }).await.unwrap();
         assert_eq!(copy.queue("Orders", 0).max_offset().0, valid, "{copies:?}");
         catch_up(&world, &master, &copy).await;
-        assert_eq!(read_everything(&copy).await.len() as u64, valid + corrupt + 2, "{copies:?}");
+        let count = 1 + valid + runs.iter().sum::<u64>();
+        assert_eq!(read_everything(&copy).await.len() as u64, count, "{copies:?}");
     });
 }
 
@@ -392,18 +399,24 @@ fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, corrupt: u64
 #[test]
 fn fillers_of_a_truncated_corrupt_range_are_dropped_in_every_role() {
     for copies in [Copies::Followed, Copies::Counted, Copies::Ignored] {
-        assert_truncated_fillers_are_dropped(copies, 1, 1);
+        assert_truncated_fillers_are_dropped(copies, 1, &[1, 1]);
     }
 }
 
 #[test]
 fn fillers_of_a_truncated_corrupt_range_are_dropped_at_the_start_of_a_queue() {
-    assert_truncated_fillers_are_dropped(Copies::Followed, 0, 1);
+    assert_truncated_fillers_are_dropped(Copies::Followed, 0, &[1, 1]);
 }
 
 #[test]
 fn fillers_of_a_long_truncated_corrupt_range_are_dropped() {
-    assert_truncated_fillers_are_dropped(Copies::Followed, 1, 600);
+    assert_truncated_fillers_are_dropped(Copies::Followed, 1, &[600, 1]);
+}
+
+/// The second filler starts a queue file, which makes the whole previous file appear checkpointed.
+#[test]
+fn fillers_of_two_truncated_corrupt_ranges_are_dropped() {
+    assert_truncated_fillers_are_dropped(Copies::Followed, 1, &[1, 18, 1, 1]);
 }
 
 /// Opens a master with three flushed messages, of which the first is dispatched. Then corrupts the
