@@ -32,7 +32,8 @@ impl Ha {
         race(work, race(repairing, self.repair_quarantined_loop())).await;
     }
 
-    /// Tries to repair quarantined ranges immediately, and then with exponential backoff.
+    /// Tries to repair quarantined ranges immediately, then with exponential backoff, and whenever a
+    /// read is about to skip a quarantined message.
     async fn repair_quarantined_loop(&self) {
         let mut backoff = BACKOFF_MIN;
         loop {
@@ -41,7 +42,7 @@ impl Ha {
                 Ok(false) => {}
                 Err(error) => tracing::error!(%error, "failed to repair quarantined ranges"),
             }
-            self.0.handles.clock.sleep(backoff).await;
+            race(self.0.handles.clock.sleep(backoff), self.0.store.repair_requested()).await;
             backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }

@@ -109,6 +109,39 @@ pub(crate) async fn get(
     wants: Option<RecordFilter<'_>>,
     on_loss: OnLoss,
 ) -> GetResult {
+    if on_loss == OnLoss::Skip && log.quarantine().is_used() && log.can_repair() {
+        return Box::pin(read_or_repair(log, request, wants)).await;
+    }
+    read(log, request, wants, on_loss).await
+}
+
+/// Reads up to the first corrupt message. If the read starts at that message, requests a repair
+/// before skipping it, because a replica may have returned since the last attempt.
+async fn read_or_repair(
+    log: &CommitLog,
+    request: &GetRequest<'_>,
+    wants: Option<RecordFilter<'_>>,
+) -> GetResult {
+    let result = read(log, request, wants, OnLoss::Stop).await;
+    if (result.status, result.next_begin) != (GetStatus::MessageWasRemoving, request.from) {
+        return result;
+    }
+    match log.request_repair().await {
+        Ok(()) => read(log, request, wants, OnLoss::Skip).await,
+        Err(cause) => {
+            tracing::warn!(queue = ?request.queue, %cause, "failed to read a repaired message");
+            GetResult { status: GetStatus::ReadFailed, ..result }
+        }
+    }
+}
+
+/// Checks the requested offset against the queue's bounds, and scans from it if it is within them.
+async fn read(
+    log: &CommitLog,
+    request: &GetRequest<'_>,
+    wants: Option<RecordFilter<'_>>,
+    on_loss: OnLoss,
+) -> GetResult {
     let queue = request.queue.queue();
     // Read this before the visible end. Any recovered message that is not visible by then will
     // become visible later.

@@ -86,9 +86,19 @@ impl Quarantine {
         })
     }
 
+    /// Returns false if no corrupt range or queue entry is known. Takes no lock.
+    pub(crate) fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Acquire)
+    }
+
+    /// Returns true if no range is quarantined.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.ranges.read().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
     /// Returns the end of the quarantined range that contains `offset`, if there is one.
     pub(crate) fn end_of(&self, offset: u64) -> Option<u64> {
-        if !self.is_used.load(Ordering::Acquire) {
+        if !self.is_used() {
             return None;
         }
         let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
@@ -111,7 +121,7 @@ impl Quarantine {
 
     /// Returns true if the entry at `queue_offset` is known to be corrupt.
     pub(crate) fn is_corrupt_entry(&self, queue: &Queue, queue_offset: u64) -> bool {
-        if !self.is_used.load(Ordering::Acquire) {
+        if !self.is_used() {
             return false;
         }
         let key = (queue.topic().to_owned(), queue.queue_id(), queue_offset);

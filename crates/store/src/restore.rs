@@ -51,6 +51,7 @@ pub(crate) async fn restore(
                     "these queues lack repaired messages; the next startup rebuilds them"
                 );
                 list_for_rebuild(log, disk, layout, lacking).await?;
+                log.note_pending_rebuild();
                 needs_opening = true;
             }
             let rest = log.quarantine().release(range.from..range.from + bytes.len() as u64);
@@ -59,7 +60,7 @@ pub(crate) async fn restore(
         }
         Ok(())
     };
-    match restored.await {
+    match log.attempt_repair(restored).await {
         Err(error) if !needs_opening => Err(error),
         // An error must not hide that a restart is needed. The failed step is retried after the
         // restart.

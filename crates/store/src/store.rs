@@ -443,6 +443,12 @@ impl Store {
         crate::restore::restore(log, queues, disk, layout).await
     }
 
+    /// Waits until a read is about to skip a quarantined message. The read waits briefly for the
+    /// next call of [`Store::repair_quarantined`].
+    pub async fn repair_requested(&self) {
+        self.0.log.repair_requested().await;
+    }
+
     /// Returns the number of corrupt ranges repaired since the store opened.
     pub fn repairs(&self) -> u64 {
         self.0.log.repairs()

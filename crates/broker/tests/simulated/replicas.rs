@@ -589,6 +589,28 @@ fn corrupt_message_is_repaired_from_an_intact_replica() {
 }
 
 #[test]
+fn quarantined_message_is_skipped_only_while_its_replica_is_unreachable() {
+    run(1, (FlushMode::Sync, Role::SyncMaster), |pair| async move {
+        pair.until_in_sync(0, 1).await;
+        for body in ["<first>", "<second>", "<third>"] {
+            assert_eq!(pair.send(0, body).await.unwrap().code, ResponseCode::SUCCESS);
+        }
+        pair.control.sleep(SECOND).await;
+        sim::fault::partition::both_ways(&pair.control, &pair.nodes[0], &pair.nodes[1]);
+        pair.corrupt(0, "<second>");
+        // The first pull quarantines the message, and the second requests a repair in vain.
+        for _ in 0..2 {
+            assert_eq!(Pulled::of(pair.pull(0, 1).await).bodies(), ["<third>"]);
+            // The backoff between periodic attempts grows to a minute.
+            pair.control.sleep(100 * SECOND).await;
+        }
+        sim::fault::partition::heal_all(&pair.control);
+        let bodies = pair.everything(0).await.into_values();
+        assert_eq!(bodies.collect::<Vec<_>>(), ["<first>", "<second>", "<third>"]);
+    });
+}
+
+#[test]
 fn a_slave_does_not_skip_a_corrupt_message_until_it_is_promoted() {
     for master_returns in [true, false] {
         run(1, (FlushMode::Sync, Role::SyncMaster), |pair| async move {

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use message::record::{MAGIC_BLANK, View};
+use runtime::sync::Watermark;
 use tokio::sync::{mpsc, oneshot};
 
 use super::read::check;
@@ -66,4 +67,9 @@ pub(super) struct Repairs {
     /// The channel that reports corrupt ranges to the replication layer.
     pub(super) reports: Mutex<Option<mpsc::Sender<Damage>>>,
     pub(super) count: AtomicU64,
+    /// The number of repair attempts that readers have requested for the quarantined ranges.
+    pub(super) requested: Watermark,
+    /// The number of those requests that a finished attempt covers. It is closed once repaired
+    /// messages become readable only after a restart.
+    pub(super) attempted: Watermark,
 }

@@ -8,8 +8,10 @@ use std::io;
 use std::ops::Range;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
+use runtime::sync::Closed;
 use tokio::sync::{mpsc, oneshot};
 
 use super::corruption::Damage;
@@ -19,6 +21,9 @@ use crate::segment_set::Segment;
 
 /// The maximum length of a repaired range, because the range is held in memory.
 const REPAIR_LEN_MAX: u64 = 64 << 20;
+/// How long a read waits for a repair attempt before it skips a quarantined message. This is below
+/// the clients' request timeouts, so that an unresponsive replica cannot stop consumption.
+const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl CommitLog {
     /// See [`crate::Store::damages`].
@@ -41,6 +46,41 @@ impl CommitLog {
     /// meanwhile.
     pub(crate) fn repairs(&self) -> u64 {
         self.repairs.count.load(Ordering::Acquire)
+    }
+
+    /// Requests an attempt to repair the quarantined ranges, and waits up to [`ATTEMPT_WAIT_MAX`]
+    /// for it to finish.
+    ///
+    /// # Errors
+    /// Returns an error if repaired messages become readable only after a restart.
+    pub(crate) async fn request_repair(&self) -> Result<(), Closed> {
+        let (requested, attempted) = (&self.repairs.requested, &self.repairs.attempted);
+        if !self.quarantine().is_empty() {
+            let request = requested.reached() + 1;
+            requested.raise_to(request);
+            // After a timeout, the caller continues as after a failed attempt.
+            let _ = self.clock.timeout(ATTEMPT_WAIT_MAX, attempted.wait(request)).await;
+        }
+        attempted.closed().map_or(Ok(()), Err)
+    }
+
+    /// See [`crate::Store::repair_requested`].
+    pub(crate) async fn repair_requested(&self) {
+        // This watermark is never closed.
+        let _ = self.repairs.requested.wait(self.repairs.attempted.reached() + 1).await;
+    }
+
+    /// Runs `attempt`, and then wakes the readers that requested a repair before it started.
+    pub(crate) async fn attempt_repair<T>(&self, attempt: impl Future<Output = T>) -> T {
+        let requests = self.repairs.requested.reached();
+        let result = attempt.await;
+        self.repairs.attempted.raise_to(requests);
+        result
+    }
+
+    /// Stops reads from skipping messages, because the next startup restores some of them.
+    pub(crate) fn note_pending_rebuild(&self) {
+        self.repairs.attempted.close("the broker must restart to rebuild a repaired queue");
     }
 
     /// Tries to repair a quarantined range. Returns its records and whether this call rewrote them,

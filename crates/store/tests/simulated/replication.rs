@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sim::{Node, World};
-use store::{AppendError, Copies, CopyError, FlushMode, Part, Store, StoreConfig};
+use store::{
+    AppendError, Copies, CopyError, FlushMode, GetRequest, GetStatus, Part, Store, StoreConfig,
+};
 
 use crate::harness::{Oracle, append, open, read_everything, small};
 
@@ -499,6 +501,30 @@ fn range_is_repaired_as_far_as_a_replica_has_it() {
             assert_eq!(left, [second as u64]);
         });
     }
+}
+
+#[test]
+fn read_fails_instead_of_skipping_a_message_that_a_restart_restores() {
+    let world = World::new(13);
+    let node = world.node("one");
+    world.block_on(async {
+        let (master, valid) = corrupt_before_dispatch(&world, &node, false).await;
+        dispatch_all(&master).await;
+        serve_repairs(&world, &node, &master, valid);
+        let queue = master.queue("Orders", 0);
+        let from = message::QueueOffset(1);
+        let request =
+            GetRequest { queue: &queue, from, count_max: 9, bytes_max: 999, filter: &|_| true };
+        let repair = async {
+            master.repair_requested().await;
+            master.repair_quarantined().await.unwrap()
+        };
+        let (during, needs_restart) = tokio::join!(master.get(&request), repair);
+        assert!(needs_restart);
+        for read in [during, master.get(&request).await] {
+            assert_eq!((read.status, read.next_begin), (GetStatus::ReadFailed, from));
+        }
+    });
 }
 
 /// A reader's repair extended over the quarantined range, whose queue was then never rebuilt.
