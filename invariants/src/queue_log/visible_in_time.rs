@@ -38,7 +38,9 @@ const CLAIM: Claim = Claim {
     source: "dispatch lags the log; Jepsen's real-time lag",
     limits: "Covers readers outside consumer groups. The time limit restarts after a startup or \
              stall, and a full disk adds a minute. After a disk error, nothing is checked until a \
-             restart. A message whose loss is excused may stay missing.",
+             restart. A message whose loss is excused may stay missing. The rule for a recent \
+             acknowledgement applies only after 10 s without those faults, and while one replica \
+             serves the queue.",
 };
 
 impl Invariant for VisibleInTime {
