@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker::{Broker, BrokerConfig, RunError, StartAttempt, StartError, Supervisor};
 use ha::{AssignedRole, ReplicaState};
-use invariants::disk::NodeDisk;
+use invariants::disk::{DiskImage, NodeDisk};
 use invariants::history::{Standing, What};
 use invariants::ledger::Fault;
 use invariants::world::{Recovery, RecoveryEnd};
@@ -144,14 +144,15 @@ pub(crate) fn is_master(control: &Control, server: &Server) -> bool {
     if config.ha_listen.is_none() || config.peers.is_some() {
         return false;
     }
-    let images = control.disk_image(&server.node);
-    let replica_state = images.cache.get("store/replication.json");
-    let replica_state: Option<ReplicaState> =
-        replica_state.and_then(|text| serde_json::from_slice(text).ok());
-    match replica_state.and_then(|replica_state| replica_state.seat) {
+    match replica_state(&control.disk_image(&server.node).cache).and_then(|state| state.seat) {
         Some(seat) => seat == AssignedRole::Master,
         None => config.role != broker::Role::Slave,
     }
+}
+
+/// Returns the replication state on a broker's disk, or `None` if it is missing or corrupt.
+pub(crate) fn replica_state(image: &DiskImage) -> Option<ReplicaState> {
+    serde_json::from_slice(image.get("store/replication.json")?).ok()
 }
 
 /// How often the runner recovers a store alone and inspects it before the broker starts.

@@ -103,6 +103,8 @@ pub(crate) struct Director {
     /// Signals that fault injection has ended.
     healed: Stop,
     operations: Operations,
+    /// The length of the fault log when the slaves were last checked for divergence.
+    faults_checked: usize,
     /// When each replica group was first seen to serve, in ms of true time.
     first_served: BTreeMap<String, u64>,
     /// The first outage of a group that had a healthy quorum.
@@ -145,6 +147,7 @@ impl Director {
             removed_replicas: Arc::default(),
             healed: Stop::new(),
             operations: Operations::default(),
+            faults_checked: 0,
             first_served: BTreeMap::new(),
             outage: None,
             steps: 0,
@@ -223,6 +226,7 @@ impl Director {
             self.record_possible_split_brain();
             self.observer.catch_up();
             self.check_availability();
+            self.reset_diverged_slaves();
             if done(self) {
                 return true;
             }

@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use invariants::disk::LogScan;
 use invariants::ledger::Fault;
 use runtime::sync::{Either, race};
 use sim::Node;
@@ -11,7 +12,7 @@ use sim::fault::wiped_disk;
 use sim_capsule::Strike;
 use workloads::scenario::NemesisKind;
 
-use super::super::servers::{News, Role, Server};
+use super::super::servers::{self, News, Role, Server};
 use super::{Director, Operations, Step};
 
 /// The downtime of a group that restarts as a whole. All replicas return together, because a
@@ -84,6 +85,51 @@ impl Director {
         self.starting_masters.remove(node);
         let stage = self.stage(&self.stagehand);
         self.operate(async move { workloads::operator::ensure_master(&stage, &addresses).await });
+    }
+
+    /// After the heal, follows the manual for each slave whose log starts after the offset at which
+    /// it diverged from its master's log: the slave restarts with an empty store.
+    pub(super) fn reset_diverged_slaves(&mut self) {
+        let ledger = self.observer.watch().ledger();
+        // Only a startup, a deletion or a new master changes the result, and all three are logged.
+        if !self.healed.is_stopped() || self.faults_checked == ledger.entries().len() {
+            return;
+        }
+        self.faults_checked = ledger.entries().len();
+        let is_diverged = |slave: &&Node| {
+            self.has_static_role(slave)
+                && self.up.contains(*slave)
+                && ledger.deletions(slave.name()).next().is_some()
+                && self.leader_beside(slave.name()).is_some_and(|master| {
+                    self.servers.contains_key(master) && self.diverges_before_start(slave, master)
+                })
+        };
+        let slaves = self.servers().map(|server| &server.node);
+        for slave in Vec::from_iter(slaves.filter(is_diverged).cloned()) {
+            self.log(&slave, "cannot truncate its log, so an operator moves its store aside");
+            self.lose_disk(&slave);
+            self.ended(&slave);
+        }
+    }
+
+    /// Returns true if `master` started an epoch that `slave` does not know, at an offset that
+    /// retention has deleted on `slave`.
+    fn diverges_before_start(&self, slave: &Node, master: &Node) -> bool {
+        let read = |node: &Node| {
+            let image = self.control.disk_image(node).cache;
+            Some((servers::replica_state(&image)?.epochs, image))
+        };
+        let (Some((epochs, image)), Some((master_epochs, master_image))) =
+            (read(slave), read(master))
+        else {
+            return false;
+        };
+        if epochs.last().map(|it| it.rank()) >= master_epochs.last().map(|it| it.rank()) {
+            return false;
+        }
+        let log = LogScan::of(&image);
+        let common = master_epochs.common(LogScan::of(&master_image).end, &epochs, log.end);
+        log.start < log.end && common.is_some_and(|common| common < log.start)
     }
 
     fn lose_disk(&mut self, node: &Node) {
