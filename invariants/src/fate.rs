@@ -203,6 +203,9 @@ fn excuses(entry: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> bo
     match &entry.fault {
         fault if fault.loses_unflushed_data() && entry.index < said.survived => false,
         Fault::DiskLost => true,
+        Fault::ProcessKill | Fault::PowerLoss if is_left_in_pool(entry, said, replica, ledger) => {
+            true
+        }
         // Retention removes exactly the messages below the end of the deleted segment.
         Fault::Deleted(deletion) => said.address.is_some_and(|at| at.0 < deletion.end),
         Fault::BitRot { path, offset, .. } | Fault::Misdirected { path, offset, .. } => {
@@ -315,6 +318,19 @@ fn committed_by(
     before.fold(due_ms, |due_ms, entry| match &entry.fault {
         Fault::Stall { for_ms } => stalled(entry, *for_ms, said, due_ms),
         _ => due_ms,
+    })
+}
+
+/// Returns true if a write to the log failed while the message may have been in the buffer pool of
+/// the process that `loss` ends. The store never retries a write, so the message stays in the pool.
+fn is_left_in_pool(loss: &Entry, said: &Said, replica: &Replica, ledger: &Ledger) -> bool {
+    let Some(commit_ms) = said.commit_ms(replica) else { return false };
+    let earlier = ledger.of(&replica.node).rev().skip_while(|entry| entry.index >= loss.index);
+    earlier.take_while(|entry| entry.fault != Fault::Started).any(|entry| {
+        entry.fault.is_log_error()
+            && !entry.fault.is_log_sync_error()
+            && (said.from_ms..=committed_by(entry, said, commit_ms, replica, ledger))
+                .contains(&entry.at_ms)
     })
 }
 

@@ -598,6 +598,17 @@ mod tests {
     }
 
     #[test]
+    fn failed_write_loses_only_the_messages_in_the_pool() {
+        let failed = Fault::InputOutputError { path: log() };
+        for end in [Fault::ProcessKill, Fault::PowerLoss] {
+            let faults = |at_ms| [(at_ms, failed.clone()), (90_000, end.clone())];
+            assert_eq!(after_pool(Class::Ok, &faults(1_010 + C)), Owed::May(Excuse::Fault(1)));
+            assert_eq!(after_pool(Class::Ok, &faults(1_011 + C)), MUST, "it was committed");
+            assert_eq!(after(Class::Ok, Flush::Async, &faults(1_010 + C)), MUST, "no pool");
+        }
+    }
+
+    #[test]
     fn wait_false_has_the_guarantee_of_async_flush() {
         let hasty = Said { waits: false, ..said(Class::Ok) };
         for (at_ms, owed) in [(1_010 + H, MAY), (1_011 + H, MUST)] {
