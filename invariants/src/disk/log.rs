@@ -158,11 +158,7 @@ pub struct LogScan {
 impl LogScan {
     /// Decodes the log of a disk. A missing log is treated as an empty log that starts at 0.
     pub fn of(image: &DiskImage) -> Self {
-        let mut files: Vec<(u64, &Bytes)> =
-            segments(image, |parts| parts.last() == Some(&"commitlog"))
-                .map(|(_, base, bytes)| (base, bytes))
-                .collect();
-        files.sort_by_key(|(base, _)| *base);
+        let files = log_files(image);
         let start = files.first().map_or(0, |(base, _)| *base);
         let (records, blanks) = (Vec::new(), Vec::new());
         let mut scan =
@@ -179,6 +175,24 @@ impl LogScan {
             }
         }
         scan.residue = scan.find_residue(&files);
+        scan
+    }
+
+    /// Returns this scan of `image` with the valid records after `end` added. A broker still uses
+    /// these records if it has quarantined the corrupt range that stopped the scan.
+    pub(crate) fn with_records_after_corruption(&self, image: &DiskImage) -> Self {
+        let mut scan = self.clone();
+        for (base, file) in log_files(image) {
+            let mut at = self.end.saturating_sub(base) as usize;
+            while let (Some(size), Some(magic)) = (number::<4>(file, at), number::<4>(file, at + 4))
+            {
+                let record = matches!(magic, MAGIC_V1 | MAGIC_V2)
+                    .then(|| read_record(&file.slice(at..), size, magic, base + at as u64));
+                let record = record.and_then(Result::ok).filter(Record::is_sound);
+                at += record.as_ref().map_or(1, |record| record.bytes.len());
+                scan.records.extend(record);
+            }
+        }
         scan
     }
 
@@ -245,6 +259,14 @@ impl LogScan {
             Some(base + (skip + at) as u64)
         })
     }
+}
+
+/// Returns the CommitLog segments with their base offsets, in log order.
+fn log_files(image: &DiskImage) -> Vec<(u64, &Bytes)> {
+    let files = segments(image, |parts| parts.last() == Some(&"commitlog"));
+    let mut files = Vec::from_iter(files.map(|(_, base, bytes)| (base, bytes)));
+    files.sort_by_key(|(base, _)| *base);
+    files
 }
 
 fn read_record(rest: &Bytes, size: u64, magic: u64, address: u64) -> Result<Record, String> {

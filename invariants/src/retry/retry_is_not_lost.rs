@@ -1,5 +1,6 @@
 //! R7: a failed message is redelivered or dead-lettered, and never lost.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DEAD, RETRY};
@@ -70,10 +71,14 @@ impl Invariant for RetryIsNotLost {
 
     fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         let Some(drained_ms) = self.drained_ms else { return };
+        let logs =
+            Vec::from_iter(disks.iter().map(|disk| match world.ledger.log_rot(&disk.node) {
+                Some(_) => Cow::Owned(disk.log.with_records_after_corruption(&disk.image)),
+                None => Cow::Borrowed(&disk.log),
+            }));
         let mut kept: BTreeSet<(&str, Identity)> = BTreeSet::new();
-        for disk in disks {
-            let dead = disk
-                .log
+        for (disk, log) in disks.iter().zip(&logs) {
+            let dead = log
                 .records
                 .iter()
                 .filter_map(|record| Some((record.topic.strip_prefix(DEAD)?, record.id?)));
@@ -81,10 +86,10 @@ impl Invariant for RetryIsNotLost {
             // Accept retries that were delivered after the drain, when no consumer was left to
             // receive them.
             let left_ms = world.clock_at(disk, drained_ms).unwrap_or(u64::MAX);
-            let late = disk.log.records.iter().filter(|record| record.store_timestamp >= left_ms);
+            let late = log.records.iter().filter(|record| record.store_timestamp >= left_ms);
             let late = late.filter_map(|it| Some((it.topic.strip_prefix(RETRY)?, it.id?)));
             kept.extend(late);
-            for waiting in Delayed::of(&disk.log).undelivered() {
+            for waiting in Delayed::of(log).undelivered() {
                 let group = waiting.topic.strip_prefix(RETRY);
                 kept.extend(group.and_then(|group| Some((group, waiting.record.id?))));
             }
@@ -195,6 +200,25 @@ mod tests {
         {
             let (run, event) = failed(&log, Some(Fault::PowerLoss));
             run.assert_red(&[event]);
+        }
+    }
+
+    #[test]
+    fn retry_after_an_older_corrupt_record_is_found() {
+        for (topic, is_violation) in [("%RETRY%g", false), ("%RETRY%h", true)] {
+            let mut log = DelayedLog::default();
+            log.put(Put::plain(1, 9));
+            log.put(Put::level(0, 3, 9).meant_for(topic));
+            let mut image = log.disk().image;
+            let (path, file) = image.iter_mut().next().expect("the log has one segment");
+            *file = [&[0; 8], &file[8..]].concat().into();
+            let mut run = Run::new(RetryIsNotLost::default(), Flush::Sync);
+            run.fault(Fault::Misdirected { path: path.clone(), offset: 0, len: 8 });
+            let id = run.send(0, 0);
+            run.event(What::Failed { group: "g".into(), consumer: "c".into(), id, failures: 0 });
+            run.event(What::Drained);
+            run.quiet(&[NodeDisk::new("n", image)]);
+            assert_eq!(run.has_violation(), is_violation);
         }
     }
 
