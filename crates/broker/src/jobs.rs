@@ -47,12 +47,17 @@ fn merge_local_commits(state: &State) {
 /// Periodically writes a snapshot. Returns when the role ends; a shutdown performs the final write.
 pub(crate) async fn write_snapshots(state: Arc<State>) {
     let interval = Duration::from_millis(state.config.flush_consumer_offset_interval_ms);
+    let quarantine = state.store.quarantine_changes();
+    let mut quarantine_seen = quarantine.reached();
     loop {
         let far = state.store.visible().wait(state.store.visible().reached() + SNAPSHOT_DISTANCE);
-        match race(sleep_unless_stopped(&state, interval), far).await {
-            Either::Left(true) | Either::Right(Ok(())) => {}
+        // Changes in a corrupt range remain only in memory until the next snapshot.
+        let due = race(far, quarantine.wait(quarantine_seen + 1));
+        match race(sleep_unless_stopped(&state, interval), due).await {
+            Either::Left(true) | Either::Right(Either::Left(Ok(())) | Either::Right(Ok(()))) => {}
             _ => return,
         }
+        quarantine_seen = quarantine.reached();
         let before = state.log.last();
         record_progress(&state);
         if state.log.last() > before && state.tables.topic(message::topic::TRANS_HALF).is_some() {

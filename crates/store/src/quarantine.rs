@@ -91,6 +91,11 @@ impl Quarantine {
         self.is_used.load(Ordering::Acquire)
     }
 
+    /// Returns the number of changes to the ranges since the store opened.
+    pub(crate) fn changes(&self) -> &Watermark {
+        &self.changes
+    }
+
     /// Returns true if no range is quarantined.
     pub(crate) fn is_empty(&self) -> bool {
         self.ranges.read().unwrap_or_else(PoisonError::into_inner).is_empty()

@@ -468,6 +468,11 @@ impl Store {
         self.0.log.quarantine().all()
     }
 
+    /// Returns how often [`Store::quarantined`] has changed since the store opened.
+    pub fn quarantine_changes(&self) -> &Watermark {
+        self.0.log.quarantine().changes()
+    }
+
     /// Returns the number of unreadable messages that readers have skipped since the store opened.
     pub fn skipped_count(&self) -> u64 {
         self.0.log.quarantine().skipped()
