@@ -214,6 +214,8 @@ mod tests {
             *file = [&[0; 8], &file[8..]].concat().into();
             let mut run = Run::new(RetryIsNotLost::default(), Flush::Sync);
             run.fault(Fault::Misdirected { path: path.clone(), offset: 0, len: 8 });
+            run.fault(Fault::PowerLoss);
+            run.fault(Fault::Started);
             let id = run.send(0, 0);
             run.event(What::Failed { group: "g".into(), consumer: "c".into(), id, failures: 0 });
             run.event(What::Drained);
