@@ -16,6 +16,7 @@ compile_error!(
      overrides that file, so unset RUSTFLAGS or add the flag there"
 );
 
+mod branch;
 mod clock;
 mod control;
 mod disk;
@@ -36,6 +37,7 @@ mod trap;
 mod waits;
 mod world;
 
+pub use branch::Branches;
 pub use control::{Control, Life};
 pub use disk::{Crashes, Danger, DiskImages, PAGE, SECTOR, Wreck};
 pub use incident::{Incident, IncidentKind};

@@ -1,5 +1,6 @@
 //! Randomness: named, independent ChaCha streams.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use rand_chacha::ChaCha8Rng;
@@ -10,14 +11,35 @@ use rand_chacha::rand_core::{RngCore, SeedableRng};
 #[derive(Clone)]
 pub struct Rng {
     seed: [u8; 32],
-    stream: Arc<Mutex<ChaCha8Rng>>,
+    stream: Arc<Mutex<Stream>>,
+}
+
+struct Stream {
+    generator: ChaCha8Rng,
+    /// The latest salt of [`Rng::reseed_all`], which all streams of one root share.
+    salt: Arc<AtomicU64>,
+    /// The salt at this stream's creation or last draw.
+    seen_salt: u64,
 }
 
 impl Rng {
     /// Creates the root stream. The seed is system entropy in production and the run's seed in
     /// simulation.
     pub fn from_seed(seed: [u8; 32]) -> Self {
-        Self { seed, stream: Arc::new(Mutex::new(ChaCha8Rng::from_seed(seed))) }
+        Self::new(seed, Arc::default())
+    }
+
+    fn new(seed: [u8; 32], salt: Arc<AtomicU64>) -> Self {
+        let seen_salt = salt.load(Ordering::Relaxed);
+        let stream = Stream { generator: ChaCha8Rng::from_seed(seed), salt, seen_salt };
+        Self { seed, stream: Arc::new(Mutex::new(stream)) }
+    }
+
+    /// Switches all existing streams of this stream's root to new sequences, which a nonzero `salt`
+    /// selects. Streams that are derived later are unaffected. The simulator uses this to branch a
+    /// run.
+    pub fn reseed_all(&self, salt: u64) {
+        self.locked().salt.store(salt, Ordering::Relaxed);
     }
 
     /// Derives the stream called `name`. The same parent and name always produce the same numbers,
@@ -27,12 +49,12 @@ impl Rng {
         keyed.set_stream(fnv64(name));
         let mut seed = [0; 32];
         keyed.fill_bytes(&mut seed);
-        Rng::from_seed(seed)
+        Rng::new(seed, self.locked().salt.clone())
     }
 
     /// Returns the next 64 random bits.
     pub fn next_u64(&self) -> u64 {
-        self.locked().next_u64()
+        self.locked().generator.next_u64()
     }
 
     /// Returns a number in `0 .. bound`. It uses multiplication, whose bias is below 2⁻³² for
@@ -53,11 +75,17 @@ impl Rng {
 
     /// Fills `into` with random bytes.
     pub fn fill(&self, into: &mut [u8]) {
-        self.locked().fill_bytes(into);
+        self.locked().generator.fill_bytes(into);
     }
 
-    fn locked(&self) -> std::sync::MutexGuard<'_, ChaCha8Rng> {
-        self.stream.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    fn locked(&self) -> std::sync::MutexGuard<'_, Stream> {
+        let mut stream = self.stream.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let salt = stream.salt.load(Ordering::Relaxed);
+        if stream.seen_salt != salt {
+            stream.seen_salt = salt;
+            stream.generator.set_stream(salt);
+        }
+        stream
     }
 }
 
@@ -81,6 +109,20 @@ mod tests {
         }
         assert_eq!(quiet.stream("disk").next_u64(), busy.stream("disk").next_u64());
         assert_ne!(quiet.stream("disk").next_u64(), quiet.stream("net").next_u64());
+    }
+
+    #[test]
+    fn reseeding_changes_only_existing_streams() {
+        let draw = |salt| {
+            let root = Rng::from_seed([7; 32]);
+            let existing = root.stream("disk").stream("latency");
+            existing.next_u64();
+            root.reseed_all(salt);
+            (existing.next_u64(), root.stream("net").next_u64())
+        };
+        assert_eq!(draw(1), draw(1));
+        assert!(draw(0).0 != draw(1).0 && draw(1).0 != draw(2).0);
+        assert_eq!(draw(0).1, draw(1).1);
     }
 
     #[test]
