@@ -8,6 +8,7 @@ use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::NodeId;
 use runtime::{Boxed, Clock, Disk, Net, Runtime, Tasks};
 
+use crate::branch::Branches;
 use crate::clock::NodeClock;
 use crate::disk::{Crashes, Danger, DiskImages, NodeDisk, SimDisk, Wreck};
 use crate::env::SimEnv;
@@ -37,6 +38,7 @@ struct Shared {
     /// while `machines` is locked may look up its node.
     nodes: Mutex<Vec<(NodeId, Node)>>,
     traps: Traps,
+    branches: Branches,
 }
 
 /// The devices and process state of a node.
@@ -84,6 +86,7 @@ impl Control {
             machines,
             nodes,
             traps: Traps::default(),
+            branches: Branches::default(),
         }))
     }
 
@@ -329,8 +332,14 @@ impl Control {
     }
 
     /// Records that the running node has reached the probe `name`.
-    pub(crate) fn reach_probe(&self, name: &str) {
+    pub(crate) fn reach_probe(&self, name: &'static str) {
         self.0.traps.reached(name, || self.here());
+        self.0.branches.reached(name, &self.0.env, || self.here());
+    }
+
+    /// Returns the handle for branching the run at a probe.
+    pub fn branches(&self) -> &Branches {
+        &self.0.branches
     }
 
     /// Returns the true wall clock time, without skew or drift, in milliseconds since the Unix

@@ -71,6 +71,11 @@ pub struct Strike {
     /// The `sometimes!` probe that triggers the fault.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub probe: String,
+    /// If not 0, this `at_probe` fault branches the run: the history is unchanged up to the probe,
+    /// where this value reseeds the random streams. The probe is counted from the start of the
+    /// fault phase.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub branch: u64,
     /// The name of the task that starts late.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub task: String,
@@ -117,6 +122,7 @@ impl Strike {
             uncached: false,
             whole_group: false,
             probe: String::new(),
+            branch: 0,
             task: String::new(),
             amount: None,
         }

@@ -50,7 +50,7 @@ pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
         if let Some(listener) = &listener {
             listener.watch(&world);
         }
-        let outcome = phases::run(&world, &plan);
+        let outcome = phases::run(&world, &plan).with_probes_of(&world);
         // Events from tearing down the world are not part of the run.
         world.trace().unwatch();
         SeedOutcome { cpu_ns: meter::cpu_ns_of_this_thread(), ..outcome }
@@ -84,6 +84,20 @@ fn spawn_run<T: Send + 'static>(
 ) -> std::thread::JoinHandle<T> {
     let thread = std::thread::Builder::new().stack_size(16 << 20);
     thread.spawn(run).expect("the process can start a thread")
+}
+
+/// Runs `plan` in this process and returns its outcome and its trace.
+#[cfg(test)]
+pub(crate) fn run_traced(plan: sim_capsule::Plan) -> (SeedOutcome, Vec<String>) {
+    let run = spawn_run(move || {
+        let world = sim::World::new(plan.seed);
+        let (sender, trace) = std::sync::mpsc::channel();
+        world.trace().watch(move |event| drop(sender.send(event.to_string())));
+        let outcome = phases::run(&world, &plan).with_probes_of(&world);
+        world.trace().unwatch();
+        (outcome, trace.try_iter().collect())
+    });
+    run.join().expect("the run ends")
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Orchestrates a run: starts servers and clients, injects and undoes faults, and heals the
 //! cluster.
 
+mod branch;
 mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -209,7 +210,8 @@ impl Director {
     /// Schedules `strikes` relative to the current time, which is the start of the fault phase.
     pub(crate) fn plan(&mut self, strikes: &[Strike]) {
         let now = self.control.elapsed();
-        for strike in strikes {
+        self.arm_branches(strikes);
+        for strike in strikes.iter().filter(|strike| strike.branch == 0) {
             self.at(now + strike.at, Step::Strike(strike.clone()));
         }
     }
