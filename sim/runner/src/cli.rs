@@ -4,8 +4,6 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-use crate::job::Job;
-
 /// Runs the whole cluster inside the deterministic simulator.
 #[derive(Parser)]
 #[command(name = "cargo sim", version, max_term_width = 100)]
@@ -18,6 +16,9 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run seeds and check the invariants; exit 1 on any violation
     Run(RunOptions),
+    /// Replay seeds up to rarely reached probes, and continue with new random streams and a new
+    /// fault; exit 1 on any violation
+    Branch(BranchOptions),
     /// Replay a seed or a reproducer exactly and show what happened
     Replay(ReplayOptions),
     /// Save a run as a reproducer file, which stays valid when scenarios or generators change
@@ -26,7 +27,7 @@ pub(crate) enum Command {
     Timeline(TimelineOptions),
     /// Minimize a failing run to the smallest reproducer that fails in the same way
     Shrink(ShrinkOptions),
-    /// Check that every regression entry in seeds/ fails with its mutant and passes without it
+    /// Check that every regression entry in seeds/ passes, and show whether it kills its mutant
     Seeds(SeedsOptions),
     /// Run each seed twice, in separate processes with different environments, and compare the runs
     CheckDeterminism(DeterminismOptions),
@@ -75,6 +76,33 @@ pub(crate) struct RunOptions {
     /// Stop at the first failure
     #[arg(long)]
     pub(crate) until_failure: bool,
+    /// Write failure reports below this directory
+    #[arg(long, value_name = "DIR", default_value = "target/sim-failures")]
+    pub(crate) reports: PathBuf,
+    /// Spend up to this many seconds shrinking each failure that is printed; 0 disables shrinking
+    #[arg(long, value_name = "S", default_value_t = 30)]
+    pub(crate) shrink_seconds: u64,
+}
+
+#[derive(Args)]
+pub(crate) struct BranchOptions {
+    /// Run these scenarios [default: all, by weight]
+    #[arg(long, value_name = "NAME", num_args = 1..)]
+    pub(crate) scenario: Vec<String>,
+    /// Run this many seeds to find the rare probes
+    #[arg(long, default_value_t = 200)]
+    pub(crate) seeds: u64,
+    #[command(flatten)]
+    pub(crate) range: Range,
+    /// Branch at this many probes, starting with the probe that the fewest seeds reach
+    #[arg(long, default_value_t = 20)]
+    pub(crate) probes: usize,
+    /// Run this many branches at each probe
+    #[arg(long, default_value_t = 12)]
+    pub(crate) branches: u64,
+    /// Run this many processes in parallel [default: one per CPU]
+    #[arg(long)]
+    pub(crate) jobs: Option<usize>,
     /// Write failure reports below this directory
     #[arg(long, value_name = "DIR", default_value = "target/sim-failures")]
     pub(crate) reports: PathBuf,
@@ -153,26 +181,15 @@ pub(crate) struct LinesOptions {
 /// Selects a run, either by scenario and seed or by file.
 #[derive(Args, Clone)]
 pub(crate) struct RunSelector {
-    /// Use this scenario
-    #[arg(long, value_name = "NAME", required_unless_present = "file")]
-    scenario: Option<String>,
+    /// Use this scenario [default: the seed's scenario in the default mix]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) scenario: Option<String>,
     /// Use this seed
     #[arg(long, required_unless_present = "file")]
-    seed: Option<u64>,
+    pub(crate) seed: Option<u64>,
     /// A reproducer file or a regression entry from seeds/, instead of a scenario and a seed
     #[arg(conflicts_with_all = ["scenario", "seed"])]
     pub(crate) file: Option<PathBuf>,
-}
-
-impl RunSelector {
-    /// Returns the selected run.
-    pub(crate) fn job(&self) -> Job {
-        match (&self.file, &self.scenario, self.seed) {
-            (Some(path), ..) => Job::Capsule(path.clone()),
-            (None, Some(scenario), Some(seed)) => Job::seed(scenario, seed),
-            _ => unreachable!("clap requires both without a file"),
-        }
-    }
 }
 
 #[derive(Args)]
@@ -251,6 +268,9 @@ pub(crate) struct SeedsOptions {
     /// Skip building the mutants and only check that every entry passes
     #[arg(long)]
     pub(crate) without_mutants: bool,
+    /// Try each entry's mutant with up to this many consecutive seeds of the entry's plan
+    #[arg(long, value_name = "SEEDS", default_value_t = 100)]
+    pub(crate) budget: u64,
     /// Ignored; all mutants are now in one build
     #[arg(long = "built", hide = true)]
     _built: bool,
@@ -282,6 +302,25 @@ pub(crate) struct MutantOptions {
     /// Run the mutants in ci/mutants-fresh, which were not used to tune the simulator
     #[arg(long)]
     pub(crate) fresh: bool,
+    /// Run the mutants in these directories; list directories in HOTFIRE_MUTANT_DIRS to switch
+    /// between them without rebuilding
+    #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with_all = ["fresh", "table"])]
+    pub(crate) dir: Vec<PathBuf>,
+    /// Ignore the mutants' scenario hints
+    #[arg(long)]
+    pub(crate) default_mix: bool,
+    /// Run every seed with each mutant separately, which is exhaustive but slow
+    #[arg(long)]
+    pub(crate) alone: bool,
+    /// Search this many seeds [default: each mutant's budget]
+    #[arg(long, value_name = "SEEDS")]
+    pub(crate) budget: Option<u64>,
+    /// Run this many processes in parallel [default: one per CPU]
+    #[arg(long)]
+    pub(crate) jobs: Option<usize>,
+    /// Write the results to this file as JSON lines
+    #[arg(long, value_name = "FILE")]
+    pub(crate) json: Option<PathBuf>,
     /// Only build the mutants and print the path of each runner, for use with `replay` and `shrink`
     #[arg(long, conflicts_with = "table")]
     pub(crate) build: bool,

@@ -18,20 +18,27 @@ use syn::visit::Visit;
 /// The name of the switch function, which is added to the root of every mutated crate.
 const SWITCH: &str = "bug_is_awake";
 
-/// Returns the source of the switch function. The executable's file name selects the active mutant,
-/// so each hard link to the binary runs a different mutant.
+/// The environment variable that lists the names of further active mutants.
+pub(crate) const ACTIVE_VARIABLE: &str = "HOTFIRE_MUTANTS";
+/// The separator in that list. It cannot occur in a mutant's name, which is a file name.
+pub(crate) const SEPARATOR: &str = "/";
+
+/// Returns the source of the switch function. The executable's file name activates one mutant, so
+/// each hard link to the binary runs a different mutant. [`ACTIVE_VARIABLE`] activates a set.
 pub(crate) fn switch(prefix: &str) -> String {
     format!(
         "
 /// Returns true if the mutant with this name is active in this process.
 #[doc(hidden)]
 pub(crate) fn {SWITCH}(name: &str) -> bool {{
-    static AWAKE: std::sync::OnceLock<String> = std::sync::OnceLock::new();
+    static AWAKE: std::sync::OnceLock<Vec<String>> = std::sync::OnceLock::new();
     AWAKE.get_or_init(|| {{
         let program = std::env::args_os().next().unwrap_or_default();
         let name = std::path::Path::new(&program).file_name().unwrap_or_default().to_string_lossy();
-        name.strip_prefix({prefix:?}).unwrap_or_default().to_owned()
-    }}) == name
+        let listed = std::env::var({ACTIVE_VARIABLE:?}).unwrap_or_default();
+        let names = listed.split_terminator({SEPARATOR:?}).chain(name.strip_prefix({prefix:?}));
+        names.map(str::to_owned).collect()
+    }}).iter().any(|active| active == name)
 }}
 "
     )
@@ -44,6 +51,8 @@ pub(crate) struct Combined {
     pub(crate) text: String,
     /// The byte range of each mutated body in `text`, with the mutant's name.
     pub(crate) places: Vec<(Range<usize>, String)>,
+    /// The indices of the function bodies that each mutant changes.
+    pub(crate) functions: BTreeMap<String, Vec<usize>>,
     /// The mutants that cannot be combined, each with the reason.
     pub(crate) apart: Vec<(String, String)>,
 }
@@ -62,6 +71,7 @@ pub(crate) fn combine(text: &str, bugs: &[(String, String)]) -> Result<Combined,
         match plain.changes(with) {
             Ok(bodies) => {
                 for (at, body) in bodies {
+                    combined.functions.entry(name.clone()).or_default().push(at);
                     changed.entry(at).or_default().push((name, body));
                 }
             }
@@ -261,6 +271,7 @@ mod tests {
              else if crate::bug_is_awake(\"M2\") {\n    é * STEP\n} else {\n    é + STEP\n} }\n"
         ));
         assert!(combined.text.contains("async fn two() { if crate::bug_is_awake(\"M3\") {"));
+        assert_eq!(Vec::from_iter(combined.functions.values().cloned()), [[0], [0], [1]]);
         syn::parse_file(&combined.text).expect("the combined source parses");
         for (place, name) in &combined.places {
             let body = &combined.text[place.clone()];

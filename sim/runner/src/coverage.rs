@@ -23,7 +23,7 @@ pub(crate) struct Floors {
     seeds_min: u64,
     /// The minimum percentage of seeds that acknowledge messages while faults are active.
     productive_percent: u64,
-    /// The maximum percentage of acknowledged messages that may be excused from durability.
+    /// The maximum percentage of acknowledged messages that legal truncations remove in exact runs.
     excused_percent_max: f64,
     /// The percentage by which CPU use may exceed the budget before a warning is printed.
     budget_growth_percent: u64,
@@ -39,6 +39,20 @@ pub(crate) struct Floors {
     goals_elsewhere: BTreeMap<String, String>,
     /// The minimum percentage of each crate's lines that `coverage --lines` must execute.
     lines: BTreeMap<String, f64>,
+    /// The minimum of each density metric.
+    density: BTreeMap<String, f64>,
+    /// The minimum scores of `cargo sim mutants`.
+    pub(crate) mutants: MutantFloors,
+}
+
+/// The minimum percentages of the mutants in `ci/mutants` that must be killed.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MutantFloors {
+    /// The floor when scenario hints are searched first.
+    pub(crate) with_hints_percent: f64,
+    /// The floor for `--default-mix`.
+    pub(crate) default_mix_percent: f64,
 }
 
 impl Floors {
@@ -105,11 +119,25 @@ impl Floors {
         let (excused, ceiling) = (totals.excused_percent(), self.excused_percent_max);
         if excused > ceiling {
             missed.push(format!(
-                "{excused:.2} % of acknowledged messages were excused from durability; \
+                "{excused:.2} % of acknowledged messages were legally truncated in exact runs; \
                  the ceiling is {ceiling:.2} %"
             ));
         }
+        missed.extend(self.missed_density(totals));
         missed
+    }
+
+    /// Returns a message for each density floor that the run missed.
+    fn missed_density(&self, totals: &Totals) -> Vec<String> {
+        let mut metrics = totals.density.metrics();
+        let speed = (totals.passed + totals.failed) as f64 * 1e3 / totals.elapsed_ms.max(1) as f64;
+        metrics.insert("seeds_per_second".to_owned(), speed);
+        let check = |(name, floor): (&String, &f64)| match metrics.get(name) {
+            Some(value) if value >= floor => None,
+            Some(value) => Some(format!("{name}: {value:.2}; the minimum is {floor}")),
+            None => Some(format!("{name}: unknown density metric in {FLOORS}")),
+        };
+        self.density.iter().filter_map(check).collect()
     }
 
     /// Returns a warning if the run exceeded the CPU budget. This is not a failure, because CPU
@@ -204,6 +232,8 @@ mod tests {
             harm: [("delivered_again".to_owned(), 5_000)].into(),
             goals_elsewhere: [("a far goal".to_owned(), "needs a real disk".to_owned())].into(),
             lines: BTreeMap::new(),
+            density: BTreeMap::new(),
+            mutants: MutantFloors::default(),
         }
     }
 
@@ -253,6 +283,14 @@ mod tests {
             let base = SeedOutcome { productive: true, ..SeedOutcome::default() };
             totals.add(&SeedOutcome { acknowledged: 100, excused, ..base });
             assert_eq!(floors().missed(&totals, &["D1"], &BTreeSet::new()).len(), misses);
+        }
+    }
+
+    #[test]
+    fn a_missed_or_unknown_density_floor_is_reported() {
+        for (name, misses) in [("exact_percent", 0), ("aged_percent", 1), ("misspelled", 1)] {
+            let floors = Floors { density: [(name.to_owned(), 30.0)].into(), ..floors() };
+            assert_eq!(floors.missed(&totals(1), &["D1"], &BTreeSet::new()).len(), misses);
         }
     }
 

@@ -25,7 +25,8 @@ pub(crate) struct Entry {
     seed: Option<u64>,
     /// The reproducer, as an alternative to a scenario and a seed.
     capsule: Option<Capsule>,
-    /// The id of the invariant that was violated.
+    /// The id of the invariant that was violated at the time. It may no longer exist.
+    #[expect(dead_code, reason = "documentation that every entry must have")]
     pub(crate) invariant: String,
     /// The mutant that reintroduces the bug, if any.
     pub(crate) mutant: Option<String>,

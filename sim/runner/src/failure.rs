@@ -98,7 +98,7 @@ fn shrink(
     reporting: &ReportOptions<'_>,
     dir: &Path,
 ) -> Result<Option<ShrunkFiles>, RunnerError> {
-    let cannot = |first: &BrokenInvariant| first.id == "X1" || first.details.starts_with("hung");
+    let cannot = |first: &BrokenInvariant| first.id == "X1" || outcome.is_hung();
     if reporting.limits.seconds == 0 || outcome.broken.first().is_none_or(cannot) {
         return Ok(None);
     }
@@ -213,6 +213,9 @@ pub(crate) fn summary(
             part(&format!("  {of:<9}"), &from[skip..], LAST_MAX);
         }
     }
+    if !outcome.buggify.is_empty() {
+        part("  buggify  ", &[outcome.buggify_lines().join("; ")], 1);
+    }
     part("  | ", &outcome.world, WORLD_MAX);
     let print = outcome.fingerprint();
     let (hash, events) = (&outcome.hash, outcome.events);
@@ -235,6 +238,7 @@ fn write_details(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, Runne
     let dir = dir(reports, outcome);
     std::fs::create_dir_all(&dir)
         .map_err(|source| RunnerError::File { path: dir.clone(), source })?;
+    write(&dir.join("buggify.txt"), &join_lines(&outcome.buggify_lines()))?;
     write(&dir.join("world.txt"), &join_lines(&outcome.world))?;
     if let Some(culprit) = &outcome.culprit {
         write(&dir.join("derivation.txt"), &join_lines(&culprit.derivation))?;
@@ -285,6 +289,7 @@ mod tests {
         let outcome = SeedOutcome {
             broken: vec![broken.clone(), broken],
             world: many("node "),
+            buggify: [("a late response".to_owned(), 2)].into(),
             culprit: Some(culprit),
             ..SeedOutcome::default()
         };
@@ -299,6 +304,7 @@ mod tests {
         for expected in [
             "target/mutants/M07 replay",
             "300 disk faults",
+            "2 × a late response",
             "SYSTEM_BUSY",
             "WARN",
             "shrunk.toml",

@@ -6,10 +6,12 @@
     reason = "the runner is a developer tool that uses real processes, files and time"
 )]
 
+mod branch;
 mod capsule;
 mod cli;
 mod combine;
 mod coverage;
+mod density;
 mod determinism;
 mod double_run;
 mod entry;
@@ -21,6 +23,9 @@ mod job;
 mod lines;
 mod meter;
 mod mutant_builder;
+mod mutant_file;
+mod mutant_runners;
+mod mutant_search;
 mod mutants;
 mod outcome;
 mod planted;
@@ -40,6 +45,7 @@ mod sink;
 mod table;
 mod timeline;
 mod totals;
+mod variant;
 
 use std::process::ExitCode;
 
@@ -71,6 +77,7 @@ fn main() -> ExitCode {
 fn execute(cli: Cli) -> Result<bool, RunnerError> {
     match cli.command {
         Command::Run(options) => run::run(&options),
+        Command::Branch(options) => branch::run(&options),
         Command::Replay(options) => replay::replay(&options),
         Command::Capsule(options) => capsule::save(&options),
         Command::Timeline(options) => timeline::timeline(&options),

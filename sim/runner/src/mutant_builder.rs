@@ -2,7 +2,6 @@
 //! one for mutants that must be built separately.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -31,8 +30,11 @@ const MANIFEST: &str = "sim/runner/Cargo.toml";
 /// The file name prefix of a mutant's runner binary. The mutant's name follows it.
 const PREFIX: &str = "sim-runner-";
 
+/// The environment variable that selects a cargo profile other than `sim`.
+const PROFILE_VARIABLE: &str = "HOTFIRE_MUTANT_PROFILE";
+
 /// A search-and-replace edit of a source file.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, PartialEq, Deserialize)]
 pub(crate) struct Edit {
     /// The string to replace, which must occur exactly once in the file.
     find: String,
@@ -62,6 +64,7 @@ impl Edit {
 }
 
 /// The source changes of one mutant.
+#[derive(PartialEq)]
 pub(crate) struct Bug<'a> {
     /// The mutant's unique name.
     pub(crate) name: &'a str,
@@ -73,7 +76,10 @@ pub(crate) struct Bug<'a> {
 
 impl Bug<'_> {
     /// Returns the mutated contents of the file.
-    fn text(&self, root: &Path) -> Result<String, String> {
+    ///
+    /// # Errors
+    /// Returns a message if the mutant does not apply to the source.
+    pub(crate) fn text(&self, root: &Path) -> Result<String, String> {
         let text = read(&root.join(self.file)).map_err(|error| error.to_string())?;
         Edit::all(self.edits.iter().copied(), &text)
             .map_err(|problem| format!("{}: {problem}", self.file.display()))
@@ -82,8 +88,8 @@ impl Bug<'_> {
 
 /// The result of adding a mutant to the combined build.
 pub(crate) enum Placed {
-    /// The mutant was built and is active in this binary.
-    Ready(PathBuf),
+    /// The mutant was built and is active in `program`. `functions` identifies the mutated bodies.
+    Ready { program: PathBuf, functions: Vec<String> },
     /// The mutant must be built separately, for this reason.
     Alone(String),
     /// The mutant does not apply, because its file or its search string does not match.
@@ -132,10 +138,10 @@ impl MutantBuilder {
                 }
             }
         }
-        let built = loop {
+        let (built, files) = loop {
             let (overlay, files) = self.combined(&by_file, &mut placed)?;
             let error = match self.build("all", overlay)? {
-                Ok(built) => break built,
+                Ok(built) => break (built, files),
                 Err(error) => error,
             };
             let blamed = error.blamed(&files);
@@ -152,10 +158,12 @@ impl MutantBuilder {
             }
         };
         self.link(&built, None)?;
-        for (name, _) in by_file.into_values().flatten() {
-            if let Entry::Vacant(entry) = placed.entry(name) {
-                let program = self.link(&built, Some(entry.key()))?;
-                entry.insert(Placed::Ready(program));
+        for (file, combined) in files {
+            for (name, bodies) in combined.functions {
+                let program = self.link(&built, Some(&name))?;
+                let functions =
+                    bodies.iter().map(|at| format!("{}#{at}", file.display())).collect();
+                placed.insert(name, Placed::Ready { program, functions });
             }
         }
         Ok(placed)
@@ -238,15 +246,17 @@ impl MutantBuilder {
             "all" => "mutants/build".to_owned(),
             copy => format!("mutants/build-{copy}"),
         });
+        let profile = std::env::var(PROFILE_VARIABLE).unwrap_or_else(|_| "sim".to_owned());
+        let profile_dir = if profile == "dev" { "debug" } else { &profile };
         let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["build", "--quiet", "--profile", "sim", "--package", "sim-runner"])
+            .args(["build", "--quiet", "--profile", &profile, "--package", "sim-runner"])
             .args(["--message-format", "json", "--target-dir"])
             .arg(&target)
             .current_dir(&tree)
             .output()
             .map_err(|source| RunnerError::File { path: "cargo".into(), source })?;
         Ok(match output.status.success() {
-            true => Ok(target.join("sim").join(binary)),
+            true => Ok(target.join(profile_dir).join(binary)),
             false => Err(BuildError::of(&output)),
         })
     }

@@ -63,7 +63,7 @@ pub(crate) struct SeedOutcome {
     pub(crate) simulated_ms: u64,
     /// The number of acknowledged sends.
     pub(crate) acknowledged: u64,
-    /// Acknowledged messages that the durability guarantee no longer required at the end.
+    /// Acknowledged messages that an observed, legal truncation removed in an exact run.
     #[serde(default)]
     pub(crate) excused: u64,
     /// The number of messages that consumers finished processing.
@@ -93,6 +93,21 @@ pub(crate) struct SeedOutcome {
     pub(crate) harm: BTreeMap<String, u64>,
     /// How often each `sometimes!` probe was reached with a true condition.
     pub(crate) goals: BTreeMap<String, u64>,
+    /// How often brokers reached each probe during the fault phase, in which a run can branch.
+    #[serde(default)]
+    pub(crate) branch_points: BTreeMap<String, u64>,
+    /// How often each `buggify!` site fired. Sites that never fired are omitted.
+    #[serde(default)]
+    pub(crate) buggify: BTreeMap<String, u64>,
+    /// The counters listed in `density.rs`.
+    #[serde(default)]
+    pub(crate) density: BTreeMap<String, u64>,
+    /// Whether any broker has a replica.
+    #[serde(default)]
+    pub(crate) is_replicated: bool,
+    /// The reason why the run exceeded the fault budget, or `None` for an exact run.
+    #[serde(default)]
+    pub(crate) beyond_budget: Option<String>,
     /// The violations. Empty if the seed passed.
     pub(crate) broken: Vec<BrokenInvariant>,
     /// A short description of the run: its scenario, its nodes, and its faults with their times.
@@ -114,6 +129,29 @@ impl SeedOutcome {
     /// Returns true if no invariant was violated.
     pub(crate) fn passed(&self) -> bool {
         self.broken.is_empty()
+    }
+
+    /// Returns true if the run was stopped because it exceeded its wall-clock limit.
+    pub(crate) fn is_hung(&self) -> bool {
+        self.broken.first().is_some_and(|first| first.details.starts_with("hung"))
+    }
+
+    /// Returns the id of the first violated invariant, or `HUNG` for a hung run.
+    pub(crate) fn failure_id(&self) -> Option<String> {
+        let first = self.broken.first()?;
+        Some(if self.is_hung() { "HUNG".to_owned() } else { first.id.clone() })
+    }
+
+    /// Adds the branch points and the `buggify!` firings of the finished run in `world`.
+    pub(crate) fn with_probes_of(self, world: &sim::World) -> Self {
+        let fired = world.probes().sites().into_iter().filter(|(_, count)| count.held > 0);
+        let buggify = fired.map(|(site, count)| (site.to_owned(), count.held)).collect();
+        Self { branch_points: world.branches().points(), buggify, ..self }
+    }
+
+    /// Formats each `buggify!` site that fired, with its count.
+    pub(crate) fn buggify_lines(&self) -> Vec<String> {
+        self.buggify.iter().map(|(site, count)| format!("{count} × {site}")).collect()
     }
 
     /// Returns the fingerprint of the first violation, or an empty string if the seed passed.

@@ -14,11 +14,13 @@ use crate::failure::{self, ReportOptions};
 use crate::host::write;
 use crate::job::Job;
 use crate::mutant_builder::workspace_root;
-use crate::mutants::{Built, Runners};
+use crate::mutant_runners::{Built, Runners};
+use crate::mutant_search::HINT_SEEDS;
 use crate::outcome::SeedOutcome;
 use crate::pool;
 use crate::process;
 use crate::shrink::Figures;
+use crate::{schedule, search};
 
 /// The maximum number of terminal lines for a failure, including the line with the report's path.
 const LINES_MAX: usize = 40;
@@ -32,7 +34,7 @@ struct List {
 /// An invariant family and a mutant that the family detects.
 #[derive(Deserialize)]
 struct Planted {
-    /// The letters that precede the number in an invariant's id.
+    /// A label for the kind of failure. The violated invariant may have any id.
     family: String,
     /// A prefix of the mutant's name.
     mutant: String,
@@ -61,14 +63,14 @@ pub(crate) fn run(options: &PlantedOptions) -> Result<bool, RunnerError> {
     let list = root.join("ci/planted.toml");
     let list: List = toml::from_str(&read(&list)?)
         .map_err(|error| RunnerError::Malformed { path: list, problem: error.to_string() })?;
-    let runners = Runners::build(&root)?;
+    let runners = Runners::build(&root, &[])?;
     let (mut rows, mut whole) = (Vec::new(), true);
     for planted in list.planted {
         if !options.only.is_empty() && !options.only.contains(&planted.family) {
             continue;
         }
         let built = runners.of(&planted.mutant)?;
-        let row = plant(&planted, &built, options)?;
+        let row = plant(&planted, &runners, &built, options)?;
         println!("{}", row.as_ref().map_or_else(|| planted.missing(), Row::text));
         whole &= row.as_ref().is_some_and(|row| row.problems.is_empty());
         rows.push(row.map_or_else(|| planted.missing(), |row| row.text()));
@@ -82,27 +84,24 @@ pub(crate) fn run(options: &PlantedOptions) -> Result<bool, RunnerError> {
 impl Planted {
     fn missing(&self) -> String {
         let Self { family, mutant } = self;
-        format!("| {family} | {mutant} | NOT DETECTED BY THIS FAMILY | | | | | | | |")
+        format!("| {family} | {mutant} | NOT DETECTED | | | | | | | |")
     }
 }
 
-/// Runs seeds with the mutant until an invariant of the family fails, then reports, shrinks and
-/// renders that failure.
+/// Runs seeds with the mutant until one fails, then reports, shrinks and renders that failure.
 fn plant(
     planted: &Planted,
-    built: &Built,
+    runners: &Runners,
+    built: &Built<'_>,
     options: &PlantedOptions,
 ) -> Result<Option<Row>, RunnerError> {
-    let seeds = built.from..built.from + built.budget;
-    let jobs: Vec<Job> = seeds.map(|seed| Job::seed(&built.scenario, seed)).collect();
-    let mut failed = None;
-    let work = |job: &Job| process::run(&built.program, job, None, &[]);
-    pool::work_all(&jobs, pool::width(None), work, |outcome| {
-        if family(&outcome) == planted.family {
-            failed = Some(outcome);
-        }
-        failed.is_none()
-    });
+    let hint = built.mutant.scenario.as_deref();
+    let mut jobs: Vec<Job> =
+        (1..=HINT_SEEDS).filter_map(|seed| Some(Job::seed(hint?, seed))).collect();
+    jobs.extend(schedule::mix(1, built.mutant.budget)?);
+    // A hung run cannot be shrunk.
+    let work = |job: &Job| runners.try_kill(built, job).filter(|outcome| !outcome.is_hung());
+    let failed = search::first(jobs, pool::width(None), work);
     let Some(failed) = failed else { return Ok(None) };
     let reports = options.reports.join(&planted.family);
     let limits = ShrinkLimits { seconds: options.shrink_seconds, ..ShrinkLimits::default() };
@@ -114,14 +113,8 @@ fn plant(
     })?;
     let problems = problems(&failed, &built.program, &dir)?;
     let lines = lines(&dir)?;
-    let (family, mutant) = (planted.family.clone(), built.name.clone());
+    let (family, mutant) = (planted.family.clone(), built.name.to_owned());
     Ok(Some(Row { family, mutant, failed, figures, lines, problems }))
-}
-
-/// Returns the family of the first violated invariant.
-fn family(outcome: &SeedOutcome) -> &str {
-    let first = outcome.broken.first().map_or("", |broken| broken.id.as_str());
-    first.trim_end_matches(|letter: char| letter.is_ascii_digit())
 }
 
 /// Returns the number of terminal lines: the summary plus the line with the report's path.

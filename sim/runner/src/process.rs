@@ -13,7 +13,7 @@ use crate::outcome::SeedOutcome;
 
 /// The wall-clock time after which a run is considered hung. This is only a watchdog; no other
 /// result depends on the machine's speed.
-const HUNG_AFTER: Duration = Duration::from_secs(240);
+pub(crate) const HUNG_AFTER: Duration = Duration::from_secs(240);
 
 /// Runs one job in a new process, with `environment` added to its environment variables.
 pub(crate) fn run(
@@ -34,12 +34,23 @@ pub(crate) fn run_with(
     arguments: &[&OsStr],
     environment: &[(&str, &str)],
 ) -> SeedOutcome {
+    run_within(HUNG_AFTER, program, job, arguments, environment)
+}
+
+/// Like [`run_with`], but considers the run hung after `limit`.
+pub(crate) fn run_within(
+    limit: Duration,
+    program: &Path,
+    job: &Job,
+    arguments: &[&OsStr],
+    environment: &[(&str, &str)],
+) -> SeedOutcome {
     let mut command = Command::new(program);
     command.arg("one").args(job.arguments()).args(arguments);
     command.envs(environment.iter().copied());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     match command.spawn() {
-        Ok(child) => finish(child, job),
+        Ok(child) => finish(child, job, limit),
         Err(error) => crashed(job, format!("failed to start {}: {error}", program.display())),
     }
 }
@@ -55,14 +66,14 @@ fn crashed(job: &Job, details: String) -> SeedOutcome {
     }
 }
 
-fn finish(mut child: Child, job: &Job) -> SeedOutcome {
+fn finish(mut child: Child, job: &Job, limit: Duration) -> SeedOutcome {
     // Threads drain the pipes so that the child never blocks on output. They disconnect the channel
     // when the child exits. Polling the child instead would reduce throughput by a tenth.
     let (ends, ended) = mpsc::channel();
     let (out, err) = (drain(child.stdout.take(), &ends), drain(child.stderr.take(), &ends));
     drop(ends);
     // Nothing is sent on this channel. The call returns when both pipes are closed or on timeout.
-    let hung = ended.recv_timeout(HUNG_AFTER) == Err(mpsc::RecvTimeoutError::Timeout);
+    let hung = ended.recv_timeout(limit) == Err(mpsc::RecvTimeoutError::Timeout);
     if hung {
         // The kill fails only if the child has already exited.
         let _ = child.kill();
@@ -70,7 +81,7 @@ fn finish(mut child: Child, job: &Job) -> SeedOutcome {
     // The CPU time of the child's main thread is available until the child is reaped.
     let cpu_ns = meter::cpu_ns_of(child.id());
     let status = match child.wait() {
-        _ if hung => format!("hung: still running after {} s", HUNG_AFTER.as_secs()),
+        _ if hung => format!("hung: still running after {} s", limit.as_secs()),
         Ok(status) => status.to_string(),
         Err(error) => format!("failed to wait for the process: {error}"),
     };

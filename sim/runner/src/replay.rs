@@ -33,8 +33,13 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
         let SeedOutcome { acknowledged, excused, processed, .. } = outcome;
         let share = percent_of(excused, acknowledged);
         println!(
-            "  {acknowledged} acknowledged, {excused} excused ({share:.1} %), {processed} processed"
+            "  {acknowledged} acknowledged, {excused} legally truncated ({share:.1} %), \
+             {processed} processed"
         );
+        outcome.buggify_lines().iter().for_each(|line| println!("  buggify {line}"));
+        if let Some(reason) = &outcome.beyond_budget {
+            println!("  beyond the fault budget: {reason}");
+        }
         println!("  hash {}", outcome.hash);
     } else {
         // A shrunk reproducer has the scenario and seed of the original run, so its report would
@@ -57,7 +62,8 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
 
 /// Prints the complete fault lists of a failed run, which its summary abbreviates.
 fn print_faults(outcome: &SeedOutcome) {
-    let mut sections = vec![("cluster and injected faults", &outcome.world)];
+    let buggify = outcome.buggify_lines();
+    let mut sections = vec![("cluster and injected faults", &outcome.world), ("buggify", &buggify)];
     if let Some(culprit) = &outcome.culprit {
         sections.extend([("fault log", &culprit.ledger), ("disk faults", &culprit.disks)]);
     }

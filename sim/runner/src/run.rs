@@ -53,6 +53,7 @@ pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
         !(late || (options.until_failure && !report.failures.is_empty()))
     });
     let took = started.elapsed();
+    report.totals.elapsed_ms = took.as_millis() as u64;
     bar.finish_and_clear();
     meter.add_to(&mut report);
     report.failures.sort_by(|a, b| (&a.scenario, a.seed).cmp(&(&b.scenario, b.seed)));
@@ -70,7 +71,9 @@ pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
 /// canary passes, failure detection is broken.
 fn take(report: &mut Report, outcome: SeedOutcome) {
     if outcome.scenario == CANARY {
-        report.totals.canary(outcome.broken.iter().any(|broken| broken.id == "D1"));
+        // A panic or a stall would not prove that the invariants are checked.
+        let ids = crate::seed::invariant_ids();
+        report.totals.canary(outcome.broken.iter().any(|broken| ids.contains(&broken.id.as_str())));
         return;
     }
     report.totals.add(&outcome);

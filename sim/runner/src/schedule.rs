@@ -1,10 +1,25 @@
 //! Assigns a scenario to each seed, as a pure function of the options.
 
-use crate::cli::RunOptions;
+use crate::cli::{RunOptions, RunSelector};
 use crate::entry;
 use crate::error::RunnerError;
 use crate::job::Job;
 use crate::mutant_builder::workspace_root;
+
+impl RunSelector {
+    /// Returns the selected run. A seed without a scenario has its scenario of the default mix.
+    pub(crate) fn job(&self) -> Job {
+        match (&self.file, &self.scenario, self.seed) {
+            (Some(path), ..) => Job::Capsule(path.clone()),
+            (None, Some(scenario), Some(seed)) => Job::seed(scenario, seed),
+            (None, None, Some(seed)) => {
+                let mix = scenarios(&[]).expect("the default mix has only known scenarios");
+                Job::seed(&pick(&mix, seed), seed)
+            }
+            (None, _, None) => unreachable!("clap requires a seed without a file"),
+        }
+    }
+}
 
 /// Returns the jobs of a run. Each seed's scenario depends only on the seed and the scenario
 /// weights, not on the range of seeds. A run of all scenarios starts with the regression entries.
@@ -63,7 +78,8 @@ pub(crate) fn scenarios(names: &[String]) -> Result<Vec<(String, u64)>, RunnerEr
     names.iter().map(find).collect()
 }
 
-fn pick(scenarios: &[(String, u64)], seed: u64) -> String {
+/// Returns the scenario of `seed`, given the names and weights of the scenarios.
+pub(crate) fn pick(scenarios: &[(String, u64)], seed: u64) -> String {
     let total: u64 = scenarios.iter().map(|(_, weight)| weight.max(&1)).sum();
     // A golden-ratio sequence spreads consecutive seeds evenly, so even a short run matches the
     // weights.
@@ -82,6 +98,13 @@ fn pick(scenarios: &[(String, u64)], seed: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_seed_without_a_scenario_selects_its_run_of_the_default_mix() {
+        for (seed, job) in (1..).zip(mix(1, 10).unwrap()) {
+            assert_eq!(RunSelector { scenario: None, seed: Some(seed), file: None }.job(), job);
+        }
+    }
 
     #[test]
     fn scenarios_are_picked_in_proportion_to_their_weights() {

@@ -1,4 +1,8 @@
-//! Formats mutant results as terminal lines and as the tables in `docs/mutants.md`.
+//! Scores mutant results, and formats them for the terminal, as JSON and for `docs/mutants.md`.
+
+use serde::Serialize;
+
+use crate::totals::percent_of;
 
 /// A directory of mutants and its section of the results page.
 pub(crate) struct Suite {
@@ -31,6 +35,7 @@ const COLUMNS: &str =
     "| Mutant | Killed by | Seeds needed | Budget | Source |\n|---|---|---|---|---|\n";
 
 /// The test result of one mutant.
+#[derive(Serialize)]
 pub(crate) struct Verdict {
     /// The mutant's file name, without the extension.
     pub(crate) name: String,
@@ -38,18 +43,36 @@ pub(crate) struct Verdict {
     pub(crate) source: String,
     /// The number of seeds within which the mutant must be killed.
     pub(crate) budget: u64,
+    /// Whether the default mix must kill the mutant.
+    pub(crate) required: bool,
     /// Whether the mutant was killed.
+    #[serde(flatten)]
     pub(crate) fate: Fate,
 }
 
 /// Whether a mutant was killed, survived or could not be built.
+#[derive(Serialize)]
+#[serde(tag = "result", rename_all = "snake_case")]
 pub(crate) enum Fate {
-    /// This invariant killed the mutant after this many seeds.
-    Killed(String, u64),
+    /// A run fails with the mutant and passes without it.
+    Killed(Kill),
     /// No invariant detected the mutant.
     Survived,
     /// The mutant no longer applies to the source or does not build.
     Unbuilt,
+}
+
+/// The run that killed a mutant.
+#[derive(Serialize)]
+pub(crate) struct Kill {
+    /// The id of the first violated invariant.
+    pub(crate) invariant: String,
+    /// The run's scenario.
+    pub(crate) scenario: String,
+    /// The run's seed.
+    pub(crate) seed: u64,
+    /// Whether the scenario came from the mutant's hint instead of the default mix.
+    pub(crate) by_hint: bool,
 }
 
 impl Verdict {
@@ -68,13 +91,48 @@ impl Verdict {
         format!("| {name} | {by} | {seeds} | {budget} | {source} |")
     }
 
-    fn cells(&self) -> (&str, String) {
+    fn cells(&self) -> (String, String) {
         match &self.fate {
-            Fate::Killed(by, seeds) => (by, seeds.to_string()),
-            Fate::Survived => ("SURVIVED", "-".to_owned()),
-            Fate::Unbuilt => ("DOES NOT BUILD", "-".to_owned()),
+            Fate::Killed(Kill { invariant, scenario, seed, by_hint: true }) => {
+                (format!("{invariant} with the hint `{scenario}`"), seed.to_string())
+            }
+            Fate::Killed(kill) => (kill.invariant.clone(), kill.seed.to_string()),
+            Fate::Survived => ("SURVIVED".to_owned(), "-".to_owned()),
+            Fate::Unbuilt => ("DOES NOT BUILD".to_owned(), "-".to_owned()),
         }
     }
+}
+
+/// Formats each verdict as one line of JSON.
+pub(crate) fn json_lines(verdicts: &[Verdict]) -> String {
+    let line = |it| serde_json::to_string(it).expect("a verdict is serializable") + "\n";
+    verdicts.iter().map(line).collect()
+}
+
+/// Returns the final summary and whether the run passes. It passes if every mutant builds, every
+/// required mutant is killed, and the score reaches `floor_percent`.
+pub(crate) fn evaluate(verdicts: &[Verdict], floor_percent: f64) -> (Vec<String>, bool) {
+    let (mut lines, mut killed, mut by_hint) = (Vec::new(), 0, 0);
+    for Verdict { name, required, fate, .. } in verdicts {
+        match fate {
+            Fate::Killed(kill) => {
+                killed += 1;
+                by_hint += u64::from(kill.by_hint);
+            }
+            Fate::Survived if *required => lines.push(format!("{name} is required but survived")),
+            Fate::Survived => {}
+            Fate::Unbuilt => lines.push(format!("{name} does not build")),
+        }
+    }
+    let all = verdicts.len() as u64;
+    let score = percent_of(killed, all);
+    let failed = if score < floor_percent { all - killed } else { lines.len() as u64 };
+    lines.push(format!(
+        "{killed} of {all} killed ({by_hint} with a hint): {score:.1} %; \
+         the minimum is {floor_percent} %"
+    ));
+    lines.push(format!("{killed} passed, {failed} failed"));
+    (lines, failed == 0)
 }
 
 /// Returns the results page for the mutants in `names`. It has a new row for `verdict` and keeps
@@ -123,7 +181,13 @@ mod tests {
             name: name.to_owned(),
             source: "here".to_owned(),
             budget: 64,
-            fate: Fate::Killed("D1".to_owned(), seeds),
+            required: false,
+            fate: Fate::Killed(Kill {
+                invariant: "D1".to_owned(),
+                scenario: "kill".to_owned(),
+                seed: seeds,
+                by_hint: false,
+            }),
         }
     }
 
@@ -142,6 +206,15 @@ mod tests {
         assert!(third.ends_with(
             "| F01-c | D1 | 3 | 64 | here |\n\n1 of 1 killed; median seeds needed: 3.\n"
         ));
+    }
+
+    #[test]
+    fn a_run_needs_its_floor_and_every_required_mutant() {
+        let passes = |fate, required, floor| {
+            evaluate(&[verdict("M01", 1), Verdict { fate, required, ..verdict("M02", 1) }], floor).1
+        };
+        assert!(passes(Fate::Survived, false, 50.0) && !passes(Fate::Survived, false, 51.0));
+        assert!(!passes(Fate::Survived, true, 0.0) && !passes(Fate::Unbuilt, false, 0.0));
     }
 
     #[test]

@@ -15,9 +15,8 @@ struct Progress<F> {
     found: Option<F>,
 }
 
-/// Runs all searches, `width` jobs at a time. Calls `on_job` after each job. Calls `on_end` after
-/// each search with its result and the number of jobs that it needed. The results are the same as
-/// for sequential execution.
+/// Runs all searches, `width` jobs at a time. Calls `on_end` after each search with its result and
+/// the number of jobs that it needed. The results are the same as for sequential execution.
 ///
 /// A free worker picks the search with the fewest running jobs. This avoids speculative jobs for a
 /// search that is about to end while another has not started. All workers share the last searches.
@@ -25,7 +24,6 @@ pub(crate) fn search_all<J: Sync, F: Send>(
     searches: &[Vec<J>],
     width: usize,
     work: impl Fn(usize, &J) -> Option<F> + Sync,
-    mut on_job: impl FnMut(),
     mut on_end: impl FnMut(usize, Option<(F, u64)>),
 ) {
     let new = |jobs: &Vec<J>| Progress { next: 0, end: jobs.len(), running: 0, found: None };
@@ -66,12 +64,22 @@ pub(crate) fn search_all<J: Sync, F: Send>(
         }
         drop(sender);
         for (at, ended) in done {
-            on_job();
             if let Some(found) = ended {
                 on_end(at, found);
             }
         }
     });
+}
+
+/// Runs a single search and returns the result of its earliest successful job.
+pub(crate) fn first<J: Sync, F: Send>(
+    jobs: Vec<J>,
+    width: usize,
+    work: impl Fn(&J) -> Option<F> + Sync,
+) -> Option<F> {
+    let mut first = None;
+    search_all(&[jobs], width, |_, job| work(job), |_, found| first = found);
+    first.map(|(found, _)| found)
 }
 
 #[cfg(test)]
@@ -83,18 +91,16 @@ mod tests {
         // A job succeeds if its number is a multiple of its search's number.
         let searches: Vec<Vec<u64>> = (0..40).map(|_| (1..=30).collect()).collect();
         for width in [1, 2, 7] {
-            let (mut ends, mut jobs) = (vec![None; searches.len()], 0);
+            let mut ends = vec![None; searches.len()];
             search_all(
                 &searches,
                 width,
                 |at, job| job.is_multiple_of(at as u64 + 1).then_some(*job),
-                || jobs += 1,
                 |at, found| assert_eq!(ends[at].replace(found), None, "each search ends once"),
             );
             for (at, end) in (1..).zip(&ends) {
                 assert_eq!(*end, Some((at <= 30).then_some((at, at))), "{width} at a time");
             }
-            assert!(jobs >= 30 * 31 / 2 + 10 * 30, "{jobs} jobs");
         }
     }
 
@@ -105,7 +111,6 @@ mod tests {
             &[vec![], vec![1]],
             2,
             |_, job| Some(*job),
-            || {},
             |at, found| {
                 ends.push((at, found));
             },

@@ -1,21 +1,18 @@
-//! `cargo sim seeds`: finds regression entries that no longer reproduce their bug.
+//! `cargo sim seeds`: checks that the regression entries pass, and reports which of them still
+//! detect their bug.
 //!
-//! An entry that names a mutant must violate its invariant with that mutant and pass without it. An
-//! entry without a mutant only has to pass.
-
-use std::path::PathBuf;
+//! Any change to the product can change an entry's history. The entry's mutant therefore also runs
+//! with the following seeds of the plan, any violation kills it, and a survivor is not a failure.
 
 use crate::cli::SeedsOptions;
-use crate::entry::{self, Entry};
 use crate::error::RunnerError;
 use crate::host::this_program;
 use crate::job::Job;
 use crate::mutant_builder::workspace_root;
-use crate::mutants::Runners;
-use crate::process;
-use crate::table;
+use crate::mutant_runners::Runners;
+use crate::{entry, pool, process, search, variant};
 
-/// Checks every entry against its mutant and returns true if none is stale.
+/// Runs every entry and returns true if all pass without a mutant.
 ///
 /// # Errors
 /// Returns an error if an entry or its mutant is malformed, or the mutant does not build.
@@ -26,44 +23,37 @@ pub(crate) fn check(options: &SeedsOptions) -> Result<bool, RunnerError> {
         let path = path.display().to_string();
         options.only.is_empty() || options.only.iter().any(|text| path.contains(text.as_str()))
     });
-    let runners = if options.without_mutants { None } else { Some(Runners::build(&root)?) };
+    let runners = if options.without_mutants { None } else { Some(Runners::build(&root, &[])?) };
     let program = this_program()?;
-    let mut rows =
-        vec![["entry", "without mutant", "mutant", "with mutant"].map(str::to_owned).to_vec()];
-    let mut stale = 0;
+    let mut failed = 0;
     for (path, entry) in &entries {
         let job = Job::Capsule(path.clone());
-        let without = process::run(&program, &job, None, &[]);
-        let with = match (&runners, &entry.mutant) {
-            (Some(runners), Some(id)) => {
-                let with = process::run(&runners.of(id)?.program, &job, None, &[]);
-                Some(with.broken.into_iter().map(|broken| broken.id).collect::<Vec<_>>())
+        let failure = process::run(&program, &job, None, &[]).failure_id();
+        failed += usize::from(failure.is_some());
+        let result = match (failure, &runners, &entry.mutant) {
+            (Some(invariant), ..) => format!("FAILS: violates {invariant}"),
+            (None, Some(runners), Some(id)) => {
+                format!("passes; {}", test_mutant(runners, id, &job, options.budget)?)
             }
-            _ => None,
+            _ => "passes".to_owned(),
         };
-        let kills = with.as_ref().is_none_or(|ids| ids.contains(&entry.invariant));
-        stale += usize::from(!without.passed() || !kills);
-        rows.push(row(&root, (path, entry), without.passed(), with.as_deref()));
+        println!("{}: {result}", path.strip_prefix(&root).unwrap_or(path).display());
     }
-    table::align(&rows).iter().for_each(|line| println!("{line}"));
-    println!("{} passed, {stale} failed", entries.len() - stale);
-    Ok(stale == 0)
+    println!("{} passed, {failed} failed", entries.len() - failed);
+    Ok(failed == 0)
 }
 
-fn row(
-    root: &std::path::Path,
-    (path, entry): (&PathBuf, &Entry),
-    passes: bool,
-    with: Option<&[String]>,
-) -> Vec<String> {
-    let name = path.strip_prefix(root).unwrap_or(path).display().to_string();
-    let wanted = &entry.invariant;
-    let killed = match with {
-        None => "-".to_owned(),
-        Some(ids) if ids.contains(wanted) => format!("violates {wanted}"),
-        Some([]) => "STALE: passes".to_owned(),
-        Some(ids) => format!("STALE: {} instead of {wanted}", ids.join(" ")),
-    };
-    let without = if passes { "passes" } else { "STALE: fails" };
-    vec![name, without.to_owned(), entry.mutant.clone().unwrap_or_else(|| "-".into()), killed]
+/// Runs up to `budget` seeds of the job's plan with the mutant `id`, and describes the result.
+fn test_mutant(runners: &Runners, id: &str, job: &Job, budget: u64) -> Result<String, RunnerError> {
+    let built = runners.of(id)?;
+    let found = search::first((0..budget).collect(), pool::width(None), |step| {
+        let kill = |job: &Job| Some((runners.try_kill(&built, job)?.failure_id()?, step + 1));
+        variant::with(job, *step, kill).transpose()
+    });
+    Ok(match found.transpose()? {
+        Some((invariant, seeds)) => {
+            format!("{id} killed by {invariant}, {seeds} of {budget} seeds")
+        }
+        None => format!("{id} SURVIVED {budget} seeds of the plan"),
+    })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::density::Density;
 use crate::outcome::SeedOutcome;
 use crate::table;
 
@@ -14,7 +15,7 @@ pub(crate) struct ScenarioTotals {
     seeds: u64,
     failed: u64,
     acknowledged: u64,
-    /// Acknowledged messages that the durability guarantee no longer required.
+    /// Acknowledged messages that an observed, legal truncation removed in exact runs.
     #[serde(default)]
     excused: u64,
     processed: u64,
@@ -48,6 +49,12 @@ pub(crate) struct Totals {
     pub(crate) peak_kib: Option<u64>,
     /// The number of calibration loops and their total CPU time in ns.
     pub(crate) calibrations: (u64, u64),
+    /// The wall-clock time in ms, summed over all shards.
+    #[serde(default)]
+    pub(crate) elapsed_ms: u64,
+    /// The distribution of work and replication events over the seeds.
+    #[serde(default)]
+    pub(crate) density: Density,
     /// The totals of each scenario.
     pub(crate) scenarios: BTreeMap<String, ScenarioTotals>,
     /// The number of checks that each invariant performed.
@@ -75,6 +82,7 @@ impl Totals {
         scenario.simulated_ms += outcome.simulated_ms;
         self.productive += u64::from(outcome.productive);
         self.again += outcome.again;
+        self.density.add(outcome);
         if let Some(cpu_ns) = outcome.cpu_ns {
             scenario.cpu_ns += cpu_ns;
             self.cpu_ns += cpu_ns;
@@ -113,6 +121,8 @@ impl Totals {
         self.failed += other.failed;
         self.productive += other.productive;
         self.again += other.again;
+        self.elapsed_ms += other.elapsed_ms;
+        self.density.merge(&other.density);
         self.canaries.0 += other.canaries.0;
         self.canaries.1 += other.canaries.1;
         self.cpu_ns += other.cpu_ns;
@@ -155,8 +165,8 @@ impl Totals {
         Some(seed_ns * loops as f64 / loops_ns as f64)
     }
 
-    /// Returns the percentage of acknowledged messages that the durability guarantee no longer
-    /// required at the end of their seed.
+    /// Returns the percentage of acknowledged messages that an observed, legal truncation removed
+    /// in exact runs.
     pub(crate) fn excused_percent(&self) -> f64 {
         let scenarios = || self.scenarios.values();
         let excused = scenarios().map(|share| share.excused).sum();
@@ -191,6 +201,8 @@ impl Totals {
         section("degradation that violates no invariant", &self.harm);
         section("probes reached", &self.goals);
         lines.push(String::new());
+        lines.extend(self.density.lines());
+        lines.push(String::new());
         lines.extend(self.figures(took));
         lines
     }
@@ -201,7 +213,7 @@ impl Totals {
             "seeds",
             "failed",
             "acknowledged",
-            "excused",
+            "truncated",
             "processed",
             "simulated",
             "cpu per seed",
@@ -253,7 +265,9 @@ impl Totals {
         let percent = self.productive * 100 / seeds.max(1);
         lines.push(format!("{percent} % of seeds acknowledged messages during faults"));
         let excused = self.excused_percent();
-        lines.push(format!("{excused:.2} % of acknowledged messages were excused from durability"));
+        lines.push(format!(
+            "{excused:.2} % of acknowledged messages were legally truncated in exact runs"
+        ));
         if self.again > 0 {
             lines
                 .push(format!("{} seeds had the same history in a second environment", self.again));

@@ -85,7 +85,8 @@ impl RecordBuilder {
                 }
                 return;
             }
-            "ledger" | "ledger-start" | "ledger-stop" | "log" | "log-warn" | "log-error" => return,
+            "ledger" | "ledger-start" | "ledger-stop" | "log" | "log-warn" | "log-error"
+            | "buggify" => return,
             _ => {}
         }
         self.history.insert(event.numbers[0], index);
@@ -241,6 +242,7 @@ impl RecordBuilder {
             ("acknowledged".to_owned(), outcome.acknowledged.to_string()),
             ("processed".to_owned(), outcome.processed.to_string()),
             ("faults".to_owned(), faults.join(" ")),
+            ("buggify".to_owned(), outcome.buggify.values().sum::<u64>().to_string()),
             ("hash".to_owned(), outcome.hash.clone()),
         ];
         sort_lanes(&mut record);

@@ -8,7 +8,7 @@ use timeline::Class;
 pub(super) fn class(what: &str, is_note: bool) -> Class {
     match what {
         "violation" => Class::Violation,
-        "ledger" | "log" => Class::Fault,
+        "ledger" | "log" | "buggify" => Class::Fault,
         "log-warn" | "log-error" => Class::Log,
         "ledger-start" | "ledger-stop" => Class::Life,
         _ if is_note => Class::Client,
