@@ -27,6 +27,8 @@ pub fn of(world: &World<'_>) -> BTreeMap<&'static str, u64> {
 /// Returns the number of acknowledged messages that the durability guarantee no longer requires,
 /// because a fault or retention may have removed them. No invariant would report their loss through
 /// [`World::owed`], so a rising count means that the simulator checks less.
+#[deprecated(note = "the reference model observes loss instead")]
+#[expect(deprecated, reason = "this function is deprecated too")]
 pub fn count_excused(world: &World<'_>) -> u64 {
     let acknowledged = world.history.all_sent().filter(|sent| sent.class() == Class::Ok);
     acknowledged.filter(|sent| !world.owed(sent).is_must()).count() as u64
@@ -141,6 +143,7 @@ fn without_owner_ms(world: &World<'_>) -> u64 {
 }
 
 #[cfg(test)]
+#[expect(deprecated, reason = "a test covers the deprecated count")]
 mod tests {
     use super::*;
     use crate::promise::Flush;

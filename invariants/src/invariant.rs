@@ -2,6 +2,7 @@
 
 use crate::disk::NodeDisk;
 use crate::history::Event;
+use crate::model::Model;
 use crate::violation::Violation;
 use crate::world::{Recovery, World};
 
@@ -36,6 +37,27 @@ pub trait Invariant {
     /// Checks the final state, after clients have drained and faults have ended. `disks` contains
     /// the files that a process could read on each node, whether or not the node is running.
     fn when_quiet(&mut self, _world: &World<'_>, _disks: &[NodeDisk], _found: &mut Found) {}
+
+    /// Checks one event against the reference model. At the end of a run within the fault budget,
+    /// this is called for each event in order.
+    fn on_response(&mut self, _model: &Model<'_>, _event: &Event, _found: &mut Found) {}
+
+    /// Checks the reference model, after [`Invariant::on_response`].
+    fn on_model(&mut self, _model: &Model<'_>, _found: &mut Found) {}
+}
+
+/// An invariant that is one function of the reference model.
+#[derive(Clone, Copy)]
+pub(crate) struct Rule(pub(crate) &'static Claim, pub(crate) fn(&Model<'_>, &mut Found));
+
+impl Invariant for Rule {
+    fn claim(&self) -> &'static Claim {
+        self.0
+    }
+
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        self.1(model, found);
+    }
 }
 
 /// The check count and the violations of one invariant.

@@ -262,6 +262,13 @@ impl Entry {
     }
 }
 
+/// Formats a fault log entry as one line.
+pub fn told(entry: &Entry, epoch_ms: u64) -> String {
+    let seconds = entry.at_ms.saturating_sub(epoch_ms) as f64 / 1_000.0;
+    let Entry { index, node, fault, .. } = entry;
+    format!("fault {index} at {seconds:.3} s on {node}, {} {fault:?}", fault.code())
+}
+
 /// The fault log: an append-only list of all faults in a run, ordered by true time.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {

@@ -1,4 +1,4 @@
-//! The correctness checks of the simulator, with one invariant per file.
+//! The correctness checks of the simulator.
 //!
 //! Invariants use only three inputs: the operations and observations of clients ([`history`]), the
 //! faults that were actually injected ([`ledger`]), and the raw disks, read by an independent
@@ -6,9 +6,7 @@
 //! product's bugs.
 //!
 //! *Invariant:* this crate is pure. It uses no clock, randomness or file system, and it does not
-//! affect the run. An invariant may excuse a loss only with an entry of the fault log, through the
-//! single function [`promise::owes`]. The exception is the reference model in `model.rs` and
-//! `state/`, which checks durability independently of that function.
+//! affect the run. In a run within the fault budget, the reference [`Model`] checks every response.
 //!
 //! To use the crate, create a [`Watch`] with [`all`] invariants, pass it the events and faults of a
 //! run, and read its violations.
@@ -17,8 +15,8 @@
 
 mod admin;
 mod administered;
+mod cluster;
 mod consumer;
-mod data_loss;
 mod delay;
 pub mod derivation;
 pub mod digest;
@@ -26,13 +24,14 @@ pub mod disk;
 pub mod due;
 mod durability;
 mod election;
-mod fate;
+pub mod fault_free;
 pub mod harm;
 pub mod history;
 pub mod identity;
 mod integrity;
 pub mod invariant;
 pub mod ledger;
+mod legacy;
 mod liveness;
 mod long_poll;
 mod model;
@@ -46,9 +45,9 @@ mod queue_log;
 mod rebalance;
 pub mod recovery;
 mod replication;
+mod responses;
 mod retention;
 pub mod retry;
-mod reused_offset;
 mod send_result;
 mod state;
 mod state_event;
@@ -67,6 +66,7 @@ mod naive_broker;
 #[cfg(test)]
 mod testing;
 
+pub use model::{Losses, Model};
 pub use watch::Watch;
 
 use invariant::Invariant;
@@ -74,8 +74,8 @@ use invariant::Invariant;
 /// Returns a new instance of every invariant. Reports list violations in this order.
 pub fn all() -> Vec<Box<dyn Invariant>> {
     let families = [
+        responses::all(),
         durability::all(),
-        vec![Box::new(model::ReferenceModel) as Box<dyn Invariant>],
         state::all(),
         phantom::all(),
         integrity::all(),

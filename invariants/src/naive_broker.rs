@@ -132,9 +132,20 @@ impl Model {
         }
     }
 
+    fn write(&mut self) {
+        for (path, bytes) in &image(&self.log) {
+            self.watch.wrote(self.now_ms, "n", (path, 0), bytes);
+        }
+    }
+
+    fn mark_durable(&mut self) {
+        self.durable = self.log.len();
+        self.watch.flushed((self.now_ms, self.now_ms), "n", LOG, 0..u64::MAX);
+    }
+
     fn flush_all(&mut self) {
         if !self.poisoned && self.bug != Bug::NeverFlushes {
-            self.durable = self.log.len();
+            self.mark_durable();
         }
     }
 
@@ -164,6 +175,7 @@ impl Model {
             self.waiting_since_ms = self.now_ms;
         }
         self.log.push(id);
+        self.write();
         if self.flush == Flush::Sync && !self.draw.one_in(4) {
             self.flush_all();
         }
@@ -277,13 +289,14 @@ impl Model {
 
     fn restart(&mut self, fault: Fault, before: NodeDisk, kept: usize) {
         self.watch.fault(self.now_ms, "n", fault);
-        self.pass(5);
+        self.now_ms += 5;
         if self.bug == Bug::LeavesAHole && kept < self.log.len() {
             self.log[kept] = Identity::new(9, 9, 9);
         } else {
             self.log.truncate(kept);
         }
-        self.durable = self.log.len();
+        self.write();
+        self.mark_durable();
         self.poisoned = false;
         self.watch.fault(self.now_ms, "n", Fault::Started);
         let mut after = self.disk(self.log.len());
@@ -326,8 +339,8 @@ impl Model {
         if self.poisoned {
             self.kill();
         }
-        self.pass(2 * HORIZON_MS);
         self.flush_all();
+        self.pass(2 * HORIZON_MS);
         while !self.in_flight.is_empty() {
             self.arrive();
         }
@@ -404,9 +417,10 @@ mod tests {
         // limit, keys, prober, corruption or topic creation. Its single consumer is not a group,
         // and its pulls are never suspended. It has no delayed messages, pop, replication or
         // administration.
-        const BEYOND: &str = "L1 L4 L6 L8 L10 L13 H1 H2 H3 H4 H5 H6 H7 B1 C1 C10 C11 C2 C4 C5 C6 C7 C9 D12 D8 D9 E1 E2 E3 E4 E5 \
-                              I19 LP1 LP2 LV1 N2 N3 N4 O3 O5 P5 S11 R1 R2 R3 R5 R7 R8 R9 R11 P7 P9 Y1 Y2 Y3 Y4 Y5 Y6 Y7 Y8 Y10 Y11 \
-                              T1 T2 T3 T4 T5 T6 T7 T8 T9 T10 T11 T12 T13 A1 RS1 RS2 RS3 RS4";
+        const BEYOND: &str = "L1 L4 L6 L8 L10 L13 H1 H4 H7 H9 B1 C1 C10 C2 C4 C5 C6 C7 C9 D8 D9 E1 E2 E4 \
+                              I19 LP1 LP2 LV1 N2 N3 N4 O5 P5 S11 R1 R2 R3 R5 R7 R8 R9 R11 P7 P9 \
+                              Y1 Y2 Y3 Y4 Y5 Y6 Y7 Y8 Y11 T1 T2 T3 T4 T5 T6 T7 T8 T9 T10 T11 T12 T13 \
+                              A1 RS1 RS2 RS3 RS4 RS5";
         let is_beyond = |id: &str| BEYOND.split(' ').any(|beyond| beyond == id);
         let idle = checks.iter().filter(|(id, checks)| **checks == 0 && !is_beyond(id));
         let idle: Vec<_> = idle.collect();
@@ -417,16 +431,16 @@ mod tests {
     fn each_planted_bug_is_caught_by_its_invariant() {
         for (bug, flush, id) in [
             (Bug::AcksBeforeFlush, Flush::Sync, "D1"),
-            (Bug::AcksBeforeFlush, Flush::Sync, "D4"),
+            (Bug::AcksBeforeFlush, Flush::Sync, "D14"),
             (Bug::ShowsBeforeFlush, Flush::Sync, "D6"),
-            (Bug::NeverFlushes, Flush::Async, "D4"),
+            (Bug::NeverFlushes, Flush::Async, "D15"),
             (Bug::TruncatesTooMuch, Flush::Sync, "D4"),
             (Bug::TruncatesTooMuch, Flush::Async, "D4"),
-            (Bug::LeavesAHole, Flush::Async, "D5"),
+            (Bug::LeavesAHole, Flush::Async, "P1"),
             (Bug::AcksAfterFailedSync, Flush::Sync, "D7"),
             (Bug::StoresRejected, Flush::Sync, "D3"),
             (Bug::StoresRejected, Flush::Sync, "P2"),
-            (Bug::ReportsNextOffset, Flush::Sync, "Q5"),
+            (Bug::ReportsNextOffset, Flush::Sync, "D1"),
             (Bug::StoresTwice, Flush::Async, "Q5"),
             (Bug::CorruptsBodies, Flush::Sync, "I1"),
             (Bug::ForgetsToDispatch, Flush::Sync, "S2"),
@@ -434,7 +448,7 @@ mod tests {
             (Bug::SkipsADelivery, Flush::Sync, "C3"),
             (Bug::CheckpointsTooEarly, Flush::Async, "S6"),
             (Bug::ForgetsTheAbortFile, Flush::Sync, "S7"),
-            (Bug::LosesTheCache, Flush::Sync, "D2"),
+            (Bug::LosesTheCache, Flush::Sync, "D1"),
             (Bug::FindsNothing, Flush::Sync, "Q8"),
         ] {
             let broken = broken(bug, flush, id);

@@ -10,6 +10,8 @@ pub enum StateKey {
     /// The popped message with this body. Its value is 1 once it has been acknowledged, so a
     /// delivery is a read without a value.
     PopAck(String),
+    /// Any other item, such as a setting, a request mode or a lease. The string describes it.
+    Other(String),
 }
 
 /// An operation on a broker's state.
@@ -17,7 +19,8 @@ pub enum StateKey {
 pub enum StateOp {
     /// A client is about to send a change. Its outcome is unknown until [`StateOp::Written`].
     Writing(StateKey, Option<u64>),
-    /// The broker acknowledged the last change of this key.
+    /// The broker acknowledged the last change of this key. The outcome of a concurrent change
+    /// that was recorded earlier remains unknown.
     Written(StateKey),
     /// The leader returned this value.
     Read(StateKey, Option<u64>),
@@ -39,7 +42,7 @@ pub enum StateOp {
     },
 }
 
-/// An operation of a client that sends one request at a time and shares no key with other clients.
+/// An operation of a client that never reads while it writes, and shares no key with other clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateEvent {
     /// The name of the broker.

@@ -4,6 +4,8 @@
 //! the length [`RECORD_LEN`], so its offset follows from its number. Disks are written with the
 //! product's encoder and read with this crate's independent decoder, which tests both.
 
+use std::cell::{Cell, Ref, RefCell};
+
 use bytes::Bytes;
 use message::record::{Fields, body_crc};
 use message::{Message, MessageQueue, PhysicalOffset, QueueOffset, SysFlag, message_id, tags_code};
@@ -223,11 +225,57 @@ pub(crate) const COMMIT_MS: u64 = 300;
 
 /// A scripted run that is checked by a single invariant.
 pub(crate) struct Run {
-    watch: Watch,
+    watch: RefCell<Watch>,
     now_ms: u64,
+    /// The messages in the log of node `n`.
+    log: Vec<Identity>,
+    is_finished: Cell<bool>,
 }
 
 impl Run {
+    fn of(watch: Watch) -> Self {
+        Self { watch: watch.into(), now_ms: 1_000, log: Vec::new(), is_finished: false.into() }
+    }
+
+    /// Returns the results, after checking the reference model if the test has not ended the run.
+    fn results(&self) -> Ref<'_, Watch> {
+        if !self.is_finished.replace(true) {
+            self.watch.borrow_mut().check_model(&[disk(&self.log)]);
+        }
+        self.watch.borrow()
+    }
+
+    /// Writes message `id` at `offset` of the log of node `n`, without an fsync.
+    pub(crate) fn store(&mut self, id: Identity, offset: u64) {
+        self.log.resize(offset as usize, Identity::new(9, 9, 9));
+        self.log.push(id);
+        self.write_log("n");
+    }
+
+    /// Writes the current log on `node`, without an fsync.
+    pub(crate) fn write_log(&mut self, node: &str) {
+        self.write(node, &image(&self.log));
+    }
+
+    /// Writes the CommitLog of `image` on `node`, without an fsync.
+    pub(crate) fn write(&mut self, node: &str, image: &DiskImage) {
+        for (path, bytes) in image {
+            self.watch.get_mut().wrote(self.now_ms, node, (path, 0), bytes);
+        }
+    }
+
+    /// Fsyncs the whole log of `node`.
+    pub(crate) fn flush(&mut self, node: &str) {
+        self.watch.get_mut().flushed((self.now_ms, self.now_ms), node, LOG, 0..u64::MAX);
+    }
+
+    /// Records a power failure that truncates the whole log.
+    pub(crate) fn lose_tail(&mut self) {
+        self.log.clear();
+        self.fault(Fault::PowerLoss);
+        self.fault(Fault::Started);
+    }
+
     /// Creates a run with a standalone broker. The clock starts at 1,000 ms.
     pub(crate) fn new(invariant: impl Invariant + 'static, flush: Flush) -> Self {
         Self::with(invariant, flush, None)
@@ -241,7 +289,7 @@ impl Run {
     fn with(invariant: impl Invariant + 'static, flush: Flush, commit_ms: Option<u64>) -> Self {
         let copy = Replica { node: "n".into(), flush, horizon_ms: HORIZON_MS, commit_ms };
         let cluster = Cluster::from([("b".into(), Broker::alone(copy))]);
-        Self { watch: Watch::new(cluster, vec![Box::new(invariant)]), now_ms: 1_000 }
+        Self::of(Watch::new(cluster, vec![Box::new(invariant)]))
     }
 
     /// Creates a run whose broker has an asynchronous slave on node `slave`.
@@ -270,20 +318,20 @@ impl Run {
         broker.replication = replication;
         broker.copies.push(copy("slave"));
         let cluster = Cluster::from([("b".into(), broker)]);
-        Self { watch: Watch::new(cluster, vec![Box::new(invariant)]), now_ms: 1_000 }
+        Self::of(Watch::new(cluster, vec![Box::new(invariant)]))
     }
 
     /// Creates a run without any invariant.
     pub(crate) fn idle(flush: Flush) -> Self {
         let copy = Replica { node: "n".into(), flush, horizon_ms: HORIZON_MS, commit_ms: None };
         let cluster = Cluster::from([("b".into(), Broker::alone(copy))]);
-        Self { watch: Watch::new(cluster, Vec::new()), now_ms: 1_000 }
+        Self::of(Watch::new(cluster, Vec::new()))
     }
 
     /// Calls `look` with the history and the faults so far.
     pub(crate) fn with_world<T>(&self, look: impl FnOnce(&World<'_>) -> T) -> T {
-        let (history, ledger) = (self.watch.history(), self.watch.ledger());
-        look(&World { history, ledger, cluster: self.watch.cluster() })
+        let watch = self.watch.borrow();
+        look(&World { history: watch.history(), ledger: watch.ledger(), cluster: watch.cluster() })
     }
 
     /// Advances the clock by `ms`.
@@ -299,31 +347,36 @@ impl Run {
     /// Advances the clock by 1 ms and records an event.
     pub(crate) fn event(&mut self, what: What) -> usize {
         self.now_ms += 1;
-        self.watch.record(self.now_ms, what)
+        self.watch.get_mut().record(self.now_ms, what)
     }
 
     /// Records several events with the same timestamp.
     pub(crate) fn events(&mut self, all: impl Iterator<Item = What>) {
         self.now_ms += 1;
         for what in all {
-            self.watch.record(self.now_ms, what);
+            self.watch.get_mut().record(self.now_ms, what);
         }
     }
 
-    /// Advances the clock by 1 ms and records a fault on node `n`.
+    /// Advances the clock by 1 ms and records a fault on node `n`. A power failure or a lost disk
+    /// truncates an unflushed record from the start of the run.
     pub(crate) fn fault(&mut self, fault: Fault) {
+        if matches!(fault, Fault::PowerLoss | Fault::DiskLost) {
+            let lost = record(Identity::new(8, 8, 8), 0, 1);
+            self.watch.get_mut().wrote(0, "n", (LOG, 1), &lost.into());
+        }
         self.fault_on("n", fault);
     }
 
     /// Records a request for a graceful shutdown of `node`.
     pub(crate) fn request_shutdown(&mut self, node: &str) {
-        self.watch.shutdown_requested(node);
+        self.watch.get_mut().shutdown_requested(node);
     }
 
     /// Advances the clock by 1 ms and records a fault on `node`.
     pub(crate) fn fault_on(&mut self, node: &str, fault: Fault) {
         self.now_ms += 1;
-        self.watch.fault(self.now_ms, node, fault);
+        self.watch.get_mut().fault(self.now_ms, node, fault);
     }
 
     /// Records the start of a send.
@@ -371,6 +424,7 @@ impl Run {
     /// Records a send that is acknowledged with `OK` at `offset`.
     pub(crate) fn send(&mut self, op: u32, offset: u64) -> Identity {
         let id = self.begin(op);
+        self.store(id, offset);
         self.end(id, Outcome::Ok(placed(offset)));
         id
     }
@@ -390,42 +444,38 @@ impl Run {
     pub(crate) fn recover(&mut self, fault: Fault, recovery: Recovery) {
         self.fault(fault);
         self.fault(Fault::Started);
-        self.watch.recovered(&recovery);
-    }
-
-    /// Records a startup after which the disk contains the messages `ids`.
-    pub(crate) fn start_with(&mut self, ids: &[Identity]) {
-        self.fault(Fault::Started);
-        self.watch.started(&disk(&[]).node, || image(ids));
+        self.watch.get_mut().recovered(&recovery);
     }
 
     /// Runs the end-of-run checks on `disks`.
     pub(crate) fn quiet(&mut self, disks: &[NodeDisk]) {
-        self.watch.quiet(disks);
+        self.is_finished.set(true);
+        disks.iter().for_each(|disk| self.watch.get_mut().adopt(disk));
+        self.watch.get_mut().quiet(disks);
     }
 
     /// Asserts that the invariant performed at least one check and found no violation.
     #[track_caller]
     pub(crate) fn assert_green(&self) {
-        assert_eq!(self.watch.violations(), []);
-        assert!(self.watch.found().all(|found| found.checks() > 0), "nothing was checked");
+        assert_eq!(self.results().violations(), []);
+        assert!(self.results().found().all(|found| found.checks() > 0), "nothing was checked");
     }
 
     /// Returns true if there is at least one violation.
     pub(crate) fn has_violation(&self) -> bool {
-        !self.watch.violations().is_empty()
+        !self.results().violations().is_empty()
     }
 
     /// Asserts that there is no violation. The invariant may have performed no checks.
     #[track_caller]
     pub(crate) fn assert_no_violation(&self) {
-        assert_eq!(self.watch.violations(), []);
+        assert_eq!(self.results().violations(), []);
     }
 
     /// Asserts that there is exactly one violation and that it cites `events`.
     #[track_caller]
     pub(crate) fn assert_red(&self, events: &[usize]) {
-        let violations = self.watch.violations();
+        let violations = self.results().violations();
         let found: Vec<String> = violations.iter().map(ToString::to_string).collect();
         assert_eq!(violations.len(), 1, "{found:#?}");
         assert_eq!(violations[0].events, events, "{found:#?}");

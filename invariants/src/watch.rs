@@ -1,9 +1,16 @@
 //! Records the events and faults of a run and passes them to every invariant.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
 use crate::disk::{DiskImage, LogScan, NodeDisk};
+use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
 use crate::ledger::{Fault, Ledger};
+use crate::model::{LogTree, Losses, Model};
 use crate::promise::{Cluster, Excuse, Owed};
 use crate::violation::Violation;
 use crate::world::{Recovery, World};
@@ -11,12 +18,18 @@ use crate::world::{Recovery, World};
 /// The history and fault log of a run, and the invariants that check them. A `Watch` cannot affect
 /// the run: it draws no random numbers, never waits, and modifies only its own state.
 ///
-/// The runner calls [`Watch::fault`], [`Watch::recovered`], [`Watch::started`] and
+/// The runner calls [`Watch::fault`], [`Watch::recovered`], [`Watch::wrote`] and
 /// [`Watch::quiet`]. Workloads call [`Watch::record`] through a recorder that supplies the true time.
 pub struct Watch {
     cluster: Cluster,
     history: History,
     ledger: Ledger,
+    trees: BTreeMap<String, LogTree>,
+    /// Why the run has left the fault budget.
+    beyond_budget: Option<String>,
+    /// The disks at the end of the run.
+    disks: Vec<NodeDisk>,
+    losses: Losses,
     watchers: Vec<(Box<dyn Invariant>, Found)>,
 }
 
@@ -28,7 +41,17 @@ impl Watch {
             (invariant, found)
         };
         let watchers = invariants.into_iter().map(with_found).collect();
-        Self { cluster, history: History::new(), ledger: Ledger::new(), watchers }
+        let trees = cluster.keys().map(|name| (name.clone(), LogTree::default())).collect();
+        Self {
+            cluster,
+            history: History::new(),
+            ledger: Ledger::new(),
+            trees,
+            beyond_budget: None,
+            disks: Vec::new(),
+            losses: Losses::default(),
+            watchers,
+        }
     }
 
     /// Records and checks a client event at `at_ms` of true time, and returns the event's index.
@@ -73,6 +96,8 @@ impl Watch {
     /// Records which messages survived the crashes of a standalone broker that has just started.
     /// Those crashes no longer excuse their loss. `image` returns the node's current files, and is
     /// called only if a crash excuses a message.
+    #[deprecated(note = "the reference model observes loss instead")]
+    #[expect(deprecated, reason = "this function is deprecated too")]
     pub fn started(&mut self, node: &str, image: impl FnOnce() -> DiskImage) {
         let world = World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster };
         if world.copies_with(node).len() != 1 {
@@ -101,6 +126,104 @@ impl Watch {
         for (invariant, found) in &mut self.watchers {
             invariant.when_quiet(&world, disks, found);
         }
+
+        if self.trees.values().all(|tree| tree.records.is_empty()) {
+            disks.iter().for_each(|disk| self.adopt(disk));
+        }
+        self.check_model(disks);
+    }
+
+    /// Checks every response against the reference model, if the run is within the fault budget.
+    pub(crate) fn check_model(&mut self, disks: &[NodeDisk]) {
+        self.disks = disks.to_vec();
+        if self.beyond_budget.is_some() {
+            return;
+        }
+        let world = World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster };
+        let model = Model::new(world, &self.trees, disks);
+        self.losses = model.losses();
+        for (invariant, found) in &mut self.watchers {
+            self.history
+                .events()
+                .iter()
+                .for_each(|event| invariant.on_response(&model, event, found));
+            invariant.on_model(&model, found);
+        }
+    }
+
+    /// Treats the log on `disk` as durable from the start, for a caller that reports no writes.
+    pub(crate) fn adopt(&mut self, disk: &NodeDisk) {
+        for (path, bytes) in &disk.image {
+            self.wrote(0, &disk.node, (path, 0), bytes);
+            self.flushed((0, 0), &disk.node, path, 0..bytes.len() as u64);
+        }
+    }
+
+    /// Records that `node` wrote `bytes` at an offset of a file. Only CommitLog segments matter.
+    pub fn wrote(&mut self, at_ms: u64, node: &str, (path, offset): (&str, u64), bytes: &Bytes) {
+        if let Some((tree, replica, base)) = self.segment(node, path) {
+            tree.write(at_ms, replica, base + offset, bytes);
+        }
+    }
+
+    /// Records a successful fsync of `range` of a file, with the true time of its start and end.
+    pub fn flushed(&mut self, period: (u64, u64), node: &str, path: &str, range: Range<u64>) {
+        if let Some((tree, replica, base)) = self.segment(node, path) {
+            tree.flush(period, replica, &(base + range.start..base + range.end));
+        }
+    }
+
+    /// Returns the records of `node`'s broker, its index among the replicas, and a segment's offset.
+    fn segment(&mut self, node: &str, path: &str) -> Option<(&mut LogTree, usize, u64)> {
+        let base = path.rsplit_once("commitlog/")?.1.parse().ok()?;
+        let (name, replica) = self.replica(node)?;
+        let name = name.to_owned();
+        Some((self.trees.get_mut(&name)?, replica, base))
+    }
+
+    fn replica(&self, node: &str) -> Option<(&str, usize)> {
+        self.cluster.iter().find_map(|(name, broker)| {
+            Some((name.as_str(), broker.copies.iter().position(|copy| copy.node == node)?))
+        })
+    }
+
+    /// Returns true if `node` and a majority of its broker's replicas have written a record that
+    /// was created during `period`. A replica writes in log order, so it then has all older records.
+    pub fn has_replicated(&self, node: &str, period: (u64, u64)) -> bool {
+        self.replica(node).is_some_and(|(name, replica)| {
+            let mut recent =
+                self.trees[name].records.iter().rev().take_while(|it| it.at_ms() > period.0);
+            recent.any(|it| {
+                it.copies.len() > self.cluster[name].copies.len() / 2
+                    && it.copy_on(replica).is_some_and(|copy| copy.written_ms <= period.1)
+            })
+        })
+    }
+
+    /// Records that the faults exceed what the configuration tolerates. The reference model then
+    /// does not apply.
+    pub fn exceed_budget(&mut self, reason: String) {
+        self.beyond_budget.get_or_insert(reason);
+    }
+
+    /// Returns the first reason that was passed to [`Watch::exceed_budget`].
+    pub fn beyond_budget(&self) -> Option<&str> {
+        self.beyond_budget.as_deref()
+    }
+
+    /// Returns the losses that the reference model observed in [`Watch::quiet`].
+    pub fn losses(&self) -> Losses {
+        self.losses
+    }
+
+    /// Describes when each replica stored a message and what became of it, after [`Watch::quiet`].
+    /// Times are in seconds since `epoch_ms`.
+    pub fn explain(&self, sent: &Sent, epoch_ms: u64) -> Vec<String> {
+        if self.disks.is_empty() {
+            return Vec::new();
+        }
+        let world = World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster };
+        Model::new(world, &self.trees, &self.disks).explain(sent, epoch_ms)
     }
 
     /// Returns the history so far.

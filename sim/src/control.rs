@@ -13,6 +13,7 @@ use crate::clock::NodeClock;
 use crate::disk::{Crashes, Danger, DiskImages, NodeDisk, SimDisk, Wreck};
 use crate::env::SimEnv;
 use crate::incident::Incident;
+use crate::journal::FileEvent;
 use crate::net::{Hub, NetShape, SimNet};
 use crate::node::Node;
 use crate::removal::Removal;
@@ -397,6 +398,17 @@ impl Control {
     /// Removes and returns the records of the files deleted since the previous call, oldest first.
     pub fn take_removals(&self) -> Vec<Removal> {
         self.0.env.removals.take()
+    }
+
+    /// Starts recording the writes and fsyncs of the mapped files whose path contains `fragment`.
+    /// Only the first call has an effect. Recording does not affect the run.
+    pub fn watch_files(&self, fragment: &'static str) {
+        self.0.env.journal.watch(fragment);
+    }
+
+    /// Removes and returns the events of the watched files since the previous call, oldest first.
+    pub fn take_file_events(&self) -> Vec<FileEvent> {
+        self.0.env.journal.take()
     }
 
     /// Returns the random stream named `name`, for workloads and fault plans.

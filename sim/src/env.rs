@@ -7,6 +7,7 @@ use madsim::runtime::NodeHandle;
 use runtime::Rng;
 
 use crate::incident::Incidents;
+use crate::journal::Journal;
 use crate::node::Node;
 use crate::removal::Removals;
 use crate::timer::{Timer, Timers};
@@ -20,6 +21,7 @@ pub(crate) struct SimEnv {
     pub(crate) root: Rng,
     pub(crate) incidents: Incidents,
     pub(crate) removals: Removals,
+    pub(crate) journal: Journal,
     /// The node that runs the simulator's own background tasks. It lives as long as the world.
     pub(crate) background: NodeHandle,
 }

@@ -40,7 +40,15 @@ impl World {
         let root = rng::root(seed);
         let (trace, incidents) = (Trace::default(), Incidents::default());
         let removals = Removals::default();
-        let env = SimEnv { timers, trace, root: root.clone(), incidents, removals, background };
+        let env = SimEnv {
+            timers,
+            trace,
+            root: root.clone(),
+            incidents,
+            removals,
+            journal: Default::default(),
+            background,
+        };
         let failure = FailureSlot::default();
         let control = Control::new(env, madsim.handle().clone(), failure.clone());
         let probes = Probes::new(root, control.clone());

@@ -142,6 +142,16 @@ pub enum NemesisKind {
     UnreadableTail,
     /// The process is killed, and one of the broker's background tasks starts late after the restart.
     LateTask,
+    /// Partitions a broker from the other brokers. Clients and name servers still reach it.
+    Isolate,
+    /// An operator moves the leadership of a replica group away from this member.
+    Transfer,
+    /// Other programs fill the disk until it is too full for messages, but not for state records.
+    NearlyFullDisk,
+    /// Kills a broker, and removes a file or directory that it can rebuild.
+    LoseFiles,
+    /// An operator restores a whole replica group from backups, as the manual describes.
+    RestoreGroup,
 }
 
 impl NemesisKind {

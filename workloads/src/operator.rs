@@ -189,3 +189,11 @@ pub async fn promote(stage: &Stage, members: &[String]) -> Option<String> {
     client.shutdown().await;
     promoted
 }
+
+/// Requests that the replica at `member` becomes the leader of its group.
+pub async fn transfer(stage: &Stage, member: &str) {
+    let client = start(stage);
+    // The member can be down, or have no quorum.
+    let _ = client.promote(member).await;
+    client.shutdown().await;
+}

@@ -6,8 +6,7 @@ use message::{MessageQueue, QueueOffset};
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
-use crate::world::World;
+use crate::model::Model;
 
 /// Checks invariant C5; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -21,9 +20,8 @@ const CLAIM: Claim = Claim {
     sentence: "A restarted broadcast consumer resumes each queue at or after its locally persisted \
                offset, regardless of how it exited.",
     source: "RocketMQ's clients: a broadcast consumer stores its offsets in offsets.json",
-    limits: "Skipped if the log tail may have been lost through a power loss, a lost disk, \
-             corruption or a new master. C3 checks that each consumer receives every message, by \
-             treating it as its own group.",
+    limits: "A legal truncation can shorten the queue. C3 checks that each consumer receives \
+             every message, by treating it as its own group.",
 };
 
 impl Invariant for BroadcastResumes {
@@ -31,7 +29,7 @@ impl Invariant for BroadcastResumes {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::WrittenDown { group, queue, offset } => {
                 self.written.insert((group.clone(), queue.clone()), (*offset, event.index));
@@ -41,7 +39,7 @@ impl Invariant for BroadcastResumes {
                 else {
                     return;
                 };
-                if !world.has_struck(queue, may_lose_tail) {
+                if model.keeps_reads(&queue.broker_name, (0, event.at_ms)) {
                     found.check(to >= offset, [*written, event.index], || {
                         format!(
                             "{group} had persisted offset {offset} of {queue}, but resumed at {to}"
@@ -54,15 +52,10 @@ impl Invariant for BroadcastResumes {
     }
 }
 
-/// Returns true if the fault may remove the log tail, so that its offsets can be reused.
-fn may_lose_tail(fault: &Fault) -> bool {
-    matches!(fault, Fault::PowerLoss | Fault::DiskLost | Fault::Leads { .. })
-        || fault.damage().is_some()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::{Run, queue};
 
@@ -80,7 +73,7 @@ mod tests {
     fn resuming_at_the_persisted_offset_or_after_a_lost_tail_passes() {
         begins_again(None, 5).0.assert_green();
         begins_again(Some(Fault::ProcessKill), 6).0.assert_green();
-        begins_again(Some(Fault::PowerLoss), 2).0.assert_no_violation();
+        begins_again(Some(Fault::DiskLost), 2).0.assert_no_violation();
     }
 
     #[test]

@@ -4,12 +4,7 @@ use message::QueueOffset;
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::{Entry, Fault};
-use crate::model::may_have_lost_state_in_failover;
-use crate::world::World;
-
-/// The time for which a client can keep querying a former leader, in ms.
-const ROUTE_AGE_MS_MAX: u64 = 30_000;
+use crate::model::Model;
 
 /// Checks invariant C9; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -20,10 +15,9 @@ const CLAIM: Claim = Claim {
     sentence: "A group that was deleted with its offsets has no committed offsets, even after \
                crashes.",
     source: "RocketMQ's deleteSubGroup with removeOffset",
-    limits: "Covers acknowledged commits and deletions. Offset 0 counts as no offset, because a \
-             broker may return it for a queue that still has its first message. Replicated brokers \
-             are checked only while the cluster is stable, because a deletion reaches a slave \
-             slightly later, and a failover excuses only what D13 excuses. Skips corrupt logs.",
+    limits: "Offset 0 counts as no offset, because a broker may return it for a queue that still \
+             has its first message. Covers the leader's responses. A legal truncation can remove \
+             the deletion.",
 };
 
 impl Invariant for DeletedGroupHasNoOffsets {
@@ -31,19 +25,11 @@ impl Invariant for DeletedGroupHasNoOffsets {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::GroupAgain { group, queue, committed } = &event.what else { return };
         // A follower responds from its own state, which can lack the latest deletion.
-        let server = |at_ms| world.served_by(queue, at_ms).map(|copy| &copy.node);
-        let changes_leader = |it: &Entry| {
-            it.at_ms + ROUTE_AGE_MS_MAX >= event.at_ms
-                && matches!(it.fault, Fault::Leads { .. })
-                && server(it.at_ms.saturating_sub(1)) != server(it.at_ms)
-        };
-        if world.ledger.entries().iter().any(changes_leader)
-            || may_have_lost_state_in_failover(world, &queue.broker_name)
-            || world.has_struck(queue, Fault::is_log_damage)
-            || !world.are_together((event.at_ms, event.at_ms))
+        if !model.is_from_leader(&queue.broker_name, (event.at_ms, event.at_ms))
+            || !model.keeps_changes(&queue.broker_name, (0, event.at_ms))
         {
             return;
         }
@@ -60,6 +46,7 @@ impl Invariant for DeletedGroupHasNoOffsets {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::{Run, queue};
 
@@ -83,22 +70,8 @@ mod tests {
     }
 
     #[test]
-    fn a_failover_excuses_an_offset_only_on_an_asynchronous_pair() {
-        let after_failover = |mut run: Run| {
-            run.fault_on("slave", Fault::Leads { held_to: 0 });
-            run.pass(60_000);
-            let (group, committed) = ("g".to_owned(), Some(QueueOffset(1)));
-            run.event(What::GroupAgain { group, queue: queue(), committed });
-            run
-        };
-        after_failover(Run::pair(DeletedGroupHasNoOffsets)).assert_no_violation();
-        assert!(after_failover(Run::pair_in_sync(DeletedGroupHasNoOffsets)).has_violation());
-        assert!(after_failover(Run::elected(DeletedGroupHasNoOffsets)).has_violation());
-    }
-
-    #[test]
     fn former_leader_may_report_a_deleted_offset_until_routes_are_refreshed() {
-        for (age_ms, is_violation) in [(20_000, false), (31_000, true)] {
+        for (age_ms, is_violation) in [(20_000, false), (61_000, true)] {
             let mut run = Run::elected(DeletedGroupHasNoOffsets);
             run.fault_on("slave", Fault::Leads { held_to: 0 });
             run.pass(age_ms);

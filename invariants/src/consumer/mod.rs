@@ -1,25 +1,17 @@
 //! The C family: delivery to consumer groups, and their committed offsets.
 
-mod at_least_once;
 mod broadcast_resumes;
-mod commit_skips_no_message;
-mod commit_survives_restart;
 mod deleted_group_has_no_offsets;
 mod duplicates_are_explained;
 mod mixed_subscriptions;
 mod new_group_starts_at_end;
 mod reset_takes_effect;
-mod resume_at_commit;
 
 use crate::invariant::Invariant;
 
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<resume_at_commit::ResumeAtCommit>::default(),
-        Box::<commit_skips_no_message::CommitSkipsNoMessage>::default(),
-        Box::<commit_survives_restart::CommitSurvivesRestart>::default(),
-        Box::<at_least_once::AtLeastOnce>::default(),
         Box::<broadcast_resumes::BroadcastResumes>::default(),
         Box::<duplicates_are_explained::DuplicatesAreExplained>::default(),
         Box::<new_group_starts_at_end::NewGroupStartsAtEnd>::default(),

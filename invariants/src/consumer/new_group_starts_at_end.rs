@@ -6,8 +6,8 @@ use message::{MessageQueue, QueueOffset, topic};
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
+use crate::model::Model;
 use crate::outcome::Class;
-use crate::world::World;
 
 /// Checks invariant C6; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -23,8 +23,8 @@ const CLAIM: Claim = Claim {
     sentence: "A new group that consumes from the last offset starts each queue after all messages \
                that were acknowledged before its first consumer joined.",
     source: "RocketMQ #4909: ConsumeFromWhere and its exception",
-    limits: "Checks only the group's first start in each queue. C3 covers groups that start at the \
-             first message. Skips WEAK messages, and messages that a fault may have lost.",
+    limits: "Checks only the group's first start in each queue, against OK messages in the final \
+             log. C3 covers groups that start at the first message.",
 };
 
 impl Invariant for NewGroupStartsAtEnd {
@@ -32,7 +32,7 @@ impl Invariant for NewGroupStartsAtEnd {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::JoinedLate { group, .. } => {
                 self.joined.entry(group.clone()).or_insert((event.at_ms, event.index));
@@ -42,11 +42,12 @@ impl Invariant for NewGroupStartsAtEnd {
                 if !self.begun.insert((group.clone(), queue.clone())) {
                     return;
                 }
-                let before = world.history.all_sent().filter_map(|sent| {
+                let before = model.history.all_sent().filter_map(|sent| {
                     let is_before = sent.ended.as_ref().is_some_and(|it| it.at_ms < *joined_ms);
                     let placed = sent.placed().filter(|it| is_before && it.queue == *queue);
                     // A message without a full acknowledgement may not be visible yet.
-                    let is_visible = || sent.class() == Class::Ok && world.owed(sent).is_must();
+                    let is_visible =
+                        || sent.class() == Class::Ok && model.contains(sent, event.at_ms);
                     placed.filter(|it| it.offset < *to || is_visible())
                 });
                 let last = before.map(|placed| placed.offset).max();
@@ -91,11 +92,13 @@ mod tests {
     }
 
     #[test]
-    fn power_loss_excuses_only_an_unflushed_message() {
+    fn a_truncated_message_does_not_count() {
         for flush in [Flush::Async, Flush::Sync] {
             let mut run = Run::new(NewGroupStartsAtEnd::default(), flush);
             run.send(0, 0);
-            run.fault(crate::ledger::Fault::PowerLoss);
+            if flush == Flush::Async {
+                run.lose_tail();
+            }
             let (group, consumer) = (|| "late".to_owned(), || "c.0".to_owned());
             run.event(What::JoinedLate { group: group(), consumer: consumer(), tags: None });
             let to = QueueOffset(0);

@@ -30,7 +30,7 @@ impl Invariant for ResetTakesEffect {
         for (at, event) in events.iter().enumerate() {
             let What::MovedTo { group, queue, to } = &event.what else { continue };
             let until_ms = event.at_ms + SETTLE_MS;
-            let is_calm = world.undisturbed_since(until_ms) + SETTLE_MS <= event.at_ms;
+            let is_calm = world.is_settled((event.at_ms, until_ms));
             let before = events[..at].iter().rev();
             let before = before.take_while(|it| it.at_ms + SETTLE_MS >= event.at_ms);
             let after = events[at..].iter().take_while(|it| it.at_ms <= until_ms);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::{Recovery, World};
+use crate::model::Model;
 
 /// Checks invariant Y5; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -16,8 +16,7 @@ const CLAIM: Claim = Claim {
                log, and a recalled message produces none.",
     source: "RocketMQ #3473, #1869, #6881, #7077: lost progress causes redelivery; #6984: one \
              failed put repeats a batch",
-    limits: "Checks each log separately. A source record below the start of the log is assumed to \
-             be deleted.",
+    limits: "Checks the complete log.",
 };
 
 impl Invariant for DeliveredOnce {
@@ -25,20 +24,12 @@ impl Invariant for DeliveredOnce {
         &CLAIM
     }
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| check(&log.complete, found));
     }
 }
 
-fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-    // After corruption, the broker may deliver later messages again.
-    if world.may_have_corrupt_log(&disk.node) {
-        return;
-    }
+fn check(disk: &NodeDisk, found: &mut Found) {
     let mut made: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     let delayed = Delayed::of(&disk.log);
     for (of, record) in &delayed.made {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::disk::{Delayed, NodeDisk};
+use crate::fault_free::Faults;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::{Recovery, World};
+use crate::model::Model;
 
 /// Checks invariant Y6; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -16,8 +17,7 @@ const CLAIM: Claim = Claim {
                due earlier is still pending.",
     source: "RocketMQ #9654: one unreadable message blocks all others; #1869: a delay level is \
              stuck forever",
-    limits: "Uses log offsets, so clocks do not matter. Skips a log after a disk error or \
-             corruption on its node or on the leader that wrote it, because an unreadable message is retried later.",
+    limits: "Requires a run without disk errors, because an unreadable message is retried later.",
 };
 
 impl Invariant for DueOrder {
@@ -25,22 +25,14 @@ impl Invariant for DueOrder {
         &CLAIM
     }
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        if model.is_fault_free(Faults::Disks, (0, u64::MAX)) {
+            model.logs.iter().for_each(|log| check(&log.complete, found));
+        }
     }
 }
 
-fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-    let is_bad = |entry: &crate::ledger::Entry| {
-        entry.fault.is_disk_error() || entry.fault.damage().is_some()
-    };
-    if world.ledger.of(&disk.node).chain(world.faults_of_writers(&disk.node)).any(is_bad) {
-        return;
-    }
+fn check(disk: &NodeDisk, found: &mut Found) {
     let delayed = Delayed::of(&disk.log);
     let by_due = |(address, waiting): (&u64, &crate::disk::Waiting<'_>)| {
         ((waiting.due_ms, *address), waiting.record.id)
@@ -91,22 +83,5 @@ mod tests {
     fn skipping_an_earlier_message_fails() {
         delivered([4_000, 5_000], &[1, 0]).assert_red(&[]);
         delivered([4_000, 5_000], &[1]).assert_red(&[]);
-    }
-
-    #[test]
-    fn a_read_error_excuses_a_slave_only_if_its_master_had_it() {
-        let with_error_on = |node: &str, checked: &str| {
-            let mut log = DelayedLog::default();
-            log.put(Put::timer(0, 4_000, 1_000));
-            let made_of = Some(log.put(Put::timer(1, 5_000, 1_000)));
-            log.put(Put { made_of, ..Put::plain(1, 9_000) });
-            let mut run = Run::pair(DueOrder);
-            let path = crate::testing::LOG.into();
-            run.fault_on(node, crate::ledger::Fault::InputOutputError { path });
-            run.quiet(&[NodeDisk { node: checked.into(), ..log.disk() }]);
-            run
-        };
-        with_error_on("n", "slave").assert_no_violation();
-        with_error_on("slave", "n").assert_red(&[]);
     }
 }

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::data_loss::may_lose_data;
-use crate::disk::NodeDisk;
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::World;
+use crate::model::Model;
 
 /// Checks invariant P9; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -21,8 +19,7 @@ const CLAIM: Claim = Claim {
     id: "P9",
     sentence: "A delayed message is never delivered after its broker has confirmed its recall.",
     source: "RocketMQ #7991: a recall fails when its message was rolled an odd number of times",
-    limits: "Skipped if any log may have lost data since the recall, because the recall record may \
-             be gone.",
+    limits: "A legal truncation can remove the recall.",
 };
 
 impl Invariant for RecalledIsNotDelivered {
@@ -30,7 +27,7 @@ impl Invariant for RecalledIsNotDelivered {
         &CLAIM
     }
 
-    fn on_event(&mut self, _world: &World<'_>, event: &Event, _found: &mut Found) {
+    fn on_response(&mut self, _model: &Model<'_>, event: &Event, _found: &mut Found) {
         if let What::Recalled { id, is_ok: true } = &event.what {
             self.recalled.entry(*id).or_insert((event.index, event.at_ms, None));
         }
@@ -44,11 +41,10 @@ impl Invariant for RecalledIsNotDelivered {
         }
     }
 
-    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
-        let losses = world.ledger.entries().iter().filter(|entry| may_lose_data(world, entry));
-        let lost_ms = losses.map(|entry| entry.at_ms).max().unwrap_or(0);
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
         for (id, (recalled, at_ms, seen)) in &self.recalled {
-            if *at_ms > lost_ms {
+            let from_ms = model.history.sent(*id).map_or(0, |sent| sent.started_ms);
+            if model.cluster.keys().all(|name| model.keeps_changes(name, (from_ms, *at_ms))) {
                 found.check(seen.is_none(), [*recalled].into_iter().chain(*seen), || {
                     format!("{id} was read after it was recalled")
                 });

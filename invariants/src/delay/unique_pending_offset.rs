@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::disk::{Delayed, NodeDisk, Waiting};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::{Recovery, World};
+use crate::model::Model;
 
 /// Checks invariant Y11; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -15,8 +15,7 @@ const CLAIM: Claim = Claim {
     sentence: "Every pending retry or delayed message is in the queue of its delay level or in the \
                timer queue, at an offset that no other message has.",
     source: "internals.md §10: RocketMQ locates a pending message by its level and queue offset",
-    limits: "Checks each log separately, and skips corrupt logs. Levels above 18 are treated as \
-             18.",
+    limits: "Checks the complete log. Levels above 18 are treated as 18.",
 };
 
 impl Invariant for UniquePendingOffset {
@@ -24,20 +23,12 @@ impl Invariant for UniquePendingOffset {
         &CLAIM
     }
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| check(&log.complete, found));
     }
 }
 
-fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-    // After corruption, later messages may reuse the offsets of lost messages.
-    if world.may_have_corrupt_log(&disk.node) {
-        return;
-    }
+fn check(disk: &NodeDisk, found: &mut Found) {
     let delayed = Delayed::of(&disk.log);
     let mut places: BTreeMap<(Option<u32>, u64), &Waiting<'_>> = BTreeMap::new();
     for waiting in delayed.waiting.values() {

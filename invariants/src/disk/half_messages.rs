@@ -35,7 +35,7 @@ impl<'a> Halves<'a> {
                     all.halves.insert(record.queue_offset, record);
                 }
                 OP => {
-                    for half in named(record) {
+                    for half in resolved_by(record) {
                         all.ops.entry(half).or_default().push(record);
                     }
                 }
@@ -57,7 +57,7 @@ impl<'a> Halves<'a> {
 }
 
 /// Returns the half message queue offsets in the comma-separated body of an op record.
-fn named(record: &Record) -> Vec<u64> {
+pub(crate) fn resolved_by(record: &Record) -> Vec<u64> {
     let text = std::str::from_utf8(record.body()).unwrap_or_default();
     text.split(',').filter_map(|number| number.parse().ok()).collect()
 }

@@ -179,6 +179,18 @@ impl LogScan {
         scan
     }
 
+    /// Decodes the bytes of one write at log offset `address`.
+    pub(crate) fn of_write(address: u64, bytes: &Bytes) -> Self {
+        let mut scan = Self { start: address, ..Self::of(&DiskImage::new()) };
+        scan.read_file(address, bytes);
+        scan
+    }
+
+    /// Returns true if all records are valid and only zeros follow them.
+    pub fn is_valid(&self) -> bool {
+        self.residue.is_none() && self.records.iter().all(Record::is_sound)
+    }
+
     /// Returns this scan of `image` with the valid records after `end` added. A broker still uses
     /// these records if it has quarantined the corrupt range that stopped the scan.
     pub(crate) fn with_records_after_corruption(&self, image: &DiskImage) -> Self {

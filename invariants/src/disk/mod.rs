@@ -25,6 +25,7 @@ mod tables;
 pub use checkpoint::Checkpoint;
 pub use delayed_messages::{Delayed, Waiting};
 pub use durable::missing;
+pub(crate) use half_messages::resolved_by;
 pub use half_messages::{HALF, Halves, OP};
 pub use identity_scan::identities;
 pub use image::{DiskImage, QueueKey};

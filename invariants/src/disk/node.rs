@@ -124,6 +124,19 @@ impl NodeDisk {
         Record::of(&self.log_bytes(address..address + size)?, address)
     }
 
+    /// Returns the offset at which a queue continues, according to its entries and `expired.json`.
+    pub(crate) fn next_offset(&self, key: &QueueKey) -> u64 {
+        let file = self.image.iter().find(|(path, _)| path.ends_with("/expired.json"));
+        let file =
+            file.and_then(|(_, bytes)| serde_json::from_slice::<serde_json::Value>(bytes).ok());
+        let expired =
+            file.and_then(|it| it["offsets"]["topics"][&key.0][key.1.to_string()].as_u64());
+        expired
+            .max(self.queues.get(key).map(QueueScan::max))
+            .max(self.deleted.get(key).copied())
+            .unwrap_or(0)
+    }
+
     /// Returns the base offsets of the CommitLog segments in ascending order.
     pub fn log_files(&self) -> Vec<u64> {
         let files = segments(&self.image, |parts| parts.last() == Some(&"commitlog"));

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde_json::Value;
 
+use super::log::Record;
 use super::node::NodeDisk;
 use super::offsets::{GroupOffsets, consumer_offsets, mark_position, table_keys};
 
@@ -24,6 +25,8 @@ pub struct Tables {
     pub is_ahead_of_log: bool,
     /// The target of each pending reset, by topic, group and queue.
     resets: BTreeMap<(String, String, u32), u64>,
+    /// The groups that had a POP change or a reset.
+    inexact: BTreeSet<String>,
 }
 
 impl Tables {
@@ -40,25 +43,48 @@ impl Tables {
             is_ahead_of_log: offsets_from != u64::MAX && offsets_from > disk.log.end,
             ..Self::default()
         };
-        for record in disk.log.records.iter().filter(|it| it.is_state() && it.is_sound()) {
-            let body: Value = serde_json::from_slice(record.body()).unwrap_or_default();
-            let changes = body["changes"].as_array().into_iter().flatten();
-            for (kind, change) in changes.filter_map(Value::as_object).flatten() {
-                if kind == "deleteTopic" {
-                    tables.deleted_topics.insert(text(&change["topic"]));
-                }
-                if record.address >= topics_from {
-                    tables.apply_to_topics(kind, change);
-                }
-                if record.address >= groups_from {
-                    tables.apply_to_groups(kind, change);
-                }
-                if record.address >= offsets_from {
-                    tables.apply_to_offsets(kind, change);
-                }
-            }
+        for record in &disk.log.records {
+            tables.apply(record, [topics_from, groups_from, offsets_from]);
         }
         Some(tables)
+    }
+
+    /// Applies a state record to the tables whose snapshots precede it. `from` has the positions of
+    /// the topics, groups and offsets. Returns the new offsets by topic, group and queue.
+    pub(crate) fn apply(
+        &mut self,
+        record: &Record,
+        from: [u64; 3],
+    ) -> Vec<((String, String, u32), u64)> {
+        let mut changed = Vec::new();
+        if !record.is_state() || !record.is_sound() {
+            return changed;
+        }
+        let body: Value = serde_json::from_slice(record.body()).unwrap_or_default();
+        let changes = body["changes"].as_array().into_iter().flatten();
+        for (kind, change) in changes.filter_map(Value::as_object).flatten() {
+            match kind.as_str() {
+                "deleteTopic" => self.deleted_topics.insert(text(&change["topic"])),
+                "pop" | "reset" => self.inexact.insert(text(&change["group"])),
+                _ => false,
+            };
+            if record.address >= from[0] {
+                self.apply_to_topics(kind, change);
+            }
+            if record.address >= from[1] {
+                self.apply_to_groups(kind, change);
+            }
+            if record.address >= from[2] {
+                changed.extend(self.apply_to_offsets(kind, change));
+            }
+        }
+        changed
+    }
+
+    /// Returns false if a group's offsets depend on leases or pending resets, whose snapshots are
+    /// not decoded.
+    pub(crate) fn is_exact(&self, group: &str) -> bool {
+        !self.inexact.contains(group)
     }
 
     /// Returns a group's committed offset in a queue.
@@ -82,7 +108,11 @@ impl Tables {
         };
     }
 
-    fn apply_to_offsets(&mut self, kind: &str, change: &Value) {
+    fn apply_to_offsets(
+        &mut self,
+        kind: &str,
+        change: &Value,
+    ) -> Option<((String, String, u32), u64)> {
         let (topic, group) = (text(&change["topic"]), text(&change["group"]));
         if kind == "deleteTopic" {
             self.offsets.retain(|key, _| key.0 != topic);
@@ -91,10 +121,7 @@ impl Tables {
             self.offsets.retain(|key, _| key.1 != group);
             self.resets.retain(|key, _| key.1 != group);
         }
-        let (Some(queue), Some(offset)) = (change["queue"].as_u64(), change["offset"].as_u64())
-        else {
-            return;
-        };
+        let (queue, offset) = (change["queue"].as_u64()?, change["offset"].as_u64()?);
         let key = (topic, group, queue as u32);
         let pending_reset = self.resets.get(&key).copied();
         let takes_effect = match kind {
@@ -111,8 +138,9 @@ impl Tables {
             _ => false,
         };
         if takes_effect {
-            self.offsets.entry((key.0, key.1)).or_default().insert(key.2, offset);
+            self.offsets.entry((key.0.clone(), key.1.clone())).or_default().insert(key.2, offset);
         }
+        takes_effect.then_some((key, offset))
     }
 }
 

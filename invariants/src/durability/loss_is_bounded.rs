@@ -1,9 +1,8 @@
-//! D4: a restart loses only recent messages that were not yet durable.
+//! D4: recovery keeps the valid prefix of the log.
 
 use crate::disk::{NodeDisk, Record};
-use crate::history::{Placed, Sent};
+use crate::history::Sent;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::outcome::Class;
 use crate::world::{Recovery, RecoveryEnd, World};
 
 /// Checks invariant D4; see [`CLAIM`].
@@ -12,8 +11,7 @@ pub(crate) struct LossIsBounded;
 
 const CLAIM: Claim = Claim {
     id: "D4",
-    sentence: "A restart loses no durable data, and no OK message that is older than the flush \
-               horizon.",
+    sentence: "Recovery removes no valid record that precedes the first invalid record.",
     source: "CommitLog recovery; RocketMQ's W1 (one corrupt record loses all later records)",
     limits: "Of the durable data, covers only messages that match what was sent and that the \
              device has not corrupted since. Skips compressed messages and segments that retention \
@@ -47,31 +45,7 @@ impl Invariant for LossIsBounded {
                 )
             });
         }
-        for (sent, placed) in world.stored_on(recovery.node()) {
-            if sent.class() != Class::Ok || !world.must_hold(recovery.node(), sent) {
-                continue;
-            }
-            let is_there = holds(world, &recovery.after, sent, placed);
-            let stood = holds(world, &recovery.before, sent, placed);
-            // The loop above already reports records that the recovery removed.
-            found.check(is_there || stood, sent.indices(), || {
-                format!("{} was OK and is missing, but no fault excuses its loss", sent.id)
-            });
-        }
     }
-}
-
-/// Returns true if the log contains the message. In a corrupt log it reads the record directly at
-/// its offset, because earlier corruption hides the record from a sequential scan.
-fn holds(world: &World<'_>, disk: &NodeDisk, sent: &Sent, placed: &Placed) -> bool {
-    if disk.log.record_of(sent.id, placed.address()).is_some() {
-        return true;
-    }
-    let Some(address) = placed.address().filter(|_| world.ledger.log_rot(&disk.node).is_some())
-    else {
-        return false;
-    };
-    disk.record_at(address.0).is_some_and(|record| record.is_sound() && record.id == Some(sent.id))
 }
 
 /// Returns the records before the first corrupt record whose content matches what was sent.
@@ -112,15 +86,6 @@ mod tests {
     }
 
     #[test]
-    fn losing_a_flushed_message_fails() {
-        let mut run = Run::new(LossIsBounded, Flush::Async);
-        run.send(0, 0);
-        run.pass(HORIZON_MS);
-        run.restart(Fault::PowerLoss, disk(&[]), disk(&[]));
-        run.assert_red(&[0, 1]);
-    }
-
-    #[test]
     fn truncating_intact_unacknowledged_records_fails() {
         let mut run = Run::new(LossIsBounded, Flush::Async);
         let a = run.begin(0);
@@ -139,14 +104,6 @@ mod tests {
         };
         run_of(Fault::ProcessKill, Fault::Deleted(deletion())).assert_no_violation();
         run_of(Fault::Deleted(deletion()), Fault::ProcessKill).assert_red(&[0]);
-    }
-
-    #[test]
-    fn a_kill_excuses_nothing() {
-        let mut run = Run::new(LossIsBounded, Flush::Async);
-        run.send(0, 0);
-        run.restart(Fault::ProcessKill, disk(&[]), disk(&[]));
-        run.assert_red(&[0, 1]);
     }
 
     #[test]

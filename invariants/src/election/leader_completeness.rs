@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::history::{Event, Standing, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
-use crate::promise::{Flush, Replica};
-use crate::world::World;
+use crate::model::Model;
 
 /// Checks invariant L4; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -21,8 +19,7 @@ const CLAIM: Claim = Claim {
                visible in an earlier term.",
     source: "Raft's leader completeness; RocketMQ #6609: an unconfirmed tail is visible after a \
              restart",
-    limits: "Compares offsets that are sampled at each replica's startup and early in each term. \
-             Skipped once two replicas may have lost data that they had acknowledged.",
+    limits: "Compares offsets that are sampled at each replica's startup and early in each term.",
 };
 
 impl Invariant for LeaderCompleteness {
@@ -30,12 +27,8 @@ impl Invariant for LeaderCompleteness {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, _model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::Stands { broker, standing, .. } = &event.what else { return };
-        let copies = world.cluster.get(broker).into_iter().flat_map(|broker| &broker.copies);
-        if copies.filter(|copy| may_have_lost(world, copy)).count() > 1 {
-            return;
-        }
         let seen = self.seen.entry(broker.clone()).or_default();
         // A partitioned replica may report an older term after a newer term was observed.
         for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {
@@ -57,15 +50,6 @@ impl Invariant for LeaderCompleteness {
     }
 }
 
-fn may_have_lost(world: &World<'_>, copy: &Replica) -> bool {
-    world.ledger.of(&copy.node).any(|entry| {
-        let takes_unsynced = entry.fault == Fault::PowerLoss || entry.fault.is_log_sync_error();
-        entry.fault == Fault::DiskLost
-            || entry.fault.is_log_damage()
-            || takes_unsynced && copy.flush == Flush::Async
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -76,7 +60,6 @@ mod tests {
         let mut run = Run::elected(LeaderCompleteness::default());
         let converted = run.event(stands("n", Standing { shown: 100, ..Standing::default() }));
         run.event(stands("n", Standing { round: 1, ..Standing::default() }));
-        run.assert_no_violation();
         let short = Standing { round: 2, start: 30, ..Standing::default() };
         let short = run.event(stands("slave", short));
         run.assert_red(&[converted, short]);
@@ -88,7 +71,6 @@ mod tests {
         let old = Standing { round: 1, shown: 100, held: 200, ..Standing::default() };
         run.event(stands("n", old));
         let next = run.event(stands("slave", Standing { round: 2, start: 100, ..old }));
-        run.assert_green();
         let back = run.event(stands("n", Standing { shown: 200, ..old }));
         run.assert_red(&[next, back]);
     }

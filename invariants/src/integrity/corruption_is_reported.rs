@@ -71,7 +71,7 @@ impl Invariant for CorruptionIsReported {
 }
 
 /// Returns the log ranges that are listed in the node's `quarantine.json`.
-fn reported(disk: &NodeDisk) -> Vec<(u64, u64)> {
+pub(super) fn reported(disk: &NodeDisk) -> Vec<(u64, u64)> {
     let file = disk.image.iter().find(|(path, _)| path.ends_with("quarantine.json"));
     let text = file.map(|(_, bytes)| String::from_utf8_lossy(bytes)).unwrap_or_default();
     let numbers = |name: &str| -> Vec<u64> {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::fault_free::Faults;
 use crate::history::{Event, Queried, Sent, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
+use crate::model::Model;
 use crate::outcome::Class;
-use crate::queue_log::VISIBLE_MS_MAX;
-use crate::world::World;
+use crate::world::SETTLE_MS;
 
 /// Checks invariant I19; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -20,9 +20,9 @@ const CLAIM: Claim = Claim {
                with that key that is old enough or that the response reports as indexed.",
     source: "RocketMQ #3613: a query returns messages whose keys have the same hash (15.1 #24); S3 \
              as a client observes it",
-    limits: "If a response reaches its size limit, only messages newer than its oldest message are \
-             required. Skips nodes with bit rot, and nodes with a disk error until they restart. A \
-             message whose loss is excused may stay missing.",
+    limits: "If a response reaches its size limit, only messages newer than its oldest message \
+             are required. Completeness requires 10 s without faults on the broker, and no disk \
+             error.",
 };
 
 impl Invariant for KeyQueryIsExact {
@@ -30,19 +30,19 @@ impl Invariant for KeyQueryIsExact {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::Queried(queried) = &event.what else { return };
         found.check(queried.strangers == 0, [event.index], || {
             let Queried { strangers, key, topic, .. } = queried;
             format!("the query for {key} in {topic} returned {strangers} messages without that key")
         });
         for id in queried.seen.iter().filter_map(|seen| seen.id) {
-            let has_key = world.history.sent(id).is_none_or(|sent| has_key(sent, queried));
+            let has_key = model.history.sent(id).is_none_or(|sent| has_key(sent, queried));
             found.check(has_key, [event.index], || {
                 format!("{id:?} was not sent with the key {}", queried.key)
             });
         }
-        let Some(missing) = missing(world, queried) else { return };
+        let Some(missing) = missing(model, queried, event.at_ms) else { return };
         let events = missing.map(Sent::indices).unwrap_or_default();
         found.check(missing.is_none(), events.into_iter().chain([event.index]), || {
             let Queried { key, topic, broker_name, .. } = queried;
@@ -58,11 +58,11 @@ fn has_key(sent: &Sent, queried: &Queried) -> bool {
 
 /// Returns a guaranteed message that the response should have contained, if there is one. The outer
 /// `None` means that completeness cannot be checked for this query.
-fn missing<'a>(world: &World<'a>, queried: &Queried) -> Option<Option<&'a Sent>> {
-    let rots = |fault: &Fault| matches!(fault, Fault::BitRot { .. });
-    let since_ms = queried.started_ms.checked_sub(VISIBLE_MS_MAX + 1)?;
-    let broker_name = &queried.broker_name;
-    if world.has_struck_broker(broker_name, rots) || !world.is_calm(broker_name, since_ms) {
+fn missing<'a>(model: &Model<'a>, queried: &Queried, at_ms: u64) -> Option<Option<&'a Sent>> {
+    let since_ms = queried.started_ms.checked_sub(SETTLE_MS + 1)?;
+    if !model.is_fault_free(Faults::OnBroker(&queried.broker_name), (since_ms, at_ms))
+        || !model.is_fault_free(Faults::Disks, (0, at_ms))
+    {
         return None;
     }
     let seen: BTreeSet<Identity> = queried.seen.iter().filter_map(|seen| seen.id).collect();
@@ -76,20 +76,22 @@ fn missing<'a>(world: &World<'a>, queried: &Queried) -> Option<Option<&'a Sent>>
             && (ended.at_ms <= since_ms || is_indexed && ended.at_ms < queried.started_ms)
             && cut.is_none_or(|cut| placed.address().is_some_and(|address| address > cut))
     };
-    let mut due = world.history.all_sent().filter(|sent| has_key(sent, queried)).filter(is_due);
-    Some(due.find(|sent| !seen.contains(&sent.id) && world.owed(sent).is_must()))
+    let mut due = model.history.all_sent().filter(|sent| has_key(sent, queried)).filter(is_due);
+    Some(due.find(|sent| !seen.contains(&sent.id) && model.contains(sent, at_ms + SETTLE_MS)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::history::Kind;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::{Run, message, placed, seen};
 
     fn send(run: &mut Run, op: u32, key: &str) -> Identity {
         let id = Identity::new(1, op, 0);
         run.event(What::send_started(&message(id).with_keys(key), Kind::Plain));
+        run.store(id, u64::from(op));
         run.end(id, crate::history::Outcome::Ok(placed(u64::from(op))));
         id
     }
@@ -112,13 +114,13 @@ mod tests {
         let mut run = Run::new(KeyQueryIsExact, Flush::Async);
         let ids: Vec<Identity> = (0..3).map(|op| send(&mut run, op, "k other")).collect();
         ask(&mut run, "k", &[], 0);
-        run.pass(2 * VISIBLE_MS_MAX);
+        run.pass(2 * SETTLE_MS);
         ask(&mut run, "k", &ids[1..], 0);
         ask(&mut run, "nobody", &[], 0);
         let late = send(&mut run, 3, "last");
-        run.fault(Fault::PowerLoss);
+        run.lose_tail();
         run.fault(Fault::Started);
-        run.pass(2 * VISIBLE_MS_MAX);
+        run.pass(2 * SETTLE_MS);
         ask(&mut run, "last", &[], 0);
         ask(&mut run, "last", &[late], 0);
         run.assert_green();
@@ -128,7 +130,7 @@ mod tests {
     fn missing_message_fails() {
         let mut run = Run::new(KeyQueryIsExact, Flush::Sync);
         send(&mut run, 0, "k");
-        run.pass(2 * VISIBLE_MS_MAX);
+        run.pass(2 * SETTLE_MS);
         ask(&mut run, "k", &[], 0);
         run.assert_red(&[0, 1, 2]);
     }
@@ -138,7 +140,7 @@ mod tests {
         for indexed in [0, 1] {
             let mut run = Run::new(KeyQueryIsExact, Flush::Sync);
             let old = send(&mut run, 0, "k");
-            run.pass(2 * VISIBLE_MS_MAX);
+            run.pass(2 * SETTLE_MS);
             send(&mut run, 1, "k");
             run.pass(1);
             let indexed_to = placed(indexed).address();

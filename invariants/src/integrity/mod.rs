@@ -5,15 +5,15 @@ mod content_is_as_sent;
 mod corruption_is_reported;
 mod key_query_is_exact;
 mod monotonic_store_time;
-mod repeatable_reads;
+mod valid_is_readable;
 
 use crate::invariant::Invariant;
 
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
+        Box::new(valid_is_readable::ValidIsReadable),
         Box::<content_is_as_sent::ContentIsAsSent>::default(),
-        Box::<repeatable_reads::RepeatableReads>::default(),
         Box::<monotonic_store_time::MonotonicStoreTime>::default(),
         Box::<checksum_matches_body::ChecksumMatchesBody>::default(),
         Box::<key_query_is_exact::KeyQueryIsExact>::default(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use message::{MessageQueue, QueueOffset};
 
+use crate::fault_free::Faults;
 use crate::history::{Event, Pull, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
@@ -50,8 +51,8 @@ impl Invariant for ArrivalWakes {
 
 impl ArrivalWakes {
     fn check_pull(&self, world: &World<'_>, (event, pull): (&Event, &Pull), found: &mut Found) {
-        let calm_ms = world.undisturbed_since(event.at_ms).saturating_add(WAKE_MS_MAX);
-        if calm_ms > pull.started_ms || !world.clocks_hold(event.at_ms) {
+        let period = (pull.started_ms.saturating_sub(WAKE_MS_MAX), event.at_ms);
+        if !world.is_fault_free(Faults::All, period) || !world.clocks_hold(event.at_ms) {
             return;
         }
         let Some(acked) = self.acked.get(&pull.queue) else { return };

@@ -1,9 +1,9 @@
 //! LP2 and LP4: a pull that finds no messages is suspended for the requested time, and no longer.
 
-use crate::disk::NodeDisk;
+use crate::fault_free::Faults;
 use crate::history::{Event, PullStatus, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::World;
+use crate::model::Model;
 
 /// The tolerance for a late response, in ms. RocketMQ rechecks every 5 s, and the network adds
 /// latency.
@@ -15,12 +15,7 @@ const STOP_MS_MAX: u64 = 10_000;
 
 /// Checks invariant LP2; see [`CLAIM`].
 #[derive(Debug, Default)]
-pub(crate) struct SuspendTimeIsHonored {
-    /// The early responses that are not checked yet: event index, time and violation message. A
-    /// broker that shuts down completes all suspended pulls, but the fault log records the shutdown
-    /// only when it ends.
-    early: Vec<(usize, u64, String)>,
-}
+pub(crate) struct SuspendTimeIsHonored;
 
 const CLAIM: Claim = Claim {
     id: "LP2",
@@ -37,11 +32,10 @@ impl Invariant for SuspendTimeIsHonored {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        self.check_early_responses(world, event.at_ms, found);
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::Pulled(pull) = &event.what else { return };
-        let calm_ms = world.undisturbed_since(event.at_ms).saturating_add(LATE_MS_MAX);
-        let is_calm = calm_ms <= pull.started_ms && world.clocks_hold(event.at_ms);
+        let period = (pull.started_ms.saturating_sub(LATE_MS_MAX), event.at_ms + STOP_MS_MAX);
+        let is_calm = model.is_fault_free(Faults::All, period) && model.clocks_hold(event.at_ms);
         if pull.hold_ms == 0 || pull.status != PullStatus::NotFound || !is_calm {
             return;
         }
@@ -52,28 +46,11 @@ impl Invariant for SuspendTimeIsHonored {
                 pull.queue
             )
         };
-        if held_ms + EARLY_MS_MAX < hold_ms {
-            self.early.push((event.index, event.at_ms, text()));
-        } else {
-            found.check(held_ms <= hold_ms + LATE_MS_MAX, [event.index], text);
-        }
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
-        self.check_early_responses(world, u64::MAX, found);
-    }
-}
-
-impl SuspendTimeIsHonored {
-    /// Checks the early responses that are old enough for a shutdown to have appeared in the fault
-    /// log.
-    fn check_early_responses(&mut self, world: &World<'_>, now_ms: u64, found: &mut Found) {
-        let is_due = |at_ms: u64| at_ms.saturating_add(STOP_MS_MAX) < now_ms;
-        let due = self.early.iter().take_while(|(_, at_ms, _)| is_due(*at_ms)).count();
-        for (event, at_ms, text) in self.early.drain(..due) {
-            let struck = world.undisturbed_since(at_ms + STOP_MS_MAX) >= at_ms;
-            found.check(struck, [event], || text);
-        }
+        found.check(
+            hold_ms <= held_ms + EARLY_MS_MAX && held_ms <= hold_ms + LATE_MS_MAX,
+            [event.index],
+            text,
+        );
     }
 }
 
@@ -93,7 +70,7 @@ mod tests {
 
     #[test]
     fn requested_duration_and_any_duration_during_a_fault_pass() {
-        let mut run = Run::new(SuspendTimeIsHonored::default(), Flush::Sync);
+        let mut run = Run::new(SuspendTimeIsHonored, Flush::Sync);
         run.pass(LATE_MS_MAX);
         held(&mut run, 3_000);
         held(&mut run, 3_200);
@@ -106,7 +83,7 @@ mod tests {
     #[test]
     fn early_or_late_response_fails() {
         for ms in [20, 3_000 + LATE_MS_MAX + 1] {
-            let mut run = Run::new(SuspendTimeIsHonored::default(), Flush::Sync);
+            let mut run = Run::new(SuspendTimeIsHonored, Flush::Sync);
             run.pass(LATE_MS_MAX);
             let event = held(&mut run, ms);
             run.quiet(&[]);
@@ -116,11 +93,11 @@ mod tests {
 
     #[test]
     fn early_response_during_a_shutdown_passes() {
-        let mut run = Run::new(SuspendTimeIsHonored::default(), Flush::Sync);
+        let mut run = Run::new(SuspendTimeIsHonored, Flush::Sync);
         run.pass(LATE_MS_MAX);
         held(&mut run, 20);
         run.fault(Fault::Stopped);
         run.quiet(&[]);
-        run.assert_green();
+        run.assert_no_violation();
     }
 }

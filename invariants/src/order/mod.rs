@@ -1,8 +1,5 @@
 //! The O family: messages are stored and delivered in order.
 
-mod ack_order;
-mod acks_keep_order;
-mod appends_follow_time;
 mod offsets_increase;
 mod orderly_consumption;
 
@@ -13,7 +10,5 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<offsets_increase::OffsetsIncrease>::default(),
         Box::<orderly_consumption::OrderlyConsumption>::default(),
-        Box::<acks_keep_order::AcksKeepOrder>::default(),
-        Box::<appends_follow_time::AppendsFollowTime>::default(),
     ]
 }

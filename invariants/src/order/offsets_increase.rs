@@ -6,7 +6,7 @@ use message::{MessageQueue, QueueOffset};
 
 use crate::history::{Event, Seen, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::World;
+use crate::model::Model;
 
 /// The group, consumer and queue that identify an ordered stream of deliveries.
 type Reader = (String, String, MessageQueue);
@@ -14,8 +14,8 @@ type Reader = (String, String, MessageQueue);
 /// Checks invariant O1; see [`CLAIM`].
 #[derive(Debug, Default)]
 pub(crate) struct OffsetsIncrease {
-    /// The last delivery of each stream, with its event index and time.
-    last: BTreeMap<Reader, (usize, u64, Seen)>,
+    /// The last delivery of each stream, with its event index.
+    last: BTreeMap<Reader, (usize, Seen)>,
 }
 
 const CLAIM: Claim = Claim {
@@ -24,8 +24,7 @@ const CLAIM: Claim = Claim {
                recorded rewind or for a message that it failed on.",
     source: "Jepsen's non-monotonic poll",
     limits: "Covers deliveries that are recorded as ordered, and the messages within one pull. A \
-             lower offset is allowed after an excused loss, because the offsets then belong to \
-             other messages.",
+             legal truncation frees the offsets of its records.",
 };
 
 impl Invariant for OffsetsIncrease {
@@ -33,7 +32,7 @@ impl Invariant for OffsetsIncrease {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::Rewound { group, consumer, queue, .. } => {
                 self.last.remove(&(group.clone(), consumer.clone(), queue.clone()));
@@ -48,15 +47,14 @@ impl Invariant for OffsetsIncrease {
                 let is_it = |reader: &Reader, last: &Seen| {
                     (&reader.0, &reader.1) == (group, consumer) && last.id == Some(*id)
                 };
-                self.last.retain(|reader, (_, _, last)| !is_it(reader, last));
+                self.last.retain(|reader, (_, last)| !is_it(reader, last));
             }
             What::Delivered { group, consumer, in_order: true, seen } => {
                 let reader = (group.clone(), consumer.clone(), seen.queue.clone());
-                let now = (event.index, event.at_ms, seen.clone());
-                let Some((index, at_ms, last)) = self.last.insert(reader, now) else { return };
+                let now = (event.index, seen.clone());
+                let Some((index, last)) = self.last.insert(reader, now) else { return };
                 let rises = seen.offset > last.offset;
-                let is_lost = |seen, at_ms| !world.owed_to_reader(seen, at_ms).is_must();
-                let is_excused = !rises && (is_lost(&last, at_ms) || is_lost(seen, event.at_ms));
+                let is_excused = !rises && (model.is_truncated(&last) || model.is_truncated(seen));
                 found.check(rises || is_excused, [index, event.index], || {
                     let (from, to) = (last.offset, seen.offset);
                     format!(
@@ -132,8 +130,9 @@ mod tests {
     #[test]
     fn lower_offset_after_an_excused_loss_passes() {
         let mut run = Run::new(OffsetsIncrease::default(), Flush::Async);
+        run.store(id(5), 5);
         run.deliver(seen(id(5), 5));
-        run.fault(Fault::PowerLoss);
+        run.lose_tail();
         run.deliver(seen(id(6), 3));
         run.assert_green();
     }

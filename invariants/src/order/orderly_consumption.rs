@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use message::{MessageQueue, QueueOffset};
 
+use crate::fault_free::Faults;
 use crate::history::{Event, Seen, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::{Entry, Fault};
-use crate::model::has_kept_leases;
-use crate::world::{SETTLE_MS, World};
+use crate::model::Model;
+use crate::world::SETTLE_MS;
 
 /// How long a broker keeps a consumer's queue lock, in ms. Only this lock excludes other consumers.
 const LOCK_MS: u64 = 60_000;
@@ -39,9 +39,8 @@ const CLAIM: Claim = Claim {
     sentence: "An orderly group processes at most one message of a queue at a time, and receives \
                the next message only after the previous message has been processed.",
     source: "RocketMQ's queue locks; #1825",
-    limits: "Skipped after an offset reset, or if the consumer or the queue's broker had a fault \
-             within the one-minute lifetime of a lock. Mutual exclusion is still checked after a \
-             restart or election, while a quorum of disks is intact.",
+    limits: "Skipped after an offset reset, or if a consumer or the network had a fault within \
+             the one-minute lifetime of a lock. A legal truncation can remove the lock.",
 };
 
 impl Invariant for OrderlyConsumption {
@@ -49,7 +48,7 @@ impl Invariant for OrderlyConsumption {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::Delivered { group, consumer, in_order: true, seen } => {
                 let key = (group.clone(), seen.queue.clone());
@@ -71,13 +70,21 @@ impl Invariant for OrderlyConsumption {
                 // The previous message was processed, or this is the first delivery.
                 let Some(before) = before else { return found.check(true, [], String::new) };
                 let consumer = &self.open[&key].consumer;
-                let faults =
-                    recent_faults(world, &seen.queue, [consumer, &before.consumer], before.at_ms);
-                if faults.iter().any(|entry| may_break_lock(world, &seen.queue, entry)) {
+                let (broker, lease) =
+                    (&seen.queue.broker_name, (before.at_ms.saturating_sub(LOCK_MS), at_ms));
+                let nodes = [consumer, &before.consumer]
+                    .into_iter()
+                    .filter_map(|name| name.split('.').next());
+                let mut faults = nodes.map(Faults::OnNode).chain([Faults::Delays]);
+                if !faults.all(|it| model.is_fault_free(it, lease))
+                    || !model.keeps_reads(broker, (0, at_ms))
+                {
                     return;
                 }
                 // After a restart or failover, a consumer may have read its offset from a lagging replica.
-                let is_fine = !before.is_running && (offset <= before.offset || !faults.is_empty());
+                let is_fine = !before.is_running
+                    && (offset <= before.offset
+                        || !model.is_fault_free(Faults::OnBroker(broker), lease));
                 found.check(is_fine, [before.event, event.index], || {
                     let (first, at) = (&before.consumer, before.offset);
                     format!(
@@ -108,30 +115,10 @@ impl Invariant for OrderlyConsumption {
     }
 }
 
-/// Returns the faults of `consumers` and of the queue's broker since one lock lifetime before `at_ms`.
-fn recent_faults<'a>(
-    world: &World<'a>,
-    queue: &MessageQueue,
-    consumers: [&String; 2],
-    at_ms: u64,
-) -> Vec<&'a Entry> {
-    let copies = world.copies_of(queue).iter().map(|copy| copy.node.as_str());
-    let members = consumers.into_iter().filter_map(|name| name.split('.').next());
-    let entries = copies.chain(members).flat_map(|node| world.ledger.of(node));
-    let is_recent = |entry: &&Entry| entry.ends_ms().saturating_add(LOCK_MS) >= at_ms;
-    entries.filter(|entry| entry.fault != Fault::Started).filter(is_recent).collect()
-}
-
-/// Returns false for a restart or leadership change of the queue's broker that has kept its locks.
-fn may_break_lock(world: &World<'_>, queue: &MessageQueue, entry: &Entry) -> bool {
-    let is_of_broker = world.copies_of(queue).iter().any(|copy| copy.node == entry.node);
-    let is_restart = entry.fault.ends() || world.ledger.is_role_change(entry);
-    !(is_of_broker && is_restart && has_kept_leases(world, &queue.broker_name, (0, world.now_ms())))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::{Run, queue, seen};
 

@@ -2,8 +2,7 @@
 
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::model::may_have_lost_state_in_failover;
-use crate::world::World;
+use crate::model::Model;
 
 /// Checks invariant P7; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -14,10 +13,9 @@ const CLAIM: Claim = Claim {
     sentence: "The messages of a deleted topic never appear in a recreated topic with the same \
                name.",
     source: "RocketMQ #8479",
-    limits: "Covers messages that were acknowledged before the deletion started, and deletions \
-             that every broker acknowledged. Replicated brokers are checked only while the cluster \
-             is stable, because a deletion reaches a slave slightly later. A failover excuses \
-             only what D13 excuses.",
+    limits: "Covers messages that were acknowledged before the deletion started, deletions that \
+             every broker acknowledged, and the leader's responses. A legal truncation can remove \
+             the deletion.",
 };
 
 impl Invariant for DeletedStaysGone {
@@ -25,11 +23,13 @@ impl Invariant for DeletedStaysGone {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::ReadAgain { topic, gone, seen } = &event.what else { return };
-        let may_be_lost =
-            world.cluster.keys().any(|name| may_have_lost_state_in_failover(world, name));
-        if may_be_lost || !world.are_together((event.at_ms, event.at_ms)) {
+        let is_current = |name: &String| {
+            model.keeps_changes(name, (0, event.at_ms))
+                && model.is_from_leader(name, (event.at_ms, event.at_ms))
+        };
+        if !model.cluster.keys().all(is_current) {
             return;
         }
         let back: Vec<&u32> = seen.iter().filter(|number| gone.contains(number)).collect();

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use message::{MessageQueue, QueueOffset};
 
-use super::has_pop_state;
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::World;
+use crate::model::Model;
 
 /// The group, queue and offset that identify a popped message.
 type Position = (String, MessageQueue, QueueOffset);
@@ -28,8 +27,7 @@ const CLAIM: Claim = Claim {
     sentence: "A popped message that was acknowledged within its invisible time is never \
                redelivered to its group.",
     source: "RocketMQ 5's ACK_MESSAGE; #3787",
-    limits: "A restart or failover excuses only what D13 excuses, and the promotion of a slave, which \
-             RS3 covers. Skipped after an offset reset.",
+    limits: "Skipped after an offset reset. A legal truncation can remove the acknowledgement.",
 };
 
 impl Invariant for AckedIsNotRedelivered {
@@ -37,14 +35,14 @@ impl Invariant for AckedIsNotRedelivered {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::Leased { group, consumer, queue, offset, asked_ms, lasts_ms } => {
                 let place = (group.clone(), queue.clone(), *offset);
                 let lease = (consumer.clone(), *asked_ms, asked_ms + lasts_ms);
                 self.leases.insert(place.clone(), lease);
                 let done = self.done.get(&place).filter(|(_, request)| {
-                    request.1 < *asked_ms && has_pop_state(world, queue, *request)
+                    request.1 < *asked_ms && model.keeps_reads(&queue.broker_name, *request)
                 });
                 let events = done.map(|(acknowledged, _)| *acknowledged);
                 found.check(done.is_none(), events.into_iter().chain([event.index]), || {
@@ -57,7 +55,7 @@ impl Invariant for AckedIsNotRedelivered {
                 let place = (group.clone(), queue.clone(), *offset);
                 // After its expiry, the lease may belong to a consumer that has not recorded it yet.
                 let Some((owner, since_ms, until_ms)) = self.leases.get(&place) else { return };
-                if owner == consumer && event.at_ms < *until_ms && world.clocks_hold(event.at_ms) {
+                if owner == consumer && event.at_ms < *until_ms && model.clocks_hold(event.at_ms) {
                     self.done.insert(place, (event.index, (*since_ms, event.at_ms)));
                 }
             }

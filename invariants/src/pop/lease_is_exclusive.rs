@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use message::{MessageQueue, QueueOffset};
 
-use super::has_pop_state;
+use crate::fault_free::Faults;
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::World;
+use crate::model::Model;
 
 /// The group, queue and offset that identify a popped message.
 type Position = (String, MessageQueue, QueueOffset);
@@ -25,8 +25,8 @@ const CLAIM: Claim = Claim {
     sentence: "A popped message is not delivered to its group again during its invisible time, \
                unless its consumer releases it.",
     source: "RocketMQ 5's invisible time",
-    limits: "A restart or failover excuses only what D13 excuses, and the promotion of a slave. \
-             Skipped after an offset reset or a clock fault.",
+    limits: "Skipped after an offset reset or a clock fault. A legal truncation can remove the \
+             lease.",
 };
 
 impl Invariant for LeaseIsExclusive {
@@ -34,19 +34,21 @@ impl Invariant for LeaseIsExclusive {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::Leased { group, consumer, queue, offset, asked_ms, lasts_ms } => {
                 let lease = (consumer.clone(), event.index, *asked_ms, asked_ms + lasts_ms);
                 let place = (group.clone(), queue.clone(), *offset);
                 let before = self.leases.insert(place, lease);
                 let Some((first, began, since_ms, until_ms)) = before else { return };
-                let request = (since_ms, world.history.events()[began].at_ms);
-                if !has_pop_state(world, queue, request) || !world.clocks_hold(event.at_ms) {
+                let request = (since_ms, model.history.events()[began].at_ms);
+                if !model.keeps_reads(&queue.broker_name, request)
+                    || !model.clocks_hold(event.at_ms)
+                {
                     return;
                 }
                 // A fault can delay a response until its lease has expired and been replaced.
-                let is_delayed = world.struck_until(event.at_ms) > *asked_ms;
+                let is_delayed = !model.is_fault_free(Faults::All, (*asked_ms, event.at_ms));
                 if is_delayed && asked_ms + lasts_ms <= request.1 {
                     return;
                 }
@@ -87,17 +89,19 @@ mod tests {
     }
 
     #[test]
-    fn redelivery_after_expiry_release_or_a_lost_disk_passes() {
+    fn redelivery_after_expiry_release_or_a_truncation_passes() {
         let mut run = Run::new(LeaseIsExclusive::default(), Flush::Sync);
         pop(&mut run, "a");
         run.pass(5_000);
         pop(&mut run, "b");
         run.event(What::Released { group: "g".into(), queue: queue(), offset: QueueOffset(3) });
         pop(&mut run, "a");
-        run.fault(Fault::DiskLost);
-        run.fault(Fault::Started);
-        pop(&mut run, "b");
         run.assert_green();
+        let mut run = Run::new(LeaseIsExclusive::default(), Flush::Async);
+        pop(&mut run, "a");
+        run.lose_tail();
+        pop(&mut run, "b");
+        run.assert_no_violation();
     }
 
     #[test]

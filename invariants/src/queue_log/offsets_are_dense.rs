@@ -3,29 +3,21 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use message::{MessageQueue, QueueOffset};
-
 use crate::disk::{NodeDisk, QueueKey};
-use crate::history::{Event, Kind, What};
-use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::world::{Recovery, RecoveryEnd, World};
 
 /// Checks invariant Q1; see [`CLAIM`].
 #[derive(Debug, Default)]
-pub(crate) struct OffsetsAreDense {
-    /// The message that was acknowledged with each queue offset.
-    answered: BTreeMap<(MessageQueue, QueueOffset), Identity>,
-}
+pub(crate) struct OffsetsAreDense;
 
 const CLAIM: Claim = Claim {
     id: "Q1",
     sentence: "The n-th message of a queue has offset n, with no gaps or duplicates.",
     source: "the ConsumeQueue is an array; RocketMQ #7689",
-    limits: "Checks the responses to plain messages, and all queued records on disk. An offset may \
-             be reused after an excused loss of its message. In a log with injected corruption, \
-             filler entries mark lost offsets, and nothing after undecodable bytes is checked. If \
-             the queue entry is also corrupt, no trace remains that its offset was used.",
+    limits: "Checks the queued records on each disk. In a log with injected corruption, filler \
+             entries mark lost offsets, and nothing after undecodable bytes is checked. If the \
+             queue entry is also corrupt, no trace remains that its offset was used.",
 };
 
 impl OffsetsAreDense {
@@ -78,32 +70,6 @@ impl Invariant for OffsetsAreDense {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::SendEnded { id, .. } = &event.what else { return };
-        let Some(sent) = world.history.sent(*id).filter(|sent| sent.kind == Kind::Plain) else {
-            return;
-        };
-        let Some(placed) = sent.placed() else { return };
-        let place = (placed.queue.clone(), placed.offset);
-        let before = self.answered.get(&place).and_then(|before| world.history.sent(*before));
-        // Responses can arrive in a different order than the appends, so either message may be the
-        // lost one.
-        let is_owed = world.owed(sent).is_must();
-        let wrong = before.filter(|before| is_owed && world.owed(before).is_must());
-        if is_owed || before.is_none() {
-            self.answered.insert(place, *id);
-        }
-        let events = wrong.map(|before| before.indices()).unwrap_or_default();
-        let events = events.into_iter().chain(sent.indices());
-        found.check(wrong.is_none(), events, || {
-            let other = wrong.map(|wrong| wrong.id);
-            format!(
-                "{} offset {} was assigned to both {other:?} and {id}",
-                placed.queue, placed.offset
-            )
-        });
-    }
-
     fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
         if recovery.end == RecoveryEnd::Started {
             Self::check_disk(world, &recovery.after, found);
@@ -119,14 +85,14 @@ impl Invariant for OffsetsAreDense {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Outcome;
+
     use crate::ledger::Fault;
     use crate::promise::Flush;
-    use crate::testing::{LOG, QUEUE, Run, address, changed, disk, image, placed};
+    use crate::testing::{LOG, QUEUE, Run, address, changed, disk, image};
 
     #[test]
     fn dense_offsets_and_reuse_after_an_excused_loss_pass() {
-        let mut run = Run::new(OffsetsAreDense::default(), Flush::Async);
+        let mut run = Run::new(OffsetsAreDense, Flush::Async);
         let (a, _) = (run.send(0, 0), run.send(1, 1));
         run.restart(Fault::PowerLoss, disk(&[a]), disk(&[a]));
         let c = run.send(2, 1);
@@ -135,28 +101,9 @@ mod tests {
     }
 
     #[test]
-    fn late_response_for_a_reused_offset_passes() {
-        let mut run = Run::new(OffsetsAreDense::default(), Flush::Async);
-        let a = run.begin(0);
-        run.fault(Fault::PowerLoss);
-        run.send(1, 0);
-        run.end(a, Outcome::Ok(placed(0)));
-        run.assert_green();
-    }
-
-    #[test]
-    fn two_messages_with_one_offset_fail() {
-        let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
-        run.send(0, 0);
-        run.fault(Fault::PowerLoss);
-        run.send(1, 0);
-        run.assert_red(&[0, 1, 2, 3]);
-    }
-
-    #[test]
     fn filler_entry_is_not_a_gap_in_a_corrupt_log() {
         let run_of = |struck: bool, filled: bool| {
-            let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
+            let mut run = Run::new(OffsetsAreDense, Flush::Sync);
             let (a, b) = (run.begin(0), run.begin(1));
             let gap = changed(image(&[a, b]), LOG, |bytes| bytes[address(1) as usize + 27] = 2);
             let gap = changed(gap.image, QUEUE, |bytes| {
@@ -180,7 +127,7 @@ mod tests {
     #[test]
     fn offsets_before_the_first_entry_are_not_a_gap_in_a_corrupt_log() {
         let run_of = |struck: bool| {
-            let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
+            let mut run = Run::new(OffsetsAreDense, Flush::Sync);
             let a = run.begin(0);
             let late = changed(image(&[a]), LOG, |bytes| bytes[address(0) as usize + 27] = 1);
             let late = changed(late.image, QUEUE, |bytes| {
@@ -202,7 +149,7 @@ mod tests {
     #[test]
     fn offset_may_be_reused_if_its_record_and_entry_are_corrupt() {
         let run_of = |struck: bool| {
-            let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
+            let mut run = Run::new(OffsetsAreDense, Flush::Sync);
             let (a, b) = (run.begin(0), run.begin(1));
             let disk = changed(image(&[a, b]), LOG, |bytes| bytes[address(1) as usize + 27] = 0);
             run.fault(Fault::BitRot { path: LOG.into(), offset: address(0), len: 1 });
@@ -219,7 +166,7 @@ mod tests {
     #[test]
     fn gap_or_duplicate_on_disk_fails() {
         for wrong in [0, 2] {
-            let mut run = Run::new(OffsetsAreDense::default(), Flush::Sync);
+            let mut run = Run::new(OffsetsAreDense, Flush::Sync);
             let (a, b) = (run.begin(0), run.begin(1));
             let disk = changed(image(&[a, b]), LOG, |bytes| {
                 bytes[address(1) as usize + 27] = wrong;

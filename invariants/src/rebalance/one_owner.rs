@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use message::MessageQueue;
 
+use crate::fault_free::Faults;
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::{Entry, Fault};
-use crate::world::World;
+use crate::model::Model;
 
 /// The time without faults or assignment changes that is required before ownership is checked, in
 /// ms. It covers two rebalances (20 s each) and a heartbeat in between.
@@ -40,11 +40,8 @@ const CLAIM: Claim = Claim {
     sentence: "After all groups have drained and a minute has passed without faults, each queue \
                with a guaranteed message has exactly one owner in each group.",
     source: "RocketMQ #1547, #9830",
-    limits: "Checked once per run, before consumers shut down. Skipped if a consumer lost power or \
-             the network had a fault in the last three minutes, because the broker cannot know \
-             that yet. Other queues may have no owner. No queue may have two owners unless its \
-             broker lost its disk, because consumers may then have different routes for the lost \
-             topic.",
+    limits: "Checked once per run, before consumers shut down. A broker needs three minutes to \
+             notice a silent consumer. Other queues may have no owner.",
 };
 
 impl Invariant for OneOwner {
@@ -52,7 +49,7 @@ impl Invariant for OneOwner {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::Subscribed { group, topic, .. } => {
                 self.topics.entry(group.clone()).or_default().insert(topic.clone());
@@ -62,7 +59,7 @@ impl Invariant for OneOwner {
                 let members = self.owned.entry(group.clone()).or_default();
                 members.insert(node_of(consumer).to_owned(), Assignment { event, at_ms, queues });
             }
-            What::Drained => self.check_owners(world, event, found),
+            What::Drained => self.check_owners(model, event, found),
             _ => {}
         }
     }
@@ -74,38 +71,27 @@ fn node_of(consumer: &str) -> &str {
 }
 
 impl OneOwner {
-    fn check_owners(&self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn check_owners(&self, model: &Model<'_>, event: &Event, found: &mut Found) {
         let is_calm = |since_ms: u64| since_ms.saturating_add(REBALANCE_MS_MAX) <= event.at_ms;
-        if !is_calm(world.undisturbed_since(event.at_ms)) {
+        let is_free = |faults: Faults<'_>, ms| {
+            model.is_fault_free(faults, (event.at_ms.saturating_sub(ms), event.at_ms))
+        };
+        if !is_free(Faults::All, REBALANCE_MS_MAX) || !is_free(Faults::Delays, SILENT_MS_MAX) {
             return;
         }
-        let is_young = |at_ms: u64| at_ms.saturating_add(SILENT_MS_MAX) > event.at_ms;
-        let was_cut = |entry: &Entry| match entry.fault {
-            Fault::Network { for_ms, .. } => is_young(entry.at_ms.saturating_add(for_ms)),
-            _ => false,
-        };
-        if world.ledger.entries().iter().any(was_cut) {
-            return;
-        }
-        let is_silent = |node: &String| {
-            let mut of = world.ledger.of(node);
-            of.any(|at| at.fault == Fault::PowerLoss && is_young(at.at_ms))
-        };
+        let is_silent = |node: &String| !is_free(Faults::OnNode(node), SILENT_MS_MAX);
         for (group, members) in &self.owned {
             if members.keys().any(is_silent) {
                 continue;
             }
-            let lives = |node: &&String| world.ledger.down(node).is_none();
+            let lives = |node: &&String| model.ledger.down(node).is_none();
             let living: Vec<&Assignment> =
                 members.iter().filter(|(node, _)| lives(node)).map(|(_, told)| told).collect();
             if living.is_empty() || !living.iter().all(|told| is_calm(told.at_ms)) {
                 continue;
             }
             let told = living.iter().flat_map(|told| &told.queues);
-            let is_known =
-                |queue: &&MessageQueue| !world.has_struck(queue, |at| at == &Fault::DiskLost);
-            let told = told.filter(is_known);
-            for queue in told.chain(&self.stored(world, group)).collect::<BTreeSet<_>>() {
+            for queue in told.chain(&self.stored(model, group)).collect::<BTreeSet<_>>() {
                 let owners = living.iter().filter(|told| told.queues.contains(queue));
                 let owners: Vec<usize> = owners.map(|told| told.event).collect();
                 let count = owners.len();
@@ -118,18 +104,19 @@ impl OneOwner {
 
     /// Returns the queues of the group's topics that contain a guaranteed message and whose broker
     /// is running.
-    fn stored(&self, world: &World<'_>, group: &str) -> BTreeSet<MessageQueue> {
+    fn stored(&self, model: &Model<'_>, group: &str) -> BTreeSet<MessageQueue> {
         let Some(topics) = self.topics.get(group) else { return BTreeSet::new() };
-        let owed = world.history.all_sent().filter(|sent| world.owed(sent).is_must());
+        let owed = model.history.all_sent().filter(|sent| model.contains(sent, 0));
         let placed = owed.filter_map(|sent| sent.placed());
         let queues = placed.map(|placed| &placed.queue).filter(|at| topics.contains(&at.topic));
-        queues.filter(|queue| world.is_served(queue)).cloned().collect()
+        queues.filter(|queue| model.is_served(queue)).cloned().collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::{Run, queue};
 
@@ -161,22 +148,6 @@ mod tests {
         run.pass(2 * REBALANCE_MS_MAX);
         run.event(What::Drained);
         run.assert_green();
-    }
-
-    #[test]
-    fn queue_on_a_lost_disk_may_have_two_owners() {
-        let mut run = run();
-        run.fault(Fault::DiskLost);
-        run.fault(Fault::Started);
-        let a = told(&mut run, "a.0.0", &[queue()]);
-        let b = told(&mut run, "b.0.0", &[queue()]);
-        run.pass(REBALANCE_MS_MAX);
-        run.event(What::Drained);
-        run.assert_no_violation();
-        run.send(1, 0);
-        run.pass(REBALANCE_MS_MAX);
-        let drained = run.event(What::Drained);
-        run.assert_red(&[a, b, drained]);
     }
 
     #[test]

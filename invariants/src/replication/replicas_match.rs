@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::disk::{NodeDisk, Record};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::World;
+use crate::model::Model;
 
 /// The time within which a state record reaches every replica, in ms.
 const REPLICATED_WITHIN_MS: u64 = 5_000;
@@ -19,9 +19,9 @@ const CLAIM: Claim = Claim {
                offsets and the same end offset.",
     source: "RocketMQ #3661 and its HA protocol: a slave that was ahead splices its log onto the \
              master's log at an arbitrary byte",
-    limits: "Covers running replicas of brokers without log corruption. A replica may still have \
-             segments that another has deleted for retention, and may lack state records from \
-             the last 5 s.",
+    limits: "Covers running replicas whose log can be decoded. A replica may still have segments \
+             that another has deleted for retention, and may lack state records from the last 5 \
+             s.",
 };
 
 impl Invariant for ReplicasMatch {
@@ -29,13 +29,10 @@ impl Invariant for ReplicasMatch {
         &CLAIM
     }
 
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for (name, broker) in world.cluster.iter().filter(|(_, broker)| broker.copies.len() > 1) {
-            let is_damaged = world.has_struck_broker(name, |fault| fault.is_log_damage());
-            let runs = |node: &str| world.ledger.down(node).is_none();
-            let copies = broker.copies.iter().filter(|copy| !is_damaged && runs(&copy.node));
-            let copies = copies.filter_map(|copy| disks.iter().find(|disk| disk.node == copy.node));
-            let copies: Vec<&NodeDisk> = copies.collect();
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        for log in &model.logs {
+            let (name, copies) =
+                (log.name, Vec::from_iter(log.disks.iter().filter(|disk| disk.log.is_valid())));
             for pair in copies.windows(2) {
                 let difference = difference(pair[0], pair[1]);
                 found.about(Some(&pair[1].node));
@@ -115,7 +112,7 @@ mod tests {
     #[test]
     fn shorter_or_different_slave_log_fails() {
         end(disk("n", 7), disk("slave", 6)).assert_red(&[]);
-        let other = changed(disk("slave", 7).image, LOG, |log| log[90] ^= 1);
+        let other = changed(disk("slave", 7).image, LOG, |log| log[47] ^= 1);
         end(disk("n", 7), NodeDisk { node: "slave".into(), ..other }).assert_red(&[]);
     }
 }

@@ -4,7 +4,6 @@ mod dead_letter_after_retries;
 mod group_retry_limit;
 mod retry_backoff;
 mod retry_count_increments;
-mod retry_is_not_lost;
 mod retry_stays_in_group;
 
 use crate::history::What;
@@ -50,6 +49,5 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
         Box::<dead_letter_after_retries::DeadLetterAfterRetries>::default(),
         Box::<retry_stays_in_group::RetryStaysInGroup>::default(),
         Box::<group_retry_limit::GroupRetryLimit>::default(),
-        Box::<retry_is_not_lost::RetryIsNotLost>::default(),
     ]
 }

@@ -10,6 +10,7 @@ use crate::due::{LEVEL_MAX, level_ms};
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
+use crate::model::Model;
 use crate::world::{Recovery, World};
 
 /// Checks invariant R1; see [`CLAIM`].
@@ -42,7 +43,7 @@ impl Invariant for RetryBackoff {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::Failed { group, id, failures, .. } => {
                 let key = (group.clone(), *id, *failures);
@@ -53,11 +54,10 @@ impl Invariant for RetryBackoff {
                     return;
                 }
                 let before = seen.failures.saturating_sub(1);
-                let Some(id) = seen.id.filter(|_| world.clocks_hold(event.at_ms)) else { return };
+                let Some(id) = seen.id.filter(|_| model.clocks_hold(event.at_ms)) else { return };
                 // A message that the broker lost cannot be sent back, so the consumer retries it
                 // locally.
-                let sent = world.history.sent(id);
-                if sent.is_some_and(|sent| !world.owed(sent).is_must()) {
+                if model.history.sent(id).is_some_and(|sent| !model.contains(sent, event.at_ms)) {
                     return;
                 }
                 // R2 checks that the earlier failure exists.

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::disk::NodeDisk;
 use crate::history::{StateEvent, StateOp, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
-use crate::model::is_state_intact;
-use crate::promise::Replication;
-use crate::world::World;
+use crate::model::Cause;
+use crate::model::Model;
 
 /// The time for which a client trusts a grant or renewal, in ms. It is half of the broker's lease.
 const TRUSTED_MS: u64 = 30_000;
@@ -22,7 +19,8 @@ const CLAIM: Claim = Claim {
     sentence: "While a quorum of disks is intact, no lock is granted to a second client within half \
                a lease of a grant or renewal to the first.",
     source: "docs/guarantees.md; RocketMQ's clients trust a lock for 30 s",
-    limits: "Has the precondition of D13. Skips a client once the outcome of one of its unlock \
+    limits: "A legal truncation can remove a change. \
+             Skips a client once the outcome of one of its unlock \
              requests is unknown, and grants while a master-slave set may have had two masters.",
 };
 
@@ -40,9 +38,9 @@ impl Invariant for LockIsExclusive {
         &CLAIM
     }
 
-    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
         let mut locks: BTreeMap<(&str, &str), BTreeMap<&str, Owner>> = BTreeMap::new();
-        for event in world.history.events() {
+        for event in model.history.events() {
             let What::State(StateEvent { broker_name, started_ms, op }) = &event.what else {
                 continue;
             };
@@ -59,7 +57,8 @@ impl Invariant for LockIsExclusive {
                 continue;
             }
             let span = (*started_ms, event.at_ms);
-            if had_two_masters(world, broker_name, span) {
+            let log = model.log(broker_name);
+            if log.losses(log.visible(), span).any(|cause| cause == Cause::SplitBrain) {
                 continue;
             }
             owner.grant = (owner.pending_unlocks == 0).then_some((event.index, span));
@@ -67,7 +66,9 @@ impl Invariant for LockIsExclusive {
             let conflict = others.find_map(|(name, other)| {
                 let (index, granted) = other.grant?;
                 let is_trusted = event.at_ms < granted.0 + TRUSTED_MS;
-                (is_trusted && is_state_intact(world, broker_name, granted))
+                // A promoted slave waits for the locks that it may lack.
+                let mut losses = log.losses(log.visible(), granted);
+                (is_trusted && losses.all(|cause| cause == Cause::Failover))
                     .then_some((*name, index))
             });
             let events = conflict.iter().map(|(_, index)| *index).chain([event.index]);
@@ -81,20 +82,10 @@ impl Invariant for LockIsExclusive {
     }
 }
 
-/// Returns true if a master-slave set may have had two masters during a request. Unlike a replica
-/// group, it has no quorum that stops the old master.
-fn had_two_masters(world: &World<'_>, broker_name: &str, (from_ms, to_ms): (u64, u64)) -> bool {
-    let broker = world.cluster.get(broker_name).filter(|it| it.replication != Replication::Raft);
-    let replicas = broker.into_iter().flat_map(|broker| &broker.copies);
-    replicas.flat_map(|replica| world.ledger.of(&replica.node)).any(|entry| {
-        matches!(entry.fault, Fault::SteppedDown { both_since_ms } if both_since_ms <= to_ms)
-            && from_ms <= entry.at_ms
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::Run;
 

@@ -6,8 +6,7 @@ use super::checks;
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
-use crate::world::{SETTLE_MS, World};
+use crate::model::Model;
 
 /// Checks invariant T10; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -22,8 +21,7 @@ const CLAIM: Claim = Claim {
                transactionCheckInterval apart.",
     source: "RocketMQ #9486, #544: half messages near their timeout are checked repeatedly or \
              never",
-    limits: "Requires correct clocks and no fault between the two checks. Skips the 10 s after a \
-             network fault or a stall, because the interval is measured at the producer. T6 checks \
+    limits: "Requires correct clocks, and no fault from 10 s before the first check. T6 checks \
              that no check is omitted.",
 };
 
@@ -32,22 +30,14 @@ impl Invariant for CheckInterval {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::Checked(checked) = &event.what else { return };
         let now = (event.at_ms, event.index);
         let Some((before_ms, before)) = self.asked.insert(checked.id, now) else { return };
-        // A partitioned leader keeps sending checks until it learns of the new leader.
-        let is_calm = world.undisturbed_since(event.at_ms) < before_ms
-            && world.are_together((before_ms, event.at_ms));
-        // Checks that a network fault held back reach the producer together, shortly after it ends.
-        let was_held_back = world.ledger.entries().iter().any(|entry| {
-            matches!(entry.fault, Fault::Network { .. } | Fault::Stall { .. })
-                && entry.ends_ms().saturating_add(SETTLE_MS) >= before_ms
-        });
-        if !is_calm || was_held_back || !world.clocks_hold(event.at_ms) {
+        if !model.is_settled((before_ms, event.at_ms)) || !model.clocks_hold(event.at_ms) {
             return;
         }
-        let (after_ms, interval_ms) = (event.at_ms - before_ms, checks(world).interval_ms);
+        let (after_ms, interval_ms) = (event.at_ms - before_ms, checks(model).interval_ms);
         found.check(after_ms >= interval_ms / 2, [before, event.index], || {
             format!("{} got another transaction check after only {after_ms} ms", checked.id)
         });
@@ -57,8 +47,10 @@ impl Invariant for CheckInterval {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::Run;
+    use crate::world::SETTLE_MS;
 
     fn asked(after_ms: u64, fault: Option<Fault>) -> (Run, [usize; 2]) {
         let mut run = Run::new(CheckInterval::default(), Flush::Sync);

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::checks;
+use crate::fault_free::Faults;
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::{Entry, Fault};
-use crate::world::World;
+use crate::model::Model;
+use crate::world::SETTLE_MS;
 
 /// The time before a process exit in which checks may be repeated later, in ms, because their count
 /// was not yet persisted.
@@ -25,7 +26,7 @@ const CLAIM: Claim = Claim {
     sentence: "A half message gets at most transactionCheckMax transaction checks, not counting \
                checks in the 10 s before its broker exits.",
     source: "internals.md §9.3; RocketMQ #7240, #9486: dozens of checks for one half message",
-    limits: "Skipped if the broker's disk was ever slow, full or faulty, because the count is \
+    limits: "Counts the checks without a fault for 10 s afterwards, because the count is \
              persisted in the background.",
 };
 
@@ -34,41 +35,18 @@ impl Invariant for CheckLimit {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::Checked(checked) = &event.what else { return };
         let asked = self.asked.entry(checked.id).or_default();
-        asked.push((event.at_ms, event.index));
-        let sent = world.history.sent(checked.id);
-        let Some(placed) = sent.and_then(|sent| sent.placed()) else { return };
-        let slows = |fault: &Fault| {
-            let is_slow = matches!(fault, Fault::Stall { .. } | Fault::NoSpace | Fault::DiskLost);
-            is_slow || fault.is_disk_error() || fault.damage().is_some()
-        };
-        let copies = world.copies_of(&placed.queue);
-        // A replica that was partitioned while another sent checks has a lower count when it later
-        // leads.
-        let cuts = |fault: &Fault| copies.len() > 1 && matches!(fault, Fault::Network { .. });
-        if world.has_struck(&placed.queue, |fault| slows(fault) || cuts(fault)) {
-            return;
+        let period = (event.at_ms, event.at_ms + WRITTEN_WITHIN_MS);
+        if model.is_fault_free(Faults::All, period)
+            && model.is_fault_free(Faults::Delays, (period.0.saturating_sub(SETTLE_MS), period.1))
+            && model.is_fault_free(Faults::Disks, (0, period.1))
+        {
+            asked.push((event.at_ms, event.index));
         }
-        let ends = |at: &&Entry| {
-            // A new leader also knows only the persisted count.
-            let is_end = at.fault.ends() || matches!(at.fault, Fault::GaveUp | Fault::Leads { .. });
-            is_end && copies.iter().any(|copy| copy.node == at.node)
-        };
-        let ends: Vec<u64> =
-            world.ledger.entries().iter().filter(ends).map(|at| at.at_ms).collect();
-        let is_again = |(at_ms, _): &&(u64, usize)| {
-            // A network fault can deliver a check long after the broker sent it.
-            let delays = |it: &&Entry| {
-                matches!(it.fault, Fault::Network { .. })
-                    && (it.at_ms..=it.ends_ms()).contains(at_ms)
-            };
-            let sent_ms = world.ledger.entries().iter().find(delays).map_or(*at_ms, |it| it.at_ms);
-            ends.iter().any(|end_ms| (sent_ms..=at_ms + WRITTEN_WITHIN_MS).contains(end_ms))
-        };
-        let count = asked.len() - asked.iter().filter(is_again).count();
-        let (max, events) = (checks(world).max, asked.iter().map(|(_, event)| *event));
+        let count = asked.len();
+        let (max, events) = (checks(model).max, asked.iter().map(|(_, event)| *event));
         found.check(count <= max as usize, events, || {
             format!("{} got {count} transaction checks", checked.id)
         });
@@ -78,6 +56,7 @@ impl Invariant for CheckLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::Run;
 
@@ -90,6 +69,7 @@ mod tests {
         };
         let mut events: Vec<usize> = (0..before).map(|_| ask(&mut run)).collect();
         run.fault(Fault::ProcessKill);
+        run.fault(Fault::Started);
         events.extend((0..after).map(|_| ask(&mut run)));
         (run, events)
     }
@@ -101,7 +81,8 @@ mod tests {
 
     #[test]
     fn extra_check_fails() {
-        let (run, events) = asked(7, 10);
+        let (run, mut events) = asked(7, 10);
+        events.remove(6);
         run.assert_red(&events);
     }
 
@@ -112,6 +93,7 @@ mod tests {
             let (id, _) = run.half(0);
             run.fault(Fault::Network { what: "Clog".into(), for_ms: 5_000 });
             run.fault(Fault::ProcessKill);
+            run.fault(Fault::Started);
             for _ in 0..=later {
                 run.check(id, 1_000, None);
                 run.pass(20_000);

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::data_loss::may_lose_data;
 use crate::disk::{Halves, NodeDisk};
+use crate::fault_free::Faults;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::{Entry, Fault};
-use crate::world::{Recovery, World};
+use crate::model::Model;
 
 /// Checks invariant T11; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -16,10 +15,10 @@ const CLAIM: Claim = Claim {
     id: "T11",
     sentence: "A log contains at most one commit of a half message, after the half message and \
                directly followed by its op record; the op record may follow later only after a \
-               power loss or a failed write.",
+               fault.",
     source: "RocketMQ #5574, #7933: a commit that is sent twice, or checked again after a crash, \
              is delivered twice",
-    limits: "Skips logs with injected corruption.",
+    limits: "Checks the complete log.",
 };
 
 impl Invariant for CommitIsAtomic {
@@ -27,28 +26,14 @@ impl Invariant for CommitIsAtomic {
         &CLAIM
     }
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.after, false, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, true, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| check(model, &log.complete, found));
     }
 }
 
-/// Checks the commits in one log. `is_complete` is true if the broker has had time to rewrite the
-/// op records that a crash removed.
-fn check(world: &World<'_>, disk: &NodeDisk, is_complete: bool, found: &mut Found) {
-    let (ledger, log) = (world.ledger, &disk.log);
-    if world.may_have_corrupt_log(&disk.node) {
-        return;
-    }
-    let halves = Halves::of(log);
-    let cuts = |at: &Entry| {
-        at.fault == Fault::PowerLoss || at.fault.is_disk_error() || may_lose_data(world, at)
-    };
-    let may_cut = ledger.of(&disk.node).any(cuts);
-    let may_miss = ledger.down(&disk.node).is_some() || !is_complete;
+fn check(model: &Model<'_>, disk: &NodeDisk, found: &mut Found) {
+    let (log, halves) = (&disk.log, Halves::of(&disk.log));
+    let had_fault = !model.is_fault_free(Faults::OnBroker(&disk.node), (0, u64::MAX));
     let mut committed: BTreeMap<u64, u64> = BTreeMap::new();
     for (of, record) in &halves.committed {
         let half = log.at(*of);
@@ -66,7 +51,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, is_complete: bool, found: &mut Foun
         let ops = halves.ops.get(&half.queue_offset).map_or(&[][..], |ops| ops);
         let next = log.records.iter().find(|next| next.address > record.address);
         let is_next = next.is_some_and(|next| ops.iter().any(|op| op.address == next.address));
-        let holds = is_next || may_cut && (may_miss || !ops.is_empty());
+        let holds = is_next || had_fault && !ops.is_empty();
         found.check(holds, [], || {
             let (node, id, at) = (&disk.node, record.id, record.address);
             format!("{node}: no op record directly follows the commit of {id:?} at {at}")
@@ -78,6 +63,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, is_complete: bool, found: &mut Foun
 mod tests {
     use super::*;
     use crate::half_log::HalfLog;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::Run;
 
@@ -123,7 +109,7 @@ mod tests {
         let mut log = committed();
         log.half(2, 3_000);
         log.op(half, 4_000);
-        run(&log, Some(Fault::ProcessKill)).assert_red(&[]);
+        run(&log, None).assert_red(&[]);
         run(&committed(), Some(Fault::PowerLoss)).assert_red(&[]);
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::checks;
-use crate::disk::{Halves, NodeDisk};
+use crate::disk::Halves;
+use crate::fault_free::Faults;
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
-use crate::world::World;
+use crate::model::Model;
 
 /// The number of checks that may be lost because their producer is shutting down.
 const LOST_MAX: u32 = 5;
@@ -27,9 +27,9 @@ const CLAIM: Claim = Claim {
     sentence: "A half message is discarded only after producers of its group have received \
                transactionCheckMax transaction checks, or when its segment is about to expire.",
     source: "RocketMQ #8311: half messages are discarded without ever being checked",
-    limits: "Requires correct clocks and no fault since the message was stored. Up to five checks \
-             may go to producers that are shutting down. Skips the time in which a half-open \
-             connection of a producer has not expired yet.",
+    limits: "Requires correct clocks, and no fault from 130 s before the send, because a broker \
+             may keep a dead producer for that long. Up to five checks may go to producers that \
+             are shutting down.",
 };
 
 impl Invariant for DiscardOnlyAfterChecks {
@@ -37,50 +37,35 @@ impl Invariant for DiscardOnlyAfterChecks {
         &CLAIM
     }
 
-    fn on_event(&mut self, _world: &World<'_>, event: &Event, _found: &mut Found) {
+    fn on_response(&mut self, _model: &Model<'_>, event: &Event, _found: &mut Found) {
         if let What::Checked(checked) = &event.what {
             *self.asked.entry(checked.id).or_default() += 1;
         }
     }
 
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for record in disks.iter().flat_map(|disk| Halves::of(&disk.log).aside) {
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        for record in model.logs.iter().flat_map(|log| Halves::of(&log.complete.log).aside) {
             let aside_ms = record.store_timestamp;
-            let Some(sent) = record.id.and_then(|id| world.history.sent(id)) else { continue };
-            let is_calm = world.undisturbed_since(aside_ms) < sent.started_ms;
-            let is_expiring = aside_ms.saturating_sub(sent.started_ms) >= checks(world).age_ms_max;
-            if !is_calm
-                || may_have_dead_producer(world, sent.started_ms..aside_ms)
-                || is_expiring
-                || !world.clocks_hold(u64::MAX)
-            {
+            let Some(sent) = record.id.and_then(|id| model.history.sent(id)) else { continue };
+            let is_calm = model
+                .is_fault_free(Faults::All, (sent.started_ms.saturating_sub(EXPIRY_MS), aside_ms));
+            let is_expiring = aside_ms.saturating_sub(sent.started_ms) >= checks(model).age_ms_max;
+            if !is_calm || is_expiring || !model.clocks_hold(u64::MAX) {
                 continue;
             }
             let asked = self.asked.get(&sent.id).copied().unwrap_or(0);
-            found.check(asked + LOST_MAX >= checks(world).max, sent.indices(), || {
+            found.check(asked + LOST_MAX >= checks(model).max, sent.indices(), || {
                 format!("{} was discarded after only {asked} transaction checks", sent.id)
             });
         }
     }
 }
 
-/// Returns true if a broker may have sent checks during `time` over a connection that it does not
-/// know to be dead.
-fn may_have_dead_producer(world: &World<'_>, time: std::ops::Range<u64>) -> bool {
-    world.ledger.entries().iter().any(|entry| {
-        let is_half_open =
-            matches!(&entry.fault, Fault::Network { what, .. } if what.starts_with("HalfOpen"));
-        let is_dark = entry.fault == Fault::PowerLoss && world.copies_with(&entry.node).is_empty();
-        (is_half_open || is_dark)
-            && entry.at_ms <= time.end
-            && entry.ends_ms() + EXPIRY_MS >= time.start
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::half_log::HalfLog;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::Run;
 

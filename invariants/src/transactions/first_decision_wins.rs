@@ -4,14 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::decisions::Decisions;
-use super::{checks, whole};
-use crate::data_loss::may_lose_data;
-use crate::disk::{Halves, NodeDisk};
+use super::is_intact;
+use crate::disk::Halves;
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::{Entry, Fault};
-use crate::world::World;
+use crate::model::Model;
 
 /// Checks invariant T4; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -27,9 +25,7 @@ const CLAIM: Claim = Claim {
     sentence: "Only one commit or rollback of a half message is acknowledged as effective, and a \
                broker reports a request as superseded only if another decision exists.",
     source: "RocketMQ #5574: a second commit is executed again; #1626",
-    limits: "Skipped if a fault may have removed a decision from the broker's log, because the \
-             next decision then takes effect. Accepts a superseded request if the broker may have \
-             set the message aside and retention or a fault has removed the evidence.",
+    limits: "A legal truncation can remove the first decision.",
 };
 
 impl Invariant for FirstDecisionWins {
@@ -37,10 +33,10 @@ impl Invariant for FirstDecisionWins {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         self.decisions.note(event);
         match event.what {
-            What::Decided { id, is_first: true, .. } if whole(world, id).is_some() => {
+            What::Decided { id, is_first: true, .. } if is_intact(model, id, event.at_ms) => {
                 let standing: Vec<usize> =
                     self.decisions.standing[&id].iter().map(|decision| decision.event).collect();
                 found.check(standing.len() == 1, standing.clone(), || {
@@ -54,17 +50,18 @@ impl Invariant for FirstDecisionWins {
         }
     }
 
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        let aside: BTreeSet<Identity> = disks
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        let aside: BTreeSet<Identity> = model
+            .logs
             .iter()
-            .flat_map(|disk| Halves::of(&disk.log).aside)
+            .flat_map(|log| Halves::of(&log.complete.log).aside)
             .filter_map(|record| record.id)
             .collect();
         for (id, late) in &self.late {
             let begun = self.decisions.begun.get(id).map_or(0, Vec::len);
             let is_fine = begun > late.len()
                 || aside.contains(id)
-                || may_have_expired_aside(world, *id, late[0]);
+                || !is_intact(model, *id, model.history.events()[late[0]].at_ms);
             found.check(is_fine, late.iter().copied(), || {
                 format!("{id} was reported as already resolved, but no other decision was sent")
             });
@@ -72,25 +69,12 @@ impl Invariant for FirstDecisionWins {
     }
 }
 
-/// Returns true if the broker had time to set half message `id` aside before the event `response`,
-/// and retention or a fault may have removed the resulting record.
-fn may_have_expired_aside(world: &World<'_>, id: Identity, response: usize) -> bool {
-    let Some(sent) = world.history.sent(id) else { return false };
-    let (checks, at_ms) = (checks(world), world.history.events()[response].at_ms);
-    let all_checks_ms = u64::from(checks.max.saturating_sub(1)) * checks.interval_ms;
-    let had_time = at_ms >= sent.started_ms + all_checks_ms.min(checks.age_ms_max);
-    let is_deletion = |entry: &Entry| {
-        entry.at_ms >= sent.started_ms
-            && (matches!(entry.fault, Fault::Deleted(_)) || may_lose_data(world, entry))
-    };
-    (had_time || !world.clocks_hold(at_ms)) && world.ledger.entries().iter().any(is_deletion)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
-    use crate::testing::{Run, deletion};
+    use crate::testing::Run;
 
     /// Returns a run with one commit per element of `standing`, which is whether the broker
     /// acknowledges that commit as the first.
@@ -110,26 +94,7 @@ mod tests {
     #[test]
     fn single_effective_decision_or_another_after_a_loss_passes() {
         decided(&[true, false], None).0.assert_green();
-        decided(&[true, true], Some(Fault::PowerLoss)).0.assert_green();
-    }
-
-    #[test]
-    fn lost_evidence_explains_a_superseded_request_only_after_all_checks() {
-        for (delay_ms, fault, is_violation) in [
-            (0, Fault::Deleted(deletion()), true),
-            (15 * 60_000, Fault::Deleted(deletion()), false),
-            (15 * 60_000, Fault::DiskLost, false),
-            (15 * 60_000, Fault::ProcessKill, true),
-        ] {
-            let mut run = Run::new(FirstDecisionWins::default(), Flush::Async);
-            let (id, _) = run.half(0);
-            run.pass(delay_ms);
-            run.event(What::Deciding { id, commits: true });
-            run.event(What::Decided { id, commits: true, is_first: false });
-            run.fault(fault);
-            run.quiet(&[]);
-            assert_eq!(run.has_violation(), is_violation, "{delay_ms}");
-        }
+        decided(&[true, true], Some(Fault::PowerLoss)).0.assert_no_violation();
     }
 
     #[test]

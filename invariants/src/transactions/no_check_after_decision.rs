@@ -1,10 +1,10 @@
 //! T8: the broker sends no transaction checks for a resolved half message.
 
 use super::decisions::Decisions;
-use super::whole;
+use super::is_intact;
 use crate::history::{Event, What};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::World;
+use crate::model::Model;
 
 /// The maximum time that a transaction check is in flight in the absence of faults, in ms.
 const IN_FLIGHT_MS_MAX: u64 = 5_000;
@@ -20,8 +20,8 @@ const CLAIM: Claim = Claim {
     sentence: "No transaction check arrives more than 5 s after the commit or rollback of its half \
                message was acknowledged, even after restarts.",
     source: "RocketMQ #1517, #8158: resolved half messages are checked again",
-    limits: "Skipped for 5 s after any fault, because the fault may have delayed the check, and if \
-             a fault may have removed the decision.",
+    limits: "Requires 10 s without faults, because a fault may delay a check. A legal truncation \
+             can remove the first decision.",
 };
 
 impl Invariant for NoCheckAfterDecision {
@@ -29,14 +29,15 @@ impl Invariant for NoCheckAfterDecision {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         self.decisions.note(event);
         let What::Checked(checked) = &event.what else { return };
         let id = checked.id;
-        let calm_ms = world.undisturbed_since(event.at_ms);
+
         let standing = self.decisions.standing.get(&id).and_then(|standing| standing.first());
-        let decided = standing
-            .filter(|_| event.at_ms > calm_ms + IN_FLIGHT_MS_MAX && whole(world, id).is_some());
+        let decided = standing.filter(|it| {
+            model.is_settled((event.at_ms, event.at_ms)) && is_intact(model, id, it.at_ms)
+        });
         let is_fine = decided.is_none_or(|decided| event.at_ms <= decided.at_ms + IN_FLIGHT_MS_MAX);
         let events = decided.map(|decided| decided.event).into_iter().chain([event.index]);
         found.check(is_fine, events, || {
@@ -56,7 +57,7 @@ mod tests {
         let mut run = Run::new(NoCheckAfterDecision::default(), Flush::Async);
         let (id, _) = run.half(0);
         let decided = run.event(What::Decided { id, commits: true, is_first: true });
-        fault.into_iter().for_each(|fault| run.fault(fault));
+        fault.into_iter().chain([Fault::Started]).for_each(|fault| run.fault(fault));
         run.pass(after_ms);
         let event = run.check(id, 1_000, None);
         (run, [decided, event])
@@ -65,13 +66,13 @@ mod tests {
     #[test]
     fn in_flight_check_and_check_after_a_lost_decision_pass() {
         asked(4_000, None).0.assert_green();
-        asked(9_000, Some(Fault::PowerLoss)).0.assert_green();
+        asked(11_000, Some(Fault::PowerLoss)).0.assert_green();
     }
 
     #[test]
     fn late_check_fails_even_after_a_crash() {
         for fault in [None, Some(Fault::ProcessKill)] {
-            let (run, events) = asked(9_000, fault);
+            let (run, events) = asked(11_000, fault);
             run.assert_red(&events);
         }
     }

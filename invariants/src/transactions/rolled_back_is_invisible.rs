@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::decisions::Decisions;
-use super::whole;
-use crate::disk::{Halves, NodeDisk};
+use super::is_intact;
+use crate::disk::Halves;
 use crate::history::{Event, Kind, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::World;
+use crate::model::Model;
 
 /// Checks invariant T2; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -23,14 +23,16 @@ const CLAIM: Claim = Claim {
     sentence: "A half message whose rollback was acknowledged as effective is never delivered, and \
                no log contains a commit of it.",
     source: "internals.md §9.2",
-    limits: "Skipped if a fault may have removed a decision from the broker's log, because the \
-             next decision then takes effect.",
+    limits: "A legal truncation can remove the first decision.",
 };
 
 impl RolledBackIsInvisible {
-    fn rolled_back(&self, id: Identity) -> Option<usize> {
+    fn rolled_back(&self, model: &Model<'_>, id: Identity) -> Option<usize> {
         let standing = self.decisions.standing.get(&id)?;
-        standing.iter().find(|decision| !decision.commits).map(|decision| decision.event)
+        standing
+            .iter()
+            .find(|it| !it.commits && is_intact(model, id, it.at_ms))
+            .map(|decision| decision.event)
     }
 }
 
@@ -39,22 +41,20 @@ impl Invariant for RolledBackIsInvisible {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         self.decisions.note(event);
         for seen in event.what.seen() {
-            let sent = seen.id.and_then(|id| world.history.sent(id));
+            let sent = seen.id.and_then(|id| model.history.sent(id));
             let Some(sent) = sent.filter(|sent| sent.kind == Kind::Half) else { continue };
             self.seen.entry(sent.id).or_insert(event.index);
-            if let Some(decided) =
-                self.rolled_back(sent.id).filter(|_| whole(world, sent.id).is_some())
-            {
+            if let Some(decided) = self.rolled_back(model, sent.id) {
                 found.check(false, [decided, event.index], || {
                     format!("{} was rolled back, but was read from {}", sent.id, seen.queue)
                 });
             }
         }
         if let What::Decided { id, commits: false, is_first: true } = event.what
-            && whole(world, id).is_some()
+            && is_intact(model, id, event.at_ms)
         {
             let seen = self.seen.get(&id).copied();
             found.check(seen.is_none(), seen.into_iter().chain([event.index]), || {
@@ -63,11 +63,11 @@ impl Invariant for RolledBackIsInvisible {
         }
     }
 
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for disk in disks {
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        for disk in model.logs.iter().map(|log| &log.complete) {
             for (_, record) in Halves::of(&disk.log).committed {
                 let Some(id) = record.id else { continue };
-                let decided = self.rolled_back(id).filter(|_| whole(world, id).is_some());
+                let decided = self.rolled_back(model, id);
                 found.check(decided.is_none(), decided, || {
                     format!("{}: {id} was rolled back, but the log contains its commit", disk.node)
                 });
@@ -97,7 +97,7 @@ mod tests {
         let (mut run, id, _) = rolled_back(Flush::Async);
         run.fault(Fault::PowerLoss);
         run.deliver(seen(id, 0));
-        run.assert_green();
+        run.assert_no_violation();
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use runtime::Rng;
+use workloads::generator::DENSE;
 use workloads::scenario::{self, Group, Scenario};
 
 use crate::faults::strikes;
@@ -19,6 +20,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         fault_ms: scenario.phases.fault * 1_000,
         settle_ms: scenario.phases.settle * 1_000,
     };
+    let is_dense = scenario.name == DENSE;
     let mut plan = Plan {
         scenario: scenario.name.clone(),
         title: scenario.title.clone(),
@@ -27,6 +29,8 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         probes: rng.stream("probes").chance(0.5),
         skips: rng.stream("skips").chance(0.9),
         starts_directly: rng.stream("starts_directly").chance(0.5),
+        keeps_budget: is_dense,
+        downtime_ms_max: is_dense.then_some(3_000),
         cut_ms: None,
         together: false,
         phases,
@@ -46,7 +50,15 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         plan.cut_off.push(CutOff { node, hears: rng.chance(0.5) });
     }
     plan.clocks_off = clocks_off(&plan.clients(), &rng.stream("clocks off"));
-    plan.strikes = strikes(scenario, &plan.nodes(), &rng.stream("strikes"));
+    let rng = rng.stream("strikes");
+    plan.strikes = if is_dense {
+        crate::dense::strikes(&plan, &rng)
+    } else {
+        strikes(scenario, &plan.nodes(), &rng)
+    };
+    // The recovery checks cannot distinguish a lost file from a file that the store failed to write.
+    plan.starts_directly |=
+        plan.strikes.iter().any(|it| it.kind == scenario::NemesisKind::LoseFiles);
     plan
 }
 

@@ -73,7 +73,7 @@ fn hits(target: Target, node: &str) -> bool {
     }
 }
 
-fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
+pub(crate) fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
     let at = Duration::from_millis(rng.below(phase_ms.max(1)));
     // Most faults are short, but some outlast every lease and timeout.
     let scale = [500, 5_000, 40_000][rng.below(3) as usize];
@@ -139,6 +139,15 @@ fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
             strike.at = halved(at);
             strike.whole_group = rng.chance(0.5);
         }
+        NemesisKind::RestoreGroup => strike.whole_group = rng.chance(0.5),
+        NemesisKind::Transfer => strike.place = rng.below(1 << 20),
+        NemesisKind::LoseFiles => {
+            strike.files = LOST_FILES[rng.below(LOST_FILES.len() as u64) as usize].to_owned();
+        }
+        NemesisKind::NearlyFullDisk => {
+            (strike.at, strike.lasts) = (halved(halved(at)), lasts + STALL_MIN);
+            strike.percent = 91 + rng.below(6);
+        }
         NemesisKind::Convert => {
             strike.at = Duration::ZERO;
             strike.bytes = [2_000, 5_000, 20_000][rng.below(3) as usize];
@@ -194,6 +203,17 @@ const LATE_TASKS: [&str; 9] = [
     "broker.apply",
     "broker.state",
     "broker.transactions",
+];
+
+/// Path fragments that select the files that a `LoseFiles` fault removes. `config/` is not among
+/// them, because a replica that has lost it can still be elected.
+const LOST_FILES: [&str; 6] = [
+    "/consumequeue/",
+    "/consumequeue/Traffic-0/",
+    "/index/",
+    "/checkpoint",
+    "/expired.json",
+    "/delay/",
 ];
 
 /// Path fragments that select the files slowed down by a `SlowFiles` fault.

@@ -31,6 +31,12 @@ pub struct Plan {
     /// first recovers each store alone, so that the recovery invariants can inspect it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub starts_directly: bool,
+    /// Whether a fault is skipped if it would exceed the fault budget.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_budget: bool,
+    /// The maximum time between a node's death and its restart in ms, if it differs from the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub downtime_ms_max: Option<u64>,
     /// The simulated time in ms at which the run is stopped early, if any. The run then does not
     /// settle, and only violations seen up to that time count.
     #[serde(default)]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use sim_capsule::{Plan, draw};
-use workloads::generator::{self, GENERATED, GENERATED_ALL};
+use workloads::generator::{self, DENSE, GENERATED, GENERATED_ALL};
 use workloads::scenario;
 
 use crate::error::RunnerError;
@@ -58,8 +58,8 @@ pub(crate) struct ScenarioEntry {
     pub(crate) weight: u32,
 }
 
-/// Returns the named scenarios and the generated ones. `generated` slightly outweighs all named
-/// scenarios together, so it is more than half of the default mix however many are added.
+/// Returns the named scenarios and the generated ones. The named scenarios together are a third
+/// of the default mix, however many are added.
 pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
     let mut entries: Vec<ScenarioEntry> = scenario::all()
         .into_iter()
@@ -67,7 +67,8 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
         .collect();
     let named_weight: u32 = entries.iter().map(|entry| entry.weight).sum();
     let generated = [
-        (GENERATED, "a random topology, workloads, faults and settings", named_weight * 21 / 20),
+        (GENERATED, "a random topology, workloads, faults and settings", named_weight * 2 / 3),
+        (DENSE, "a dozen leader faults, many kinds of client, and retention", named_weight * 4 / 3),
         (GENERATED_ALL, "like `generated`, including combinations without a guarantee", 0),
     ];
     entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {

@@ -18,6 +18,7 @@ use super::settings::DiskSettings;
 use super::tree::{Target, Tree, clean, parent};
 use crate::env::SimEnv;
 use crate::incident::{Incident, IncidentKind};
+use crate::journal::FileOperation;
 use crate::node::Node;
 use crate::removal::Removal;
 
@@ -245,14 +246,17 @@ impl NodeDisk {
             path: path.to_owned(),
             bytes: content.read(0, content.len()).into(),
             left: left.collect(),
-            used: self.0.used.load(Ordering::Relaxed),
+            used: self.0.used.load(Ordering::Relaxed) + state.settings.foreign_bytes,
             capacity: state.settings.capacity,
         });
     }
 
     /// Returns the free space in bytes.
     pub(crate) fn available(&self, state: &State) -> u64 {
-        state.settings.capacity.saturating_sub(self.0.used.load(Ordering::Relaxed))
+        state
+            .settings
+            .capacity
+            .saturating_sub(self.0.used.load(Ordering::Relaxed) + state.settings.foreign_bytes)
     }
 
     /// Samples the latency of an operation on `path`. Returns the parts before and after the
@@ -405,6 +409,11 @@ impl Drop for InFlight<'_> {
 }
 
 impl Shared {
+    /// Reports an operation on the file at `path`, if that file is watched.
+    pub(crate) fn journal(&self, path: &str, operation: impl FnOnce() -> FileOperation) {
+        self.env.journal.note(self.env.now(), &self.node, path, operation);
+    }
+
     /// Returns the counter of used space, which all files of the disk share.
     pub(crate) fn used(&self) -> Arc<AtomicU64> {
         self.used.clone()

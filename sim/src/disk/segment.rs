@@ -13,6 +13,7 @@ use super::file::Inode;
 use super::machine::NodeDisk;
 use super::{sync, writeback};
 use crate::incident::IncidentKind;
+use crate::journal::FileOperation;
 
 /// A mapped file that belongs to the process that opened it.
 pub(crate) struct SimSegment {
@@ -89,6 +90,8 @@ impl SegmentBackend for SimSegment {
         }
         drop(content);
         self.disk.shared().record("write", [offset, fits], format_args!("{}", self.path));
+        let bytes = || Bytes::from(parts.concat()).slice(..fits as usize);
+        self.disk.shared().journal(&self.path, || FileOperation::Write(offset, bytes()));
         self.disk.record_snapshot("write", &self.path);
         writeback::schedule(&self.disk);
         if fits < len {

@@ -15,6 +15,8 @@ pub(crate) struct DiskSettings {
     pub(crate) slow_files: (String, Duration),
     /// The capacity in bytes.
     pub(crate) capacity: u64,
+    /// The space that other programs use, in bytes.
+    pub(crate) foreign_bytes: u64,
     /// Whether a write to allocated blocks needs free space, and a failed fsync reports a full disk.
     pub(crate) copy_on_write: bool,
     /// The probability that a read fails.
@@ -56,6 +58,7 @@ impl Default for DiskSettings {
             slow: 1,
             slow_files: (String::new(), Duration::ZERO),
             capacity: 1 << 40,
+            foreign_bytes: 0,
             copy_on_write: false,
             read_error: 0.0,
             write_error: 0.0,

@@ -8,6 +8,7 @@ use super::file::Inode;
 use super::machine::NodeDisk;
 use super::page::PAGE;
 use crate::incident::IncidentKind;
+use crate::journal::FileOperation;
 
 /// Makes all earlier writes to `range` of the file durable.
 ///
@@ -27,7 +28,7 @@ pub(crate) async fn sync(
     range: Range<u64>,
 ) -> io::Result<()> {
     let pages = file.content().dirty_in(&range);
-    let id = file.id;
+    let (id, started) = (file.id, disk.shared().env.now());
     disk.shared().record("sync", [id, pages.len() as u64], format_args!("{path}"));
     let fails = disk.sync_fails();
     let writeback_failed = file.content().take_writeback_error();
@@ -66,6 +67,9 @@ pub(crate) async fn sync(
     let is_copy_on_write = disk.state().settings.copy_on_write;
     let kind = if is_copy_on_write { IncidentKind::SyncNoSpace } else { IncidentKind::Sync };
     let error = (fails || writeback_failed).then(|| disk.shared().injected(kind, path));
+    if error.is_none() {
+        disk.shared().journal(path, || FileOperation::Sync(range, started));
+    }
     disk.wait(after).await;
     disk.shared().record(
         "synced",

@@ -16,3 +16,9 @@ pub fn copy_on_write(control: &Control, node: &Node) {
     control.disk(node).configure(|settings| settings.copy_on_write = true);
     control.env().record(node, "copy-on-write", [0, 0], format_args!(""));
 }
+
+/// Lets other programs use `percent` of the node's disk.
+pub fn fill(control: &Control, node: &Node, percent: u64) {
+    control.disk(node).configure(|it| it.foreign_bytes = it.capacity / 100 * percent);
+    control.env().record(node, "disk-fill", [percent, 0], format_args!("percent"));
+}

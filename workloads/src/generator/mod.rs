@@ -4,6 +4,7 @@
 //! broker settings. The tables in `tables.rs` list the choices. The table in `exclusions.rs` lists
 //! the combinations for which the manual gives no guarantee.
 
+mod dense;
 mod exclusions;
 mod feature;
 mod tables;
@@ -19,6 +20,9 @@ use crate::scenario::{Cluster, Flush, Group, Nemesis, Phases, Run, Scenario, Set
 pub const GENERATED: &str = "generated";
 /// The name of the generated scenario that also draws the excluded combinations.
 pub const GENERATED_ALL: &str = "generated_all";
+
+/// The name of the generated scenario with a dozen leader faults within the fault budget.
+pub const DENSE: &str = "dense";
 
 /// The features that a seed has selected so far.
 struct Selection {
@@ -46,10 +50,11 @@ impl Selection {
     }
 }
 
-/// Returns the scenario that `rng` draws for [`GENERATED`] or [`GENERATED_ALL`], or `None` for any
-/// other name. Both names give the same scenario unless the seed draws an excluded combination.
+/// Returns the scenario that `rng` draws for [`GENERATED`], [`GENERATED_ALL`] or [`DENSE`], or `None`
+/// for any other name. The first two differ only if the seed draws an excluded combination.
 pub fn generate(name: &str, rng: &Rng) -> Option<Scenario> {
     let exclusions = match name {
+        DENSE => return Some(generate_dense(rng)),
         GENERATED => EXCLUSIONS,
         GENERATED_ALL => &[],
         _ => return None,
@@ -67,6 +72,28 @@ pub fn generate(name: &str, rng: &Rng) -> Option<Scenario> {
     })
 }
 
+fn generate_dense(rng: &Rng) -> Scenario {
+    let mut selection = select_cluster((dense::TOPOLOGIES, dense::OPTIONS), EXCLUSIONS, rng);
+    let runs = select_rows(dense::WORKLOADS, &mut selection, rng);
+    let mut cluster = cluster(&selection, &rng.stream("cluster"));
+    // With small segments and a short retention time, many queues are quiet for longer than that time.
+    cluster.kept_s = cluster.kept_s.and(Some(span(8, 40)));
+    cluster.settings.segment_size =
+        Some(pick(&[16 << 10, 16 << 10, 32 << 10], &rng.stream("segments")));
+    let (calm, fault) = dense::PHASES_S;
+    let title = Vec::from_iter(selection.features.iter().filter_map(label)).join(" ");
+    let phases = Phases { calm, fault, ..Phases::default() };
+    Scenario {
+        name: DENSE.to_owned(),
+        title,
+        weight: 0,
+        cluster,
+        phases,
+        runs,
+        nemeses: Vec::new(),
+    }
+}
+
 /// Returns the word for a feature in the title. Faults have none, because the plan lists them.
 fn label(feature: &Feature) -> Option<String> {
     (!matches!(feature, Feature::Fault(_) | Feature::PeerFault(_))).then(|| format!("{feature:?}"))
@@ -75,18 +102,36 @@ fn label(feature: &Feature) -> Option<String> {
 /// Selects the features in the order topology, options, workloads, faults. An exclusion therefore
 /// drops a fault in preference to a workload, and never changes the topology.
 fn select(exclusions: &'static [Exclusion], rng: &Rng) -> (Selection, Vec<Run>, Vec<Nemesis>) {
+    let mut selection = select_cluster((TOPOLOGIES, OPTIONS), exclusions, rng);
+    let runs = select_workloads(&mut selection, rng);
+    let nemeses = select_faults(&mut selection, &rng.stream("faults"));
+    (selection, runs, nemeses)
+}
+
+fn select_cluster(
+    (topologies, options): (&[(Feature, u64)], &[tables::OptionRow]),
+    exclusions: &'static [Exclusion],
+    rng: &Rng,
+) -> Selection {
     let stream = rng.stream("topology");
-    let topology = pick_weighted(TOPOLOGIES, |row| row.1, &stream).0;
+    let topology = pick_weighted(topologies, |row| row.1, &stream).0;
     let flush = if stream.chance(0.5) { Feature::SyncFlush } else { Feature::AsyncFlush };
     let mut selection = Selection { features: vec![topology, flush], exclusions };
-    for (option, percent, requires) in OPTIONS {
+    for (option, percent, requires) in options {
         if rng.stream(&format!("{option:?}")).below(100) < *percent {
             selection.try_add(*option, requires);
         }
     }
-    let runs = select_workloads(&mut selection, rng);
-    let nemeses = select_faults(&mut selection, &rng.stream("faults"));
-    (selection, runs, nemeses)
+    selection
+}
+
+/// Selects each workload of `table` with its probability.
+fn select_rows(table: &[tables::WorkloadRow], selection: &mut Selection, rng: &Rng) -> Vec<Run> {
+    let selected = table.iter().filter(|(workload, percent, requires, _)| {
+        rng.stream(&format!("{workload:?}")).below(100) < *percent
+            && selection.try_add(*workload, requires)
+    });
+    selected.map(|row| row.3.clone()).collect()
 }
 
 /// Selects at least one workload that sends messages and at least one that consumes them.
@@ -94,24 +139,14 @@ fn select_workloads(selection: &mut Selection, rng: &Rng) -> Vec<Run> {
     let mut runs = Vec::new();
     for table in [PRODUCERS, CONSUMERS] {
         let before = runs.len();
-        for (workload, percent, requires, run) in table {
-            let drawn = rng.stream(&format!("{workload:?}")).below(100) < *percent;
-            if drawn && selection.try_add(*workload, requires) {
-                runs.push(run.clone());
-            }
-        }
+        runs.extend(select_rows(table, selection, rng));
         if runs.len() == before {
             let (workload, _, _, run) = &table[0];
             selection.features.push(*workload);
             runs.push(run.clone());
         }
     }
-    for (workload, percent, requires, run) in tables::OPERATORS {
-        let drawn = rng.stream(&format!("{workload:?}")).below(100) < *percent;
-        if drawn && selection.try_add(*workload, requires) {
-            runs.push(run.clone());
-        }
-    }
+    runs.extend(select_rows(tables::OPERATORS, selection, rng));
     runs
 }
 

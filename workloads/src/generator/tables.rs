@@ -19,8 +19,10 @@ pub(super) const REPLICATED: AnyOf = &[AsyncPair, SyncPair, Raft3, Raft5];
 pub(super) const TOPOLOGIES: &[(Feature, u64)] =
     &[(Single, 15), (AsyncPair, 18), (SyncPair, 24), (Raft3, 35), (Raft5, 8)];
 
-/// Cluster options: the feature, its probability in percent, and its prerequisites.
-pub(super) const OPTIONS: &[(Feature, u64, AnyOf)] = &[
+/// A cluster option: the feature, its probability in percent, and its prerequisites.
+pub(super) type OptionRow = (Feature, u64, AnyOf);
+
+pub(super) const OPTIONS: &[OptionRow] = &[
     (SecondBroker, 12, &[]),
     (SecondSlave, 30, PAIRS),
     (Retention, 12, &[]),
@@ -72,7 +74,7 @@ const fn produce(odd: bool) -> Run {
     Run::Produce { producers: FEW, messages: span(20, 70), body: span(1, 3_000), odd }
 }
 
-const fn consume(variant: Feature) -> Run {
+pub(super) const fn consume(variant: Feature) -> Run {
     Run::Consume {
         groups: ONE,
         members: if matches!(variant, Ordered | LateGroup) { span(2, 3) } else { FEW },
@@ -85,8 +87,12 @@ const fn consume(variant: Feature) -> Run {
 }
 
 /// The shortest fault phase, in seconds, in which a feature takes effect.
-pub(super) const FAULT_PHASE_MIN_S: &[(Feature, u64)] =
-    &[(Retention, 70), (Fault(Kind::StalledDisk), 60), (Fault(Kind::Absence), 200)];
+pub(super) const FAULT_PHASE_MIN_S: &[(Feature, u64)] = &[
+    (Fault(Kind::NearlyFullDisk), 50),
+    (Retention, 70),
+    (Fault(Kind::StalledDisk), 60),
+    (Fault(Kind::Absence), 200),
+];
 
 /// A fault that the generator can select.
 #[derive(Clone, Copy)]
@@ -168,6 +174,7 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(Kind::SlowFiles, Target::Broker, 2, span(1, 3)),
     fault(Kind::StalledDisk, Target::Broker, 2, span(1, 1)),
     fault(Kind::FullDisk, Target::Broker, 2, span(1, 2)),
+    fault(Kind::NearlyFullDisk, Target::Broker, 4, span(1, 1)).together(),
     fault(Kind::SyncError, Target::Broker, 2, span(1, 2)),
     fault(Kind::WritebackError, Target::Broker, 5, span(3, 6)),
     fault(Kind::ReadError, Target::Broker, 2, span(1, 2)),

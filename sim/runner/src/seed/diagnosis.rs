@@ -7,7 +7,6 @@ use invariants::derivation;
 use invariants::history::{Event, What};
 use invariants::identity::Identity;
 use invariants::violation::Violation;
-use invariants::world::World;
 use sim::Incident;
 
 use super::director::Director;
@@ -24,8 +23,7 @@ const COLUMNS_MAX: usize = 240;
 /// derivation.
 pub(super) fn of(director: &Director, log: &Log, violation: Option<&Violation>) -> Diagnosis {
     let watch = director.observer.watch();
-    let (history, ledger, cluster) = (watch.history(), watch.ledger(), watch.cluster());
-    let world = World { history, ledger, cluster };
+    let (history, ledger) = (watch.history(), watch.ledger());
     let epoch_ms = epoch_ms(director);
     let shown = violation.map_or(&[][..], |violation| &violation.events);
     let events: Vec<&Event> = shown.iter().filter_map(|at| history.events().get(*at)).collect();
@@ -35,8 +33,7 @@ pub(super) fn of(director: &Director, log: &Log, violation: Option<&Violation>) 
     let life: Vec<&Event> = history.events().iter().filter(touches).collect();
     let skip = life.len().saturating_sub(LIFE_MAX);
     let sent = ids.iter().find_map(|id| history.sent(*id));
-    let derivation =
-        sent.map(|sent| derivation::derive(&world, sent, epoch_ms)).unwrap_or_default();
+    let derivation = sent.map(|sent| watch.explain(sent, epoch_ms)).unwrap_or_default();
     let ledger = ledger.entries().iter().map(|entry| derivation::told(entry, epoch_ms));
     Diagnosis {
         derivation: derivation.iter().map(|line| short(line)).collect(),

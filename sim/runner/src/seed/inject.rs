@@ -87,6 +87,9 @@ pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
             let for_ms = strike.lasts.as_millis() as u64;
             Some(vec![Fault::Network { what: format!("Removed for {for_ms} ms"), for_ms }])
         }
+        NemesisKind::Transfer => {
+            Some(vec![Fault::Network { what: "Transfer".to_owned(), for_ms: 0 }])
+        }
         NemesisKind::UnreadableTail => {
             alive(life)?;
             control.kill(&node);
@@ -94,6 +97,8 @@ pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
             Some(vec![Fault::ProcessKill])
         }
         NemesisKind::Restore
+        | NemesisKind::LoseFiles
+        | NemesisKind::RestoreGroup
         | NemesisKind::Convert
         | NemesisKind::AtProbe
         | NemesisKind::AcceptLoss
@@ -104,6 +109,24 @@ pub(crate) fn apply(control: &Control, strike: &Strike) -> Option<Vec<Fault>> {
         }
         _ => apply_disk_fault(control, &node, strike),
     }
+}
+
+/// Returns the worst effect that a fault has on the data of its node, for the fault budget.
+pub(crate) fn worst_effect(strike: &Strike) -> Option<Fault> {
+    use NemesisKind::*;
+    Some(match strike.kind {
+        WipeDisk | ReplaceMachine | Restore | ChangeAddress | BitRot | MisdirectedWrite => {
+            Fault::DiskLost
+        }
+        PowerFail | PowerFailAmid | PowerFailInDanger | PowerFailInRecovery | Absence | Promote => {
+            Fault::PowerLoss
+        }
+        Kill | KillInRecovery | SlowStart | LateTask | UnreadableTail | LoseFiles => {
+            Fault::ProcessKill
+        }
+        SyncError | WritebackError => Fault::SyncError { path: "commitlog".to_owned() },
+        _ => return None,
+    })
 }
 
 /// Wipes the node's disk. For a replaced machine, also changes its clock.
@@ -149,6 +172,10 @@ fn apply_disk_fault(control: &Control, node: &Node, strike: &Strike) -> Option<V
         }
         NemesisKind::FullDisk => {
             full_disk::capacity(control, node, 0);
+            return Some(vec![Fault::NoSpace, stall(strike)]);
+        }
+        NemesisKind::NearlyFullDisk => {
+            full_disk::fill(control, node, strike.percent);
             return Some(vec![Fault::NoSpace]);
         }
         NemesisKind::SyncError => sync_error::next(control, node, count),
@@ -275,6 +302,7 @@ pub(crate) fn undo(control: &Control, strike: &Strike) {
         NemesisKind::SlowFiles => slow_disk::files(control, &node, "", Duration::ZERO),
         NemesisKind::LateTask => late_task::delay(control, &node, "", Duration::ZERO),
         NemesisKind::FullDisk => full_disk::capacity(control, &node, CAPACITY),
+        NemesisKind::NearlyFullDisk => full_disk::fill(control, &node, 0),
         NemesisKind::Pause => control.resume(&node),
         NemesisKind::ClockDrift => clock::drift(control, &node, 0),
         NemesisKind::WritebackError => sync_error::in_background(control, &node, 0.0),

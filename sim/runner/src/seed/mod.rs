@@ -3,6 +3,7 @@
 
 mod availability;
 mod bit_rot;
+mod budget;
 mod class;
 mod config;
 mod corruption;

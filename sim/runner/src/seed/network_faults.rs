@@ -23,10 +23,10 @@ pub(crate) fn begin(control: &Control, node: &Node, strike: &Strike) {
         NemesisKind::AcceptError => {
             accept_error::chance(control, node, strike.percent as f64 / 100.0);
         }
-        NemesisKind::PartialPartition => {
+        NemesisKind::PartialPartition | NemesisKind::Isolate => {
             let is_broker = |other: &Node| other.name().starts_with("broker");
             let mut brokers: Vec<Node> = others(control, node).filter(is_broker).collect();
-            if !brokers.is_empty() {
+            if strike.kind == NemesisKind::PartialPartition && !brokers.is_empty() {
                 brokers.remove(strike.place as usize % brokers.len());
             }
             brokers.iter().for_each(|other| partition::both_ways(control, node, other));
@@ -78,7 +78,10 @@ pub(crate) fn end(control: &Control, node: &Node, kind: NemesisKind) {
     }
     for other in others(control, node) {
         match kind {
-            NemesisKind::Partition | NemesisKind::PartialPartition | NemesisKind::OneWay => {
+            NemesisKind::Partition
+            | NemesisKind::PartialPartition
+            | NemesisKind::Isolate
+            | NemesisKind::OneWay => {
                 partition::heal(control, node, &other);
             }
             NemesisKind::Clog => clog::both_ways(control, node, &other, Duration::ZERO),
@@ -103,6 +106,7 @@ pub(crate) fn is_network_fault(kind: NemesisKind) -> bool {
         kind,
         NemesisKind::Partition
             | NemesisKind::PartialPartition
+            | NemesisKind::Isolate
             | NemesisKind::OneWay
             | NemesisKind::Reset
             | NemesisKind::HalfOpen

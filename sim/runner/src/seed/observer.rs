@@ -5,24 +5,34 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use invariants::Watch;
+use invariants::disk::LogScan;
 use invariants::disk::NodeDisk;
 use invariants::ledger::{Deletion, Fault};
 use invariants::outcome::Class;
 use invariants::world::Recovery;
+use invariants::world::World;
 use sim::{Control, Incident, IncidentKind, Node};
+use sim::{FileEvent, FileOperation};
 use store::Retention;
 use workloads::Recorder;
 
+use super::budget::Budget;
 use super::{class, deletion, notes};
 
 /// The maximum number of disk incidents kept for a report.
 const INCIDENTS_MAX: usize = 1_000;
+
+/// How long a replica needs to become a voter again after it has caught up, in ms.
+const REJOIN_MS: u64 = 3_000;
 
 /// Observes a run without affecting it: it uses no randomness and never waits.
 pub(crate) struct Observer {
     control: Control,
     recorder: Recorder,
     watch: Watch,
+    budget: Budget,
+    /// When the tokens of the budget were last reviewed, in ms of true time.
+    reviewed_ms: u64,
     /// The brokers' retention policy.
     policy: Retention,
     /// The number of injected faults of each class.
@@ -45,6 +55,7 @@ impl Observer {
         watch: Watch,
         policy: Retention,
     ) -> Self {
+        control.watch_files("/commitlog/");
         let (faults, reported) = (BTreeMap::new(), BTreeMap::new());
         Self {
             control,
@@ -52,6 +63,8 @@ impl Observer {
             watch,
             policy,
             faults,
+            budget: Budget::default(),
+            reviewed_ms: 0,
             incidents: Vec::new(),
             first_fault_ms: None,
             healed_at_ms: None,
@@ -63,6 +76,7 @@ impl Observer {
     /// Processes all events since the previous call.
     pub(crate) fn catch_up(&mut self) {
         let epoch_ms = self.control.now_true_ms() - self.control.elapsed().as_millis() as u64;
+        self.follow_logs(epoch_ms);
         let mut incidents = self.disk_events(epoch_ms).into_iter().peekable();
         let mut notes = self.recorder.take().into_iter().peekable();
         loop {
@@ -82,6 +96,62 @@ impl Observer {
             }
         }
         self.note_violations();
+    }
+
+    /// Passes the writes and fsyncs of the CommitLogs to the model, and returns unused tokens.
+    fn follow_logs(&mut self, epoch_ms: u64) {
+        let ms = |at: Duration| epoch_ms + at.as_millis() as u64;
+        for FileEvent { at, node, path, operation, .. } in self.control.take_file_events() {
+            match operation {
+                FileOperation::Write(offset, bytes) => {
+                    self.watch.wrote(ms(at), node.name(), (&path, offset), &bytes)
+                }
+                FileOperation::Sync(range, started) => {
+                    self.watch.flushed((ms(started), ms(at)), node.name(), &path, range)
+                }
+                _ => {}
+            }
+        }
+        let now_ms = self.control.now_true_ms();
+        if self.healed_at_ms.is_some() || now_ms < self.reviewed_ms + 1_000 {
+            return;
+        }
+        self.reviewed_ms = now_ms;
+        let is_valid = |node: &str| {
+            let images = self.control.disk_image(&self.control.node(node));
+            LogScan::of(&images.cache).is_valid() && LogScan::of(&images.durable).is_valid()
+        };
+        self.budget.release(|node, token| {
+            self.watch.has_replicated(node, (token.since_ms, now_ms - REJOIN_MS))
+                && (!token.is_corrupt || is_valid(node))
+        });
+    }
+
+    /// Returns true if the run stays within the fault budget when `fault` hits `node`.
+    pub(crate) fn permits(&self, node: &str, fault: &Fault) -> bool {
+        self.budget.permits(self.watch.cluster(), node, fault)
+    }
+
+    /// Returns true if no replica may lack data.
+    pub(crate) fn is_budget_unused(&self) -> bool {
+        self.budget.is_unused()
+    }
+
+    /// Takes a token for a replica that has all its data, but cannot vote until it has rejoined.
+    pub(crate) fn reserve_token(&mut self, node: &str) {
+        self.budget.take(node, self.control.now_true_ms(), false);
+    }
+
+    /// Adds a fault to the fault log, and charges it to the budget.
+    fn charge(&mut self, at_ms: u64, node: &str, fault: Fault) {
+        let index = self.watch.fault(at_ms, node, fault);
+        let (history, ledger, cluster) =
+            (self.watch.history(), self.watch.ledger(), self.watch.cluster());
+        if let Err(reason) =
+            self.budget.charge(&World { history, ledger, cluster }, &ledger.entries()[index])
+        {
+            self.watch.exceed_budget(reason.to_owned());
+        }
     }
 
     /// Returns the disk incidents and deletions since the previous call, ordered by true time.
@@ -133,7 +203,7 @@ impl Observer {
     pub(crate) fn doubt(&mut self, node: &str, fault: Fault) {
         // Earlier disk incidents must enter the fault log first.
         self.catch_up();
-        self.watch.fault(self.control.now_true_ms(), node, fault);
+        self.charge(self.control.now_true_ms(), node, fault);
     }
 
     /// Records that the running process of `node` was requested to shut down gracefully.
@@ -167,7 +237,7 @@ impl Observer {
 
     fn note_fault(&mut self, at_ms: u64, node: &str, fault: Fault) {
         notes::fault(&self.control, node, &fault);
-        self.watch.fault(at_ms, node, fault);
+        self.charge(at_ms, node, fault);
     }
 
     /// Checks the invariants against a broker's recovery.
@@ -175,14 +245,6 @@ impl Observer {
         self.catch_up();
         self.watch.recovered(recovery);
         self.note_violations();
-    }
-
-    /// Records which messages a broker still has after its startup.
-    pub(crate) fn started(&mut self, node: &sim::Node) {
-        self.catch_up();
-        if self.control.life(node) == sim::Life::Running {
-            self.watch.started(node.name(), || self.control.disk_image(node).cache);
-        }
     }
 
     /// Runs the final invariant checks against the brokers' disks.

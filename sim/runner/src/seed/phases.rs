@@ -168,6 +168,9 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
     let mut director = Director::new(control.clone(), observer, recorder);
     director.namesrv = addresses;
     director.starts_directly = plan.starts_directly;
+    director.keeps_budget = plan.keeps_budget;
+    director.downtime_max =
+        plan.downtime_ms_max.map_or(director.downtime_max, Duration::from_millis);
     director.has_accounts = plan.brokers.iter().any(|broker| broker.accounts);
     let secret = brokers.iter().find_map(|(_, config)| config.cluster_secret.clone());
     for node in namesrvs {

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use invariants::disk::LogScan;
+use invariants::history::{Outcome, StateEvent, StateOp, What};
+use invariants::ledger::Fault;
 use invariants::violation::Violation;
 use sim::World;
 use sim_capsule::{Flush, Plan};
@@ -53,12 +55,15 @@ pub(crate) fn outcome(
         hash: format!("{:032x}", world.trace().hash()),
         simulated_ms: world.elapsed().as_millis() as u64,
         acknowledged: watch.history().all_sent().filter(|sent| class(sent)).count() as u64,
-        excused: invariants::harm::count_excused(&observed(watch)),
+        excused: watch.losses().acknowledged,
         processed: watch.history().events().iter().filter(processed).count() as u64,
         productive: director.observer.was_productive(),
         marks: world.trace().marks(),
         checks,
         faults: director.observer.faults().clone(),
+        density: density(world, director),
+        is_replicated: watch.cluster().values().any(|broker| broker.copies.len() > 1),
+        beyond_budget: watch.beyond_budget().map(str::to_owned),
         harm: harm(watch),
         goals: goals.map(|(name, count)| (name.to_owned(), count.held)).collect(),
         broken,
@@ -72,6 +77,38 @@ pub(crate) fn outcome(
 fn observed(watch: &invariants::Watch) -> invariants::world::World<'_> {
     let (history, ledger, cluster) = (watch.history(), watch.ledger(), watch.cluster());
     invariants::world::World { history, ledger, cluster }
+}
+
+/// Counts the events that show how much a run has tested.
+fn density(world: &World, director: &Director) -> BTreeMap<String, u64> {
+    let watch = director.observer.watch();
+    let count = |is_counted: fn(&What) -> bool| {
+        watch.history().events().iter().filter(|it| is_counted(&it.what)).count() as u64
+    };
+    let acknowledged = count(|what| {
+        matches!(
+            what,
+            What::SendEnded { outcome: Outcome::Ok(_), .. }
+                | What::State(StateEvent { op: StateOp::Written(_) | StateOp::Locked { .. }, .. })
+                | What::Acknowledged { .. }
+                | What::Decided { .. }
+                | What::HandedBack { .. }
+                | What::Created { .. }
+        )
+    });
+    let installed =
+        world.probes().goals().get("broker: a follower installed a snapshot").map(|it| it.held);
+    let deleted =
+        watch.ledger().entries().iter().filter(|it| matches!(it.fault, Fault::Deleted(_)));
+    let counts = [
+        ("acknowledged_operations", acknowledged),
+        ("leader_faults", director.leader_faults),
+        ("leader_changes", count(|what| matches!(what, What::Led { .. })).saturating_sub(1)),
+        ("truncations", watch.losses().truncations),
+        ("snapshots_installed", installed.unwrap_or(0)),
+        ("segments_deleted", deleted.count() as u64),
+    ];
+    counts.map(|(name, count)| (name.to_owned(), count)).into()
 }
 
 fn harm(watch: &invariants::Watch) -> BTreeMap<String, u64> {

@@ -2,6 +2,7 @@
 //! cluster.
 
 mod branch;
+mod files;
 mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +71,12 @@ pub(crate) struct Director {
     pub(crate) has_accounts: bool,
     /// Whether brokers restart without an inspection of their recovery.
     pub(crate) starts_directly: bool,
+    /// Whether a fault is skipped if it would exceed the fault budget.
+    pub(crate) keeps_budget: bool,
+    /// The maximum time between a node's death and its restart.
+    pub(crate) downtime_max: Duration,
+    /// The number of faults that hit a leader or master.
+    pub(crate) leader_faults: u64,
     /// Signals producers to stop sending.
     pub(crate) quiet: Stop,
     /// Signals clients to shut down.
@@ -131,6 +138,9 @@ impl Director {
             namesrv: Vec::new(),
             has_accounts: false,
             starts_directly: false,
+            keeps_budget: false,
+            downtime_max: DOWN.1,
+            leader_faults: 0,
             quiet: Stop::new(),
             leave: Stop::new(),
             servers: BTreeMap::new(),
@@ -368,6 +378,9 @@ impl Director {
             leader.name().clone_into(&mut strike.node);
         }
         let Some(node) = self.control.find(&strike.node) else { return };
+        if self.keeps_budget && !self.fit_to_budget(&mut strike) {
+            return;
+        }
         let Some(faults) = inject::apply(&self.control, &strike) else { return };
         if strike.kind == NemesisKind::Stop && !self.request_shutdown(&node) {
             return;
@@ -375,6 +388,7 @@ impl Director {
         if let Some(class) = class::of_strike(&strike) {
             self.observer.count(&class);
         }
+        self.leader_faults += u64::from(self.leader_beside(&strike.node) == Some(&node));
         self.log(&node, &format!("{:?}", strike.kind));
         match (inject::crash_trigger(&strike), strike.kind) {
             (
@@ -389,6 +403,9 @@ impl Director {
         match strike.kind {
             NemesisKind::Promote => self.promote_slave_of(&node),
             NemesisKind::RemoveMember => self.remove_for(&node, strike.lasts),
+            NemesisKind::Transfer => self.transfer(&node, strike.place),
+            NemesisKind::LoseFiles => self.lose_files(&node, &strike.files),
+            NemesisKind::RestoreGroup => self.restore_group(&strike),
             NemesisKind::Convert => self.convert(&strike),
             NemesisKind::AcceptLoss => self.lose_majority(&node, strike.lasts),
             NemesisKind::ChangeAddress => self.change_address(&node),
@@ -536,7 +553,7 @@ impl Director {
     }
 
     fn draw_down(&self) -> Duration {
-        let (least, most) = DOWN;
+        let (least, most) = (DOWN.0, self.downtime_max);
         let span = (most - least).as_millis() as u64;
         least + Duration::from_millis(self.rng.below(span))
     }
@@ -615,7 +632,6 @@ impl Director {
                 }
                 match end {
                     Ok(()) => {
-                        self.observer.started(&node);
                         self.up.insert(node);
                     }
                     Err(error) => {

@@ -12,6 +12,7 @@ use sim::fault::wiped_disk;
 use sim_capsule::Strike;
 use workloads::scenario::NemesisKind;
 
+use super::super::inject;
 use super::super::servers::{self, News, Role, Server};
 use super::{Director, Operations, Step};
 
@@ -36,6 +37,32 @@ impl Director {
             let accepted = workloads::operator::accept_loss(&stage, &address).await;
             runtime::sometimes!("runner: the loss of a majority was accepted", accepted);
         });
+    }
+
+    /// Lets an operator make another member of `leader`'s group the leader. `choice` selects it.
+    pub(super) fn transfer(&self, leader: &Node, choice: u64) {
+        let mut others = self.group_of(leader.name()).into_iter().filter(|it| it != leader).cycle();
+        let Some((_, address)) = others.nth(choice as usize % 4).and_then(|it| self.broker_of(&it))
+        else {
+            return;
+        };
+        let stage = self.stage(&self.stagehand);
+        self.operate(async move { workloads::operator::transfer(&stage, &address).await });
+    }
+
+    /// Returns true if the fault budget permits `strike`. It may replace the fault with a kill.
+    pub(super) fn fit_to_budget(&self, strike: &mut Strike) -> bool {
+        let needs_whole_replicas =
+            matches!(strike.kind, NemesisKind::Promote | NemesisKind::RestoreGroup);
+        let permits = |strike: &Strike| {
+            inject::worst_effect(strike)
+                .is_none_or(|fault| self.observer.permits(&strike.node, &fault))
+        };
+        if permits(strike) && (!needs_whole_replicas || self.observer.is_budget_unused()) {
+            return true;
+        }
+        strike.kind = NemesisKind::Kill;
+        strike.at_leader && permits(strike)
     }
 
     /// Replaces a group member with an empty one on other ports, and lets an operator add the new
@@ -78,7 +105,7 @@ impl Director {
             let id = others.len() as i64 + 1;
             (config.role, config.id, config.configured_id) = (broker::Role::Slave, id, id);
             config.store.copies = store::Copies::Followed;
-        } else {
+        } else if !self.leading.contains_key(node) {
             return;
         }
         self.leading.remove(node);
@@ -132,7 +159,7 @@ impl Director {
         log.start < log.end && common.is_some_and(|common| common < log.start)
     }
 
-    fn lose_disk(&mut self, node: &Node) {
+    pub(super) fn lose_disk(&mut self, node: &Node) {
         self.log(node, "loses its disk");
         self.control.power_fail(node);
         wiped_disk::wipe(&self.control, node);
@@ -255,7 +282,7 @@ impl Director {
     }
 
     /// Returns the brokers that have the same broker name as `node`.
-    fn group_of(&self, node: &str) -> Vec<Node> {
+    pub(super) fn group_of(&self, node: &str) -> Vec<Node> {
         let name = |at: &Node| self.broker_of(at).map(|(name, _)| name);
         let Some(wanted) = self.control.find(node).and_then(|node| name(&node)) else {
             return Vec::new();

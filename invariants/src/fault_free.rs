@@ -1,0 +1,117 @@
+//! The predicate for fault-free periods, on which time limits and the freshness of reads depend.
+
+use crate::ledger::{Entry, Fault};
+use crate::world::{SETTLE_MS, World};
+
+/// How long a client may use a route to a former leader, in ms.
+const ROUTE_MS: u64 = 60_000;
+
+/// A class of faults. Retention by age belongs to none.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Faults<'a> {
+    /// Every fault and role change, on any node.
+    All,
+    /// Every fault and role change on this node.
+    OnNode(&'a str),
+    /// Every fault and role change on a replica of this broker name.
+    OnBroker(&'a str),
+    /// Every fault, except those on the followers of this broker name.
+    ExceptOnFollowers(&'a str),
+    /// Every fault and role change, except a disk that is only nearly full.
+    Outages,
+    /// Network faults and stalls, which delay requests and responses.
+    Delays,
+    /// Disk errors, corruption and lack of space.
+    Disks,
+}
+
+impl World<'_> {
+    /// Returns true if none of `faults` had an effect from `from_ms` to `to_ms` of true time.
+    /// The exit of a broker has an effect until the broker starts again.
+    pub fn is_fault_free(&self, faults: Faults<'_>, (from_ms, to_ms): (u64, u64)) -> bool {
+        let entries = self.ledger.entries();
+        let lasts = |entry: &&Entry| {
+            let is_restart = |it: &&Entry| it.node == entry.node && it.fault == Fault::Started;
+            entry.ends_ms() >= from_ms
+                || entry.fault.ends()
+                    && !self.copies_with(&entry.node).is_empty()
+                    && entries[entry.index..]
+                        .iter()
+                        .find(is_restart)
+                        .is_none_or(|it| it.at_ms >= from_ms)
+        };
+        let begun = entries.iter().take_while(|entry| entry.at_ms <= to_ms);
+        !begun.filter(lasts).any(|entry| self.belongs_to(entry, faults))
+    }
+
+    /// Returns true if only the leader of `broker_name` can have responded during `request`.
+    pub(crate) fn is_from_leader(&self, broker_name: &str, request: (u64, u64)) -> bool {
+        let period = (request.0.saturating_sub(ROUTE_MS), request.1);
+        self.cluster.get(broker_name).is_none_or(|broker| broker.copies.len() == 1)
+            || self.is_fault_free(Faults::ExceptOnFollowers(broker_name), period)
+    }
+
+    /// Returns true if no node had a fault during `period`, or shortly before it.
+    pub(crate) fn is_settled(&self, period: (u64, u64)) -> bool {
+        self.is_fault_free(Faults::All, (period.0.saturating_sub(SETTLE_MS), period.1))
+    }
+
+    fn belongs_to(&self, entry: &Entry, faults: Faults<'_>) -> bool {
+        let (node, fault) = (entry.node.as_str(), &entry.fault);
+        let is_first = || self.ledger.of(node).next().is_some_and(|it| it.index == entry.index);
+        match fault {
+            Fault::Deleted(it) if it.used_percent < it.forcible_percent => return false,
+            Fault::Started if is_first() => return false,
+            _ => {}
+        }
+        let broker_with_node = |name| {
+            self.cluster.get(name).filter(|it| it.copies.iter().any(|copy| copy.node == node))
+        };
+        match faults {
+            Faults::All => true,
+            Faults::OnNode(name) => node == name,
+            Faults::OnBroker(name) => broker_with_node(name).is_some(),
+            Faults::ExceptOnFollowers(name) => broker_with_node(name).is_none_or(|broker| {
+                let led = broker.served_by(entry.at_ms.saturating_sub(1), self.ledger).node == node;
+                match fault {
+                    Fault::Leads { .. } => !led,
+                    Fault::SteppedDown { .. } => true,
+                    _ => led,
+                }
+            }),
+            Faults::Outages => !matches!(fault, Fault::NoSpace | Fault::Deleted(_)),
+            Faults::Delays => matches!(fault, Fault::Network { .. } | Fault::Stall { .. }),
+            Faults::Disks => {
+                matches!(fault, Fault::NoSpace | Fault::Deleted(_))
+                    || fault.is_disk_error()
+                    || fault.damage().is_some()
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::promise::Flush;
+    use crate::testing::{Run, deletion};
+
+    #[test]
+    fn a_broker_is_faulty_from_its_exit_to_its_restart() {
+        let mut run = Run::idle(Flush::Sync);
+        for fault in
+            [Fault::Started, Fault::Deleted(deletion()), Fault::ProcessKill, Fault::Started]
+        {
+            run.fault(fault);
+            run.pass(999);
+        }
+        run.with_world(|world| {
+            assert!(world.is_fault_free(Faults::All, (0, 3_000)));
+            assert!(!world.is_fault_free(Faults::All, (3_500, 3_600)));
+            assert!(world.is_fault_free(Faults::Delays, (3_500, 3_600)));
+            assert!(world.is_fault_free(Faults::OnNode("other"), (3_500, 3_600)));
+            assert!(world.is_fault_free(Faults::All, (4_002, 9_000)));
+        });
+    }
+}

@@ -1,0 +1,248 @@
+//! The complete log of one broker name, from offset 0, with the events that removed parts of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use message::{MessageQueue, PhysicalOffset};
+
+use super::tree::{LogTree, Written};
+use super::truncation::{self, Cause, Level, Truncated};
+use crate::disk::{DiskImage, LogScan, NodeDisk, QueueKey, Record};
+use crate::history::{Seen, Sent};
+use crate::identity::Identity;
+use crate::ledger::{Fault, Ledger};
+use crate::outcome::Class;
+use crate::promise::{Broker, Flush, Replication};
+use crate::world::key_of;
+
+/// Retention deleted the log below `end` on one replica. E1 checks that the deletion was due.
+struct Trimmed {
+    at_ms: u64,
+    end: u64,
+}
+
+/// The log that the replicas of one broker name agree on at the end of a run.
+pub(crate) struct Log<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) broker: &'a Broker,
+    pub(crate) tree: &'a LogTree,
+    /// The disks of the replicas that are running at the end.
+    pub(crate) disks: Vec<&'a NodeDisk>,
+    /// The records of the final log, including those that retention has deleted.
+    pub(crate) kept: Vec<&'a Written>,
+    /// The same records in the form that the disk checks use.
+    pub(crate) complete: NodeDisk,
+    pub(crate) queues: BTreeMap<QueueKey, Vec<&'a Written>>,
+    /// The other records by their index, each with its truncation if that is legal.
+    lost: BTreeMap<usize, Option<Truncated>>,
+    truncations: Vec<Truncated>,
+    trims: Vec<Trimmed>,
+    by_id: BTreeMap<Identity, Vec<&'a Written>>,
+    ledger: &'a Ledger,
+}
+
+impl<'a> Log<'a> {
+    pub(super) fn new(
+        (name, broker): (&'a str, &'a Broker),
+        tree: &'a LogTree,
+        ledger: &'a Ledger,
+        disks: &'a [NodeDisk],
+    ) -> Self {
+        let is_replica = |disk: &&NodeDisk| broker.copies.iter().any(|it| it.node == disk.node);
+        let last = disks.iter().filter(is_replica).filter_map(|disk| last_record(disk, tree)).max();
+        let kept = tree.path_to(last);
+        let mut queues: BTreeMap<QueueKey, Vec<&Written>> = BTreeMap::new();
+        for it in kept.iter().filter(|it| it.record.is_queued()) {
+            queues.entry((it.record.topic.clone(), it.record.queue_id)).or_default().push(it);
+        }
+        let (mut lost, mut by_id) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for it in &tree.records {
+            if kept.binary_search_by_key(&it.index, |kept| kept.index).is_err() {
+                lost.insert(it.index, truncation::of_record(it, broker, ledger));
+            }
+            if let Some(id) = it.record.id {
+                by_id.entry(id).or_default().push(it);
+            }
+        }
+        let mut truncations = truncation::without_records(&kept, broker, ledger);
+        truncations.extend(lost.values().flatten());
+        let deletions = broker.copies.iter().flat_map(|replica| ledger.deletions(&replica.node));
+        let trims = deletions.map(|it| Trimmed { at_ms: it.at_ms, end: it.end }).collect();
+        let mut complete = NodeDisk::new(name, DiskImage::new());
+        complete.log = LogScan {
+            records: kept.iter().map(|it| it.record.clone()).collect(),
+            end: kept.last().map_or(0, |it| it.record.span().end),
+            ..complete.log
+        };
+        let running = disks.iter().filter(is_replica).filter(|it| ledger.down(&it.node).is_none());
+        let disks = running.collect();
+        Self {
+            name,
+            broker,
+            tree,
+            disks,
+            kept,
+            complete,
+            queues,
+            lost,
+            truncations,
+            trims,
+            by_id,
+            ledger,
+        }
+    }
+
+    /// Returns the guarantee of a successful response.
+    pub(crate) fn acknowledged(&self) -> Level {
+        match self.broker.replication {
+            Replication::Alone | Replication::AsyncMaster => Level::Local,
+            Replication::SyncMaster { .. } | Replication::Raft => Level::Replicated,
+        }
+    }
+
+    /// Returns the guarantee of a read or a lease. A master serves those without its slave.
+    pub(crate) fn visible(&self) -> Level {
+        if self.broker.replication == Replication::Raft { Level::Replicated } else { Level::Local }
+    }
+
+    /// Returns the guarantee of the response to a send that was stored.
+    pub(crate) fn level_of(&self, sent: &Sent) -> Level {
+        if sent.class() == Class::Ok && sent.waits { self.acknowledged() } else { Level::Appended }
+    }
+
+    /// Returns true if enough replicas are running at the end to serve requests.
+    pub(crate) fn is_available(&self) -> bool {
+        let (up, all) = (self.disks.len(), self.broker.copies.len());
+        if self.broker.replication == Replication::Raft { up > all / 2 } else { up == all }
+    }
+
+    pub(crate) fn has_pool(&self) -> bool {
+        self.broker.copies.iter().any(|replica| replica.commit_ms.is_some())
+    }
+
+    /// Returns the final records of `queue` in order.
+    pub(crate) fn queue(&self, queue: &MessageQueue) -> &[&'a Written] {
+        self.queues.get(&key_of(queue)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the final record at `offset` of `queue`.
+    pub(crate) fn at(&self, queue: &MessageQueue, offset: u64) -> Option<&'a Written> {
+        self.queue(queue).iter().find(|it| it.record.queue_offset == offset).copied()
+    }
+
+    /// Returns every record of message `id`, including lost records, oldest first.
+    pub(crate) fn records_of(&self, id: Identity) -> impl DoubleEndedIterator<Item = &'a Written> {
+        self.by_id.get(&id).into_iter().flatten().copied()
+    }
+
+    /// Returns the record that the response to `sent` refers to.
+    pub(crate) fn sent(&self, sent: &Sent) -> Option<&'a Written> {
+        let PhysicalOffset(address) = sent.placed()?.address()?;
+        let records = self.records_of(sent.id).filter(|it| it.record.address == address);
+        records.min_by_key(|it| !self.is_kept(it))
+    }
+
+    /// Returns the record that a client read.
+    pub(crate) fn seen(&self, seen: &Seen) -> Option<&'a Written> {
+        let read = (seen.address.0, seen.store_timestamp, seen.queue.queue_id, seen.offset.0);
+        self.records_of(seen.id?).find(|Written { record: it, .. }| {
+            (it.address, it.store_timestamp, it.queue_id, it.queue_offset) == read
+        })
+    }
+
+    /// Returns when a record of the final log was written, in ms of true time.
+    pub(crate) fn written_ms(&self, record: &Record) -> u64 {
+        self.tree.find(record).expect("the final log consists of written records").at_ms()
+    }
+
+    pub(crate) fn is_kept(&self, written: &Written) -> bool {
+        !self.lost.contains_key(&written.index)
+    }
+
+    /// Returns the legal truncation that removed a record.
+    pub(crate) fn truncation_of(&self, written: &Written) -> Option<Truncated> {
+        *self.lost.get(&written.index)?
+    }
+
+    /// Returns true if a record is in the final log, or its loss is legal for this guarantee.
+    pub(crate) fn meets(&self, written: &Written, level: Level) -> bool {
+        self.is_kept(written) || self.truncation_of(written).is_some_and(|it| it.permits >= level)
+    }
+
+    /// Returns the causes of the legal truncations of changes with this guarantee during `period`.
+    pub(crate) fn losses(&self, level: Level, period: (u64, u64)) -> impl Iterator<Item = Cause> {
+        let overlaps = move |it: &&Truncated| it.period.0 <= period.1 && period.0 <= it.period.1;
+        self.truncations
+            .iter()
+            .filter(overlaps)
+            .filter(move |it| it.permits >= level)
+            .map(|it| it.cause)
+    }
+
+    /// Returns true if retention had deleted a record on any replica by `at_ms`.
+    pub(crate) fn is_trimmed(&self, written: &Written, at_ms: u64) -> bool {
+        let period = written.at_ms()..=at_ms;
+        self.trims.iter().any(|it| written.record.address < it.end && period.contains(&it.at_ms))
+    }
+
+    /// Returns true if a visible record with the same queue offset was legally truncated. A consumer
+    /// that had passed the offset does not return to it, and the protocol cannot make it return.
+    pub(crate) fn replaces_visible(&self, Written { record, .. }: &Written) -> bool {
+        self.lost.keys().map(|index| &self.tree.records[*index]).any(|lost| {
+            (&lost.record.topic, lost.record.queue_id, lost.record.queue_offset)
+                == (&record.topic, record.queue_id, record.queue_offset)
+                && self.meets(lost, self.visible())
+        })
+    }
+
+    /// Returns true if enough replicas had stored a record by `at_ms` to give this guarantee.
+    pub(crate) fn is_stored(&self, written: &Written, level: Level, at_ms: u64) -> bool {
+        let stored =
+            written.copies.iter().filter(|copy| match self.broker.copies[copy.replica].flush {
+                Flush::Sync => copy.flushed_ms <= at_ms,
+                Flush::Async => copy.written_ms <= at_ms,
+            });
+        let stored = stored.count();
+        match (level, self.broker.replication) {
+            (Level::Appended, _) => true,
+            (Level::Replicated, Replication::SyncMaster { in_sync }) => stored >= in_sync,
+            (Level::Replicated, _) => {
+                stored > self.broker.copies.len() / 2
+                    || stored > self.voters_min(written, at_ms) / 2
+            }
+            (Level::Local, _) => stored > 0,
+        }
+    }
+
+    /// Returns the fewest voters that a replica group can have had when it committed a record.
+    fn voters_min(&self, written: &Written, at_ms: u64) -> usize {
+        let (mut started, mut removed) = (BTreeSet::new(), BTreeSet::new());
+        for entry in self.broker.copies.iter().flat_map(|replica| self.ledger.of(&replica.node)) {
+            match &entry.fault {
+                Fault::Started if entry.at_ms <= written.at_ms() => started.insert(&entry.node),
+                Fault::Network { what, .. }
+                    if entry.at_ms <= at_ms && what.starts_with("Removed") =>
+                {
+                    removed.insert(&entry.node)
+                }
+                _ => false,
+            };
+        }
+        // A broker that is converted to a group runs alone at first.
+        if started.len() == 1 { 1 } else { (self.broker.copies.len() - removed.len()).max(3) }
+    }
+
+    /// Returns the number of branches that the final log does not contain.
+    pub(super) fn count_truncations(&self) -> usize {
+        let parents = self.lost.keys().map(|index| self.tree.records[*index].parent);
+        parents.filter(|parent| parent.is_none_or(|it| !self.lost.contains_key(&it))).count()
+    }
+}
+
+/// Returns the index of the last valid record on a disk.
+fn last_record(disk: &NodeDisk, tree: &LogTree) -> Option<usize> {
+    let find = |log: &LogScan| log.records.iter().rev().find_map(|it| Some(tree.find(it)?.index));
+    match disk.log.residue {
+        Some(_) => find(&disk.log.with_records_after_corruption(&disk.image)),
+        None => find(&disk.log),
+    }
+}

@@ -1,0 +1,15 @@
+//! The reference model: what each broker really stored, against which all responses are checked.
+//!
+//! Loss is observed, not predicted. The model decodes every write to a CommitLog, and derives each
+//! broker's complete log at the end of the run. A written record is either in that log or was
+//! truncated. Queues, offsets, transactions and delays all follow from the complete log.
+
+mod log;
+mod reference;
+mod tree;
+mod truncation;
+
+pub(crate) use log::Log;
+pub use reference::{Losses, Model};
+pub(crate) use tree::{LogTree, Written};
+pub(crate) use truncation::Cause;

@@ -1,0 +1,126 @@
+//! Every record that any replica of one broker name has written, decoded from the disk writes.
+//!
+//! Each record has a parent: the record before it on the replica that wrote it first. A truncation
+//! makes the next record a sibling of the first truncated record, so the records form a tree.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::disk::{LogScan, Record};
+
+/// A record, and when it reached each replica.
+#[derive(Debug)]
+pub(crate) struct Written {
+    /// The index in the tree, which is ordered by the time of the first write.
+    pub(crate) index: usize,
+    pub(crate) parent: Option<usize>,
+    pub(crate) record: Record,
+    /// The copy on each replica. The first is on the leader that created the record.
+    pub(crate) copies: Vec<StoredCopy>,
+}
+
+/// When one replica wrote and fsynced a record, in ms of true time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredCopy {
+    /// The replica's index in its broker's configuration.
+    pub(crate) replica: usize,
+    pub(crate) written_ms: u64,
+    /// `u64::MAX` if no fsync has covered the record.
+    pub(crate) flushed_ms: u64,
+}
+
+impl Written {
+    /// Returns the true time of the first write, in ms.
+    pub(crate) fn at_ms(&self) -> u64 {
+        self.copies[0].written_ms
+    }
+
+    pub(crate) fn copy_on(&self, replica: usize) -> Option<&StoredCopy> {
+        self.copies.iter().find(|copy| copy.replica == replica)
+    }
+}
+
+/// The records of one broker name.
+#[derive(Debug, Default)]
+pub(crate) struct LogTree {
+    pub(crate) records: Vec<Written>,
+    by_address: BTreeMap<u64, Vec<usize>>,
+    /// The record that precedes a log offset, by offset and replica.
+    before: BTreeMap<(u64, usize), usize>,
+    /// The copies that no fsync has covered, as indexes of the record and of its copy.
+    unflushed: Vec<(usize, usize)>,
+}
+
+impl LogTree {
+    /// Adds the valid records at the start of `bytes`, which `replica` wrote at log offset `address`.
+    pub(crate) fn write(&mut self, at_ms: u64, replica: usize, address: u64, bytes: &Bytes) {
+        let LogScan { records, blanks, .. } = LogScan::of_write(address, bytes);
+        for record in records.into_iter().filter(Record::is_sound) {
+            self.add(at_ms, replica, record);
+        }
+        for blank in blanks {
+            let last = self.record_before(blank.address, replica);
+            self.before.extend(last.map(|it| ((blank.address + blank.stated, replica), it)));
+        }
+    }
+
+    fn add(&mut self, written_ms: u64, replica: usize, record: Record) {
+        let end = record.span().end;
+        let index = self.find(&record).map(|it| it.index).unwrap_or_else(|| {
+            let (index, parent) = (self.records.len(), self.record_before(record.address, replica));
+            self.by_address.entry(record.address).or_default().push(index);
+            self.records.push(Written { index, parent, record, copies: Vec::new() });
+            index
+        });
+        self.before.insert((end, replica), index);
+        let written = &mut self.records[index];
+        if written.copy_on(replica).is_none() {
+            self.unflushed.push((index, written.copies.len()));
+            written.copies.push(StoredCopy { replica, written_ms, flushed_ms: u64::MAX });
+        }
+    }
+
+    /// Returns the record before `address`. A replica whose log starts there continues the log
+    /// of another replica.
+    fn record_before(&self, address: u64, replica: usize) -> Option<usize> {
+        let of_others = || self.before.range((address, 0)..(address + 1, 0)).map(|it| it.1).max();
+        self.before.get(&(address, replica)).or_else(of_others).copied()
+    }
+
+    /// Records a successful fsync of the log `range`, which covers the writes before its start.
+    pub(crate) fn flush(
+        &mut self,
+        (started_ms, at_ms): (u64, u64),
+        replica: usize,
+        range: &Range<u64>,
+    ) {
+        self.unflushed.retain(|(index, copy)| {
+            let Written { record, copies, .. } = &mut self.records[*index];
+            let copy = &mut copies[*copy];
+            let is_covered = copy.replica == replica
+                && copy.written_ms <= started_ms
+                && range.contains(&(record.span().end - 1));
+            if is_covered {
+                copy.flushed_ms = at_ms;
+            }
+            !is_covered
+        });
+    }
+
+    /// Returns the record that has the log offset and the bytes of `record`.
+    pub(crate) fn find(&self, record: &Record) -> Option<&Written> {
+        let mut candidates =
+            self.by_address.get(&record.address)?.iter().map(|it| &self.records[*it]);
+        candidates.find(|it| it.record.bytes == record.bytes)
+    }
+
+    /// Returns `last` and its ancestors in log order.
+    pub(crate) fn path_to(&self, last: Option<usize>) -> Vec<&Written> {
+        let indexes = std::iter::successors(last, |index| self.records[*index].parent);
+        let mut path: Vec<&Written> = indexes.map(|index| &self.records[index]).collect();
+        path.reverse();
+        path
+    }
+}

@@ -1,0 +1,119 @@
+//! Decides whether an observed loss is legal. This is the table of `docs/guarantees.md`.
+//!
+//! | Cause | Single broker or pair | Replica group |
+//! |---|---|---|
+//! | The writer lost an unflushed record, with SYNC_FLUSH | `Appended` | `Appended` |
+//! | The same with ASYNC_FLUSH, or the writer lost its buffer pool or its disk | `Local` | `Appended` |
+//! | A replica without the record became the leader | `Local` | `Appended` |
+//!
+//! No cause permits the loss of a `Replicated` record within the fault budget.
+
+use super::tree::Written;
+use crate::ledger::{Entry, Fault, Ledger};
+use crate::promise::{Broker, Flush, Replication};
+
+/// The guarantee that a response gives for a record, from the weakest to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Level {
+    /// The leader has appended the record: a flush or slave timeout, or `WAIT=false`.
+    Appended,
+    /// The leader has stored the record as its flush mode requires.
+    Local,
+    /// A quorum, or a master and its slave, have stored the record in that way.
+    Replicated,
+}
+
+/// The reason why a log lost records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The writer lost its page cache or its disk.
+    Crash,
+    /// The writer exited with records in its buffer pool, which no disk write shows.
+    Buffer,
+    /// Another replica became the leader.
+    Failover,
+    /// A pair had two masters.
+    SplitBrain,
+}
+
+/// A legal loss of the changes that one replica made during a period.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Truncated {
+    pub(crate) cause: Cause,
+    /// The strongest guarantee that the lost records may have had.
+    pub(crate) permits: Level,
+    /// The true time from the lost write to the end of the writer's role, in ms.
+    pub(crate) period: (u64, u64),
+}
+
+/// Returns the strongest guarantee that depends on a single replica of `broker`.
+fn of_one_replica(broker: &Broker) -> Level {
+    if broker.replication == Replication::Raft { Level::Appended } else { Level::Local }
+}
+
+/// Returns the truncation that removed `lost`, or `None` if no fault explains its loss.
+pub(super) fn of_record(lost: &Written, broker: &Broker, ledger: &Ledger) -> Option<Truncated> {
+    let own = lost.copies[0];
+    let writer = &broker.copies[own.replica];
+    let later = || ledger.of(&writer.node).filter(|entry| entry.at_ms >= own.written_ms);
+    let lost_disk =
+        later().any(|it| it.fault == Fault::DiskLost) || ledger.log_rot(&writer.node).is_some();
+    // A failed writeback can leave a hole before the record, at which recovery ends the log.
+    let mut of_process =
+        ledger.since_start(&writer.node, own.written_ms).into_iter().chain(later());
+    let lost_cache = of_process.any(|it| it.fault.is_log_sync_error())
+        || later().any(|it| it.fault == Fault::PowerLoss && it.at_ms <= own.flushed_ms);
+    let (cause, permits) = if lost_disk || lost_cache && writer.flush == Flush::Async {
+        (Cause::Crash, of_one_replica(broker))
+    } else if is_superseded(lost, broker, ledger) {
+        (Cause::Failover, of_one_replica(broker))
+    } else {
+        lost_cache.then_some((Cause::Crash, Level::Appended))?
+    };
+    let end = later().find(|it| it.fault.ends() || it.fault == Fault::RoleChanged);
+    Some(Truncated {
+        cause,
+        permits,
+        period: (own.written_ms, end.map_or(u64::MAX, |it| it.at_ms)),
+    })
+}
+
+/// Returns true if a replica without a durable copy of `lost` replaced the leader that wrote it.
+fn is_superseded(lost: &Written, broker: &Broker, ledger: &Ledger) -> bool {
+    let leads = |replica: usize| {
+        let entries = ledger.of(&broker.copies[replica].node);
+        entries.filter(|it| matches!(it.fault, Fault::Leads { .. })).map(|it| it.at_ms)
+    };
+    let writer = lost.copies[0].replica;
+    // The old master of a pair can return as a master after its slave's promotion.
+    let since_ms = leads(writer).rfind(|at_ms| *at_ms <= lost.at_ms());
+    let since_ms = since_ms.filter(|_| broker.replication == Replication::Raft).unwrap_or(0);
+    (0..broker.copies.len()).filter(|other| *other != writer).any(|other| {
+        let flushed_ms = lost.copy_on(other).map_or(u64::MAX, |copy| copy.flushed_ms);
+        leads(other).any(|at_ms| (since_ms..=flushed_ms).contains(&at_ms))
+    })
+}
+
+/// Returns the truncations that leave no record behind. `kept` is the final log.
+pub(super) fn without_records(
+    kept: &[&Written],
+    broker: &Broker,
+    ledger: &Ledger,
+) -> Vec<Truncated> {
+    let of_entry = |entry: &Entry| {
+        let replica = broker.copies.iter().find(|replica| replica.node == entry.node)?;
+        let (cause, from_ms) = match entry.fault {
+            Fault::SteppedDown { both_since_ms } if broker.replication != Replication::Raft => {
+                (Cause::SplitBrain, both_since_ms)
+            }
+            Fault::ProcessKill | Fault::PowerLoss | Fault::DiskLost => {
+                let commit_ms = replica.commit_ms?;
+                let last_write = kept.iter().map(|it| it.at_ms()).rfind(|ms| *ms <= entry.at_ms);
+                (Cause::Buffer, last_write.unwrap_or(0).saturating_sub(commit_ms))
+            }
+            _ => return None,
+        };
+        Some(Truncated { cause, permits: of_one_replica(broker), period: (from_ms, entry.at_ms) })
+    };
+    ledger.entries().iter().filter_map(of_entry).collect()
+}

@@ -1,0 +1,29 @@
+//! The checks that compare responses directly with the complete logs of the reference model.
+
+mod consumption;
+mod deferred;
+mod durable;
+mod messages;
+mod queues;
+mod tables;
+#[cfg(test)]
+mod tests;
+
+use crate::invariant::{Invariant, Rule};
+
+fn rules() -> Vec<Rule> {
+    [
+        messages::RULES,
+        durable::RULES,
+        queues::RULES,
+        consumption::RULES,
+        tables::RULES,
+        deferred::RULES,
+    ]
+    .concat()
+}
+
+/// Returns a new instance of each invariant in this family.
+pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
+    rules().into_iter().map(|rule| Box::new(rule) as _).collect()
+}

@@ -1,0 +1,241 @@
+//! Pairs of histories that differ in one step, of which exactly one violates a rule.
+
+use message::QueueOffset;
+
+use crate::delayed_log::{DelayedLog, Put};
+use crate::half_log::HalfLog;
+use crate::history::{Asked, Boundary, Outcome, Pull, PullStatus, Question, What};
+use crate::identity::Identity;
+use crate::invariant::Rule;
+use crate::ledger::Fault;
+use crate::promise::Flush;
+use crate::testing::{Run, changed, deletion, disk, placed, pull, queue, seen, state_disk};
+
+const COMMIT: &str = r#"{"commit":{"topic":"t","group":"g","queue":0,"offset":5}}"#;
+
+/// Runs `history` with and without its bug, and requires a violation of rule `id` only with the bug.
+#[track_caller]
+fn detects(id: &str, cluster: fn(Rule) -> Run, history: impl Fn(&mut Run, bool)) {
+    let rule = super::rules().into_iter().find(|rule| rule.0.id == id).expect("the rule exists");
+    for has_bug in [false, true] {
+        let mut run = cluster(rule);
+        history(&mut run, has_bug);
+        assert_eq!(run.has_violation(), has_bug, "{id}");
+    }
+}
+
+fn sync(rule: Rule) -> Run {
+    Run::new(rule, Flush::Sync)
+}
+
+fn unsynced(rule: Rule) -> Run {
+    Run::new(rule, Flush::Async)
+}
+
+fn ask(run: &mut Run, question: Question, answer: u64) {
+    run.pass(20_000);
+    run.event(What::Asked(Asked {
+        started_ms: run.now_ms(),
+        queue: queue(),
+        question,
+        answer: QueueOffset(answer),
+    }));
+}
+
+fn commit(run: &mut Run, offset: u64) {
+    run.event(What::Committed { group: "g".into(), queue: queue(), offset: QueueOffset(offset) });
+}
+
+#[test]
+fn a_power_failure_may_truncate_only_unflushed_records() {
+    for id in ["D1", "D6"] {
+        detects(id, unsynced, |run, has_bug| {
+            let id = run.send(0, 0);
+            run.deliver(seen(id, 0));
+            if has_bug {
+                run.flush("n");
+            }
+            run.lose_tail();
+        });
+    }
+}
+
+#[test]
+fn a_failover_may_truncate_only_unconfirmed_records() {
+    for cluster in [Run::elected, Run::pair_in_sync] {
+        detects("D1", cluster, |run, has_bug| {
+            let id = run.begin(0);
+            run.store(id, 0);
+            run.end(id, if has_bug { Outcome::Ok(placed(0)) } else { Outcome::Weak(placed(0)) });
+            run.fault_on("slave", Fault::Leads { held_to: 0 });
+            run.quiet(&[disk(&[])]);
+        });
+    }
+}
+
+#[test]
+fn only_an_exit_explains_a_record_that_never_left_the_buffer_pool() {
+    for id in ["D1", "D15"] {
+        detects(id, Run::pooled, |run, has_bug| {
+            let id = run.begin(0);
+            run.end(id, Outcome::Ok(placed(0)));
+            if !has_bug {
+                run.fault(Fault::ProcessKill);
+            }
+            ask(run, Question::Max, 0);
+        });
+    }
+}
+
+#[test]
+fn a_success_needs_the_quorum_before_the_response() {
+    detects("D14", Run::pair_in_sync, |run, has_bug| {
+        run.send(0, 0);
+        run.pass(u64::from(has_bug));
+        run.write_log("slave");
+    });
+}
+
+#[test]
+fn a_repeated_decision_waits_for_the_first() {
+    detects("D14", sync, |run, has_bug| {
+        let mut log = HalfLog::default();
+        let half = log.half(0, 5);
+        log.op(half, 6);
+        run.write("n", &log.disk().image);
+        run.event(What::Decided { id: Identity::new(1, 0, 0), commits: false, is_first: false });
+        run.pass(u64::from(has_bug));
+        run.flush("n");
+        run.quiet(&[log.disk()]);
+    });
+}
+
+#[test]
+fn a_full_disk_does_not_delay_state_records() {
+    detects("H9", Run::elected, |run, has_bug| {
+        run.write("n", &state_disk(&[COMMIT; 2]).image);
+        run.write("slave", &state_disk(&[COMMIT]).image);
+        run.fault_on("slave", if has_bug { Fault::NoSpace } else { Fault::ProcessKill });
+        ask(run, Question::Max, 0);
+        run.quiet(&[state_disk(&[COMMIT; 2])]);
+    });
+}
+
+#[test]
+fn only_retention_hides_a_message() {
+    for id in ["D13", "Q4", "C2", "C3"] {
+        detects(id, sync, |run, has_bug| {
+            run.event(What::Subscribed { group: "g".into(), topic: "t".into(), tags: None });
+            run.send(0, 0);
+            if !has_bug {
+                run.fault(Fault::Deleted(crate::ledger::Deletion {
+                    at_ms: run.now_ms(),
+                    ..deletion()
+                }));
+            }
+            ask(run, Question::Min, 1);
+            commit(run, 1);
+            run.event(What::ReadBack { queue: queue(), seen: Vec::new() });
+        });
+    }
+}
+
+#[test]
+fn a_queue_offset_is_assigned_once() {
+    detects("Q2", sync, |run, has_bug| {
+        let mut log = DelayedLog::default();
+        log.put(Put::plain(0, 5));
+        log.put(Put { place: has_bug.then_some(0), ..Put::plain(1, 5) });
+        run.quiet(&[log.disk()]);
+    });
+}
+
+#[test]
+fn a_response_has_the_offset_of_its_record() {
+    detects("Q5", sync, |run, has_bug| {
+        let (id, mut at) = (run.begin(0), placed(0));
+        run.store(id, 0);
+        at.offset.0 += u64::from(has_bug);
+        run.end(id, Outcome::Ok(at));
+    });
+}
+
+#[test]
+fn queries_describe_the_queue() {
+    let after_last = Question::Time(8, Boundary::Lower);
+    for (id, question) in [("Q3", Question::Max), ("Q8", Question::Max), ("Q6", after_last)] {
+        detects(id, sync, |run, has_bug| {
+            run.send(0, 0);
+            ask(run, question, 1);
+            ask(run, question, u64::from(!has_bug));
+        });
+    }
+    detects("E5", sync, |run, has_bug| {
+        let (seen, next) = (vec![seen(run.send(0, 0), 0)], QueueOffset(1 + u64::from(has_bug)));
+        run.event(What::Pulled(Pull { status: PullStatus::Found, seen, next, ..pull(0) }));
+    });
+}
+
+#[test]
+fn offsets_follow_the_state_records() {
+    detects("C1", sync, |run, has_bug| {
+        commit(run, 5 + u64::from(has_bug));
+        run.quiet(&[state_disk(&[COMMIT])]);
+    });
+    detects("C1", sync, |run, has_bug| {
+        run.pass(20_000);
+        let to = QueueOffset(5 - u64::from(has_bug));
+        run.event(What::Rewound { group: "g".into(), consumer: "c".into(), queue: queue(), to });
+        run.quiet(&[state_disk(&[COMMIT])]);
+    });
+    detects("H7", sync, |run, has_bug| {
+        let snapshot = format!(r#"{{"offsetTable":{{"t@g":{{0:{}}}}}}}"#, 5 - u64::from(has_bug));
+        let path = "store/config/consumerOffset.json";
+        run.quiet(&[changed(state_disk(&[COMMIT]).image, path, |it| *it = snapshot.into_bytes())]);
+    });
+}
+
+#[test]
+fn a_send_back_stores_a_retry_for_its_group() {
+    detects("R7", sync, |run, has_bug| {
+        let (mut log, id) = (DelayedLog::default(), Identity::new(1, 0, 0));
+        log.put(Put::level(0, 3, 5).meant_for(if has_bug { "%RETRY%other" } else { "%RETRY%g" }));
+        run.event(What::HandedBack {
+            group: "g".into(),
+            queue: queue(),
+            offset: QueueOffset(0),
+            id,
+        });
+        run.quiet(&[log.disk()]);
+    });
+}
+
+#[test]
+fn a_delayed_message_is_kept_and_delivered_on_time() {
+    detects("Y2", sync, |run, has_bug| {
+        let mut log = DelayedLog::default();
+        let made_of = Some(log.put(Put::timer(0, 100, 5)));
+        log.put(Put { made_of, ..Put::plain(0, 1_100 + u64::from(has_bug)) });
+        run.quiet(&[log.disk()]);
+    });
+    detects("Y7", sync, |run, has_bug| {
+        let mut log = DelayedLog::default();
+        log.put(Put::timer(run.begin(0).op, 100, 5));
+        let mut disk = log.disk();
+        disk.log.start += u64::from(has_bug);
+        run.quiet(&[disk]);
+    });
+}
+
+#[test]
+fn a_commit_stores_its_message() {
+    detects("T1", sync, |run, has_bug| {
+        let (mut log, (id, _)) = (HalfLog::default(), run.half(0));
+        let half = log.half(0, 5);
+        if !has_bug {
+            log.commit(half, 6);
+        }
+        run.event(What::Decided { id, commits: true, is_first: true });
+        run.quiet(&[log.disk()]);
+    });
+}

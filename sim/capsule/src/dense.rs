@@ -1,0 +1,89 @@
+//! Generates the faults of a dense run: one episode after another, each with a fault on the leader.
+
+use std::time::Duration;
+
+use runtime::Rng;
+use workloads::scenario::NemesisKind::{self as Kind, *};
+
+use crate::faults::strike;
+use crate::plan::{Plan, Replication};
+use crate::strike::Strike;
+
+/// The interval between two episodes, in ms. It is just long enough for an election.
+const EPISODE_MS: u64 = 7_000;
+
+/// The faults of the leader. A kind that is listed twice is twice as likely.
+const OF_LEADER: &[Kind] = &[
+    Kill,
+    Kill,
+    PowerFail,
+    PowerFail,
+    Stop,
+    Pause,
+    LateTask,
+    AtProbe,
+    PowerFailAmid,
+    PowerFailInDanger,
+    KillInRecovery,
+    PowerFailInRecovery,
+];
+const OF_ELECTED_LEADER: &[Kind] = &[
+    Isolate, Isolate, Isolate, Isolate, Partition, OneWay, Transfer, Transfer, Transfer, Transfer,
+];
+const OF_MASTER: &[Kind] = &[Promote, Promote, Promote, Promote, Isolate, Reset];
+
+/// The faults that hit any replica shortly before the leader's fault.
+const OF_REPLICA: &[Kind] =
+    &[SlowDisk, SlowFiles, SlowFiles, StalledDisk, Reset, Clog, LoseFiles, Evict, ReadError];
+const OF_ONE_OF_SEVERAL: &[Kind] =
+    &[Kill, PowerFail, LateTask, Isolate, Isolate, Absence, WipeDisk, WipeDisk, HalfOpen];
+
+/// Returns the faults of `plan`, sorted by time. Each seed uses a random subset of the kinds.
+pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
+    let Some(target) = plan.brokers.last() else { return Vec::new() };
+    let replicas = plan.brokers.iter().filter(|it| it.name() == target.name());
+    let (replicas, clients) = (Vec::from_iter(replicas.map(|it| it.node.clone())), plan.clients());
+    let (of_leader, of_replica): (&[Kind], &[Kind]) = match target.replication {
+        Replication::Alone => (&[], &[]),
+        Replication::Raft => (OF_ELECTED_LEADER, OF_ONE_OF_SEVERAL),
+        Replication::AsyncMaster | Replication::SyncMaster => (OF_MASTER, OF_ONE_OF_SEVERAL),
+    };
+    let subset = |kinds: Vec<Kind>| Vec::from_iter((0..6).map(|_| pick(&kinds, rng)));
+    let (of_leader, of_replica) =
+        (subset([OF_LEADER, of_leader].concat()), subset([OF_REPLICA, of_replica].concat()));
+    let draw = |kind, nodes: &[String], at_ms| {
+        let mut one = strike(kind, pick(nodes, rng), 1, rng);
+        one.at = Duration::from_millis(at_ms);
+        one.lasts = Duration::from_millis(match kind {
+            // Long enough for retention to pass the absent replica.
+            Absence => 15_000 + rng.below(20_000),
+            LateTask | Isolate | Partition | OneWay => 3_000 + rng.below(4_000),
+            _ => 200 + rng.below(4_000),
+        });
+        one
+    };
+    let mut strikes = Vec::new();
+    for episode in 0..plan.phases.fault_ms / EPISODE_MS {
+        let at_ms = episode * EPISODE_MS + 2_000 + rng.below(2_000);
+        let mut main = draw(pick(&of_leader, rng), &replicas, at_ms);
+        main.at_leader = true;
+        strikes.push(main);
+        for _ in 0..rng.below(3) {
+            strikes.push(draw(pick(&of_replica, rng), &replicas, at_ms - rng.below(2_000)));
+        }
+        match rng.below(60) {
+            0..=5 => strikes.push(draw(pick(&[Kill, Pause], rng), &clients, at_ms)),
+            6 | 7 => strikes.extend(replicas.chunks(1).map(|node| draw(PowerFail, node, at_ms))),
+            8 if target.replication == Replication::Raft => {
+                strikes.push(draw(RestoreGroup, &replicas, at_ms - 2_000))
+            }
+            _ => {}
+        }
+    }
+    strikes.sort_by_key(|strike| strike.at);
+    strikes
+}
+
+fn pick<T: Clone>(values: &[T], rng: &Rng) -> T {
+    values[rng.below(values.len() as u64) as usize].clone()
+}

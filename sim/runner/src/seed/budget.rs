@@ -1,0 +1,171 @@
+//! The fault budget: how many replicas of a broker may lack acknowledged data at the same time.
+//!
+//! A replica takes a token when its disk is lost, restored or corrupt. If acknowledgements rely on
+//! other replicas' memory (ASYNC_FLUSH with a quorum or a synchronous slave), so does a replica that
+//! loses its memory. The token returns when the replica has the leader's bytes again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use invariants::fault_free::Faults;
+use invariants::ledger::{Entry, Fault};
+use invariants::promise::{Broker, Cluster, Flush, Replica, Replication};
+use invariants::world::World;
+
+/// How long before it reports its role a master tries to reach its peers, in ms.
+const HANDOVER_MS: u64 = 10_000;
+
+/// One replica's share of the budget.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Token {
+    /// The true time of the replica's last loss, in ms.
+    pub(crate) since_ms: u64,
+    /// Whether the loss is inside the log instead of at its end.
+    pub(crate) is_corrupt: bool,
+}
+
+/// The tokens that are taken, by node.
+#[derive(Debug, Default)]
+pub(crate) struct Budget {
+    tokens: BTreeMap<String, Token>,
+    /// The members that were removed from their group at some time, which makes it smaller.
+    removed: BTreeSet<String>,
+}
+
+impl Budget {
+    /// Returns true if the run stays within the budget when `fault` hits `node`.
+    pub(crate) fn permits(&self, cluster: &Cluster, node: &str, fault: &Fault) -> bool {
+        let Some((broker, replica)) = find(cluster, node) else { return true };
+        let others =
+            broker.copies.iter().filter(|it| it.node != node && self.tokens.contains_key(&it.node));
+        !takes_token(broker, replica, fault) || others.count() < self.capacity(broker)
+    }
+
+    /// Returns true if no replica has a token.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.tokens.is_empty()
+    }
+
+    fn capacity(&self, broker: &Broker) -> usize {
+        let voters = broker.copies.iter().filter(|it| !self.removed.contains(&it.node)).count();
+        match broker.replication {
+            Replication::Raft => (voters.max(3).min(broker.copies.len()) - 1) / 2,
+            Replication::SyncMaster { in_sync } => in_sync - 1,
+            Replication::Alone | Replication::AsyncMaster => 0,
+        }
+    }
+
+    /// Gives `node` a token without checking the limit.
+    pub(crate) fn take(&mut self, node: &str, since_ms: u64, is_corrupt: bool) {
+        let token = self.tokens.entry(node.to_owned()).or_insert(Token { since_ms, is_corrupt });
+        *token = Token { since_ms, is_corrupt: is_corrupt || token.is_corrupt };
+    }
+
+    /// Returns the tokens of the replicas for which `is_whole` is true.
+    pub(crate) fn release(&mut self, is_whole: impl Fn(&str, Token) -> bool) {
+        self.tokens.retain(|node, token| !is_whole(node, *token));
+    }
+
+    /// Accounts for the newest entry of the fault log.
+    ///
+    /// # Errors
+    /// Returns the reason if the entry exceeds the budget.
+    pub(crate) fn charge(&mut self, world: &World<'_>, entry: &Entry) -> Result<(), &'static str> {
+        let (node, fault) = (&entry.node, &entry.fault);
+        let Some((broker, replica)) = find(world.cluster, node) else { return Ok(()) };
+        if matches!(fault, Fault::Network { what, .. } if what.starts_with("Removed")) {
+            self.removed.insert(node.clone());
+        }
+        if !self.permits(world.cluster, node, fault) {
+            return Err("more replicas lost data than the mode tolerates");
+        }
+        if takes_token(broker, replica, fault) {
+            self.take(node, entry.at_ms, fault.is_log_damage());
+        }
+        let period = (entry.at_ms.saturating_sub(HANDOVER_MS), entry.at_ms);
+        let is_up = |it: &Replica| ![period.0, period.1].iter().any(|ms| world.was_down(it, *ms));
+        let reaches_peers = |node: &str, absent: &str| {
+            world.is_fault_free(Faults::Delays, period)
+                && broker.copies.iter().all(|it| it.node == node || it.node == absent || is_up(it))
+        };
+        let leader = &broker.served_by(entry.at_ms, world.ledger).node;
+        if self.tokens.get(leader).is_some_and(|it| it.is_corrupt) && !reaches_peers(leader, "") {
+            return Err("a leader with a corrupt log could not reach every other replica");
+        }
+        // Unlike an election, a pair does not wait for the replicas that have the acknowledged log.
+        let Replication::SyncMaster { in_sync } = broker.replication else { return Ok(()) };
+        let previous = &broker.served_by(entry.at_ms.saturating_sub(1), world.ledger).node;
+        let has_spare = broker.copies.len() > in_sync;
+        let may_lack_log = match fault {
+            Fault::Leads { .. } if self.tokens.contains_key(node) => !reaches_peers(node, ""),
+            Fault::Leads { .. } => has_spare && previous != node && !reaches_peers(node, previous),
+            Fault::SteppedDown { .. } => has_spare && !reaches_peers(node, ""),
+            _ => false,
+        };
+        if may_lack_log {
+            Err("a master could not reach the replicas with the acknowledged log")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn find<'a>(cluster: &'a Cluster, node: &str) -> Option<(&'a Broker, &'a Replica)> {
+    cluster
+        .values()
+        .find_map(|broker| Some((broker, broker.copies.iter().find(|it| it.node == node)?)))
+}
+
+fn takes_token(broker: &Broker, replica: &Replica, fault: &Fault) -> bool {
+    let relies_on_memory = replica.flush == Flush::Async
+        && matches!(broker.replication, Replication::Raft | Replication::SyncMaster { .. });
+    match fault {
+        Fault::DiskLost => true,
+        Fault::PowerLoss => relies_on_memory,
+        Fault::ProcessKill => relies_on_memory && replica.commit_ms.is_some(),
+        // After a failed writeback, the device has other bytes than consumers have read.
+        _ => fault.is_log_damage() || replica.flush == Flush::Async && fault.is_log_sync_error(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster(replication: Replication, size: usize, flush: Flush) -> Cluster {
+        let replica =
+            |n: usize| Replica { node: n.to_string(), flush, horizon_ms: 1, commit_ms: None };
+        let copies = (0..size).map(replica).collect();
+        [("b".to_owned(), Broker { replication, copies, checks: Default::default() })].into()
+    }
+
+    #[test]
+    fn each_mode_has_the_tokens_that_it_tolerates() {
+        let pair = Replication::SyncMaster { in_sync: 2 };
+        for (replication, size, tokens) in [
+            (Replication::Alone, 1, 0),
+            (Replication::AsyncMaster, 2, 0),
+            (pair, 3, 1),
+            (Replication::Raft, 3, 1),
+            (Replication::Raft, 5, 2),
+        ] {
+            let (cluster, mut budget) =
+                (cluster(replication, size, Flush::Sync), Budget::default());
+            for n in 0..=tokens {
+                assert_eq!(budget.permits(&cluster, &n.to_string(), &Fault::DiskLost), n < tokens);
+                assert!(budget.permits(&cluster, &n.to_string(), &Fault::PowerLoss));
+                budget.take(&n.to_string(), 0, false);
+            }
+        }
+    }
+
+    #[test]
+    fn a_power_loss_with_async_flush_waits_for_the_token_to_return() {
+        let (cluster, mut budget) =
+            (cluster(Replication::Raft, 3, Flush::Async), Budget::default());
+        budget.take("0", 5, false);
+        assert!(!budget.permits(&cluster, "1", &Fault::PowerLoss));
+        assert!(budget.permits(&cluster, "1", &Fault::ProcessKill));
+        budget.release(|node, token| (node, token.since_ms) == ("0", 5));
+        assert!(budget.permits(&cluster, "1", &Fault::PowerLoss));
+    }
+}
