@@ -172,6 +172,14 @@ pub trait SegmentBackend: Send + Sync {
     fn release(&self, range: Range<u64>);
     /// See [`SegmentFile::pin`].
     fn pin(&self, pinned: bool) -> io::Result<()>;
+    /// See [`SegmentFile::peek`].
+    fn peek(&self, _range: Range<u64>) -> Option<Bytes> {
+        None
+    }
+    /// See [`SegmentFile::is_durable`].
+    fn is_durable(&self, _range: Range<u64>) -> Option<bool> {
+        None
+    }
 }
 
 /// A handle to the node's files.
@@ -498,6 +506,18 @@ impl SegmentFile {
     /// Wraps a backend's segment.
     pub fn new(backend: impl SegmentBackend + 'static) -> Self {
         Self { len: backend.len(), backend: Arc::new(backend) }
+    }
+
+    /// Returns the bytes in `range` without any side effect, for assertions. Returns `None` outside
+    /// the simulator, and if an injected fault has affected the file.
+    pub fn peek(&self, range: Range<u64>) -> Option<Bytes> {
+        self.backend.peek(range)
+    }
+
+    /// Returns whether all writes to `range` are on the device, for assertions. Returns `None`
+    /// in the same cases as [`SegmentFile::peek`].
+    pub fn is_durable(&self, range: Range<u64>) -> Option<bool> {
+        self.backend.is_durable(range)
     }
 
     /// Returns the length in bytes, which is fixed at creation.

@@ -16,6 +16,43 @@ pub trait Observer {
     fn assertion_failed(&self, _message: &str) -> bool {
         false
     }
+    /// Returns true if the product should run its simulator-only checks and report its state.
+    fn enables_checks(&self) -> bool {
+        false
+    }
+    /// Receives one part of a replica's state, for comparison with other reports.
+    fn replica_state(&self, _report: &StateReport<'_>) {}
+}
+
+/// The occasion of a [`StateReport`], which determines the reports that it must agree with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Occasion {
+    /// The replica has applied the record with this hash. A position alone is ambiguous, because a
+    /// truncated log reuses positions.
+    Applied(u64),
+    /// The replica has sent or installed the snapshot with this hash.
+    Transferred(u64),
+    /// The replica is about to write a snapshot.
+    Saved,
+    /// The replica has loaded a snapshot, which must equal a snapshot saved at that position.
+    Loaded,
+}
+
+/// One part of a replica's state at one log position.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct StateReport<'a> {
+    /// The broker name, which all replicas of a log share.
+    pub broker: &'a str,
+    /// The log offset that the state includes.
+    pub position: u64,
+    /// The event that caused the report.
+    pub occasion: Occasion,
+    /// The name of the part.
+    pub part: &'static str,
+    /// The contents of the part. Equal states have equal strings.
+    pub value: &'a str,
 }
 
 thread_local! {
@@ -38,6 +75,25 @@ pub fn report(name: &'static str, held: bool) {
 /// [`buggify!`](crate::buggify).
 pub fn misbehave(name: &'static str) -> bool {
     OBSERVER.with(|slot| slot.borrow().clone()).is_some_and(|observer| observer.buggify(name))
+}
+
+/// Returns true if the current thread's observer enables simulator-only checks. Called by
+/// [`sim_check!`](crate::sim_check).
+pub fn checks_enabled() -> bool {
+    OBSERVER.with(|slot| slot.borrow().as_ref().is_some_and(|observer| observer.enables_checks()))
+}
+
+/// Sends a [`StateReport`] to the current thread's observer.
+pub fn report_state(
+    broker: &str,
+    position: u64,
+    occasion: Occasion,
+    part: &'static str,
+    value: &str,
+) {
+    if let Some(observer) = OBSERVER.with(|slot| slot.borrow().clone()) {
+        observer.replica_state(&StateReport { broker, position, occasion, part, value });
+    }
 }
 
 /// Reports a failed assertion. Called by [`always!`](crate::always).
@@ -85,5 +141,25 @@ macro_rules! always {
                 $crate::probe::fail(format_args!($($message)+));
             }
         }
+    };
+}
+
+/// Evaluates a check only in the simulator. The check must not affect the run, so it must not
+/// change state, draw random numbers or perform I/O that can fail.
+#[macro_export]
+macro_rules! sim_check {
+    ($check:expr) => {
+        if cfg!(debug_assertions) && $crate::probe::checks_enabled() {
+            $check;
+        }
+    };
+}
+
+/// Like [`always!`](crate::always), but evaluated only in the simulator. The condition may be slow,
+/// and may assume that no other thread is running.
+#[macro_export]
+macro_rules! sim_assert {
+    ($condition:expr, $($message:tt)+) => {
+        $crate::sim_check!($crate::always!($condition, $($message)+))
     };
 }
