@@ -1,12 +1,12 @@
-//! Observes the product's probes: counts `sometimes!` probes and decides when `buggify!` sites
-//! fire.
+//! Observes the product's probes: counts `sometimes!` probes, decides when `buggify!` sites fire,
+//! and compares the states that replicas report.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use runtime::Rng;
-use runtime::probe::Observer;
+use runtime::probe::{Observer, Occasion, StateReport};
 
 use crate::control::Control;
 
@@ -35,6 +35,75 @@ struct State {
     failed_assertion: Option<String>,
     goals: BTreeMap<&'static str, ProbeCount>,
     sites: BTreeMap<&'static str, Site>,
+    replicas: ReplicaStates,
+}
+
+/// The position, occasion, part and broker name of the reports that must agree.
+type ReportKey = (u64, Occasion, &'static str, Rc<str>);
+
+/// The states that replicas have reported.
+#[derive(Default)]
+struct ReplicaStates {
+    /// Every reported string. Most parts rarely change, so their reports share one allocation.
+    strings: BTreeSet<Rc<str>>,
+    /// The distinct values of each key. Only saved snapshots can have more than one.
+    reports: BTreeMap<ReportKey, Vec<Reported>>,
+    comparisons: u64,
+    divergence: Option<String>,
+}
+
+struct Reported {
+    value: Rc<str>,
+    node: Rc<str>,
+    at_seconds: f64,
+}
+
+impl ReplicaStates {
+    fn intern(&mut self, string: &str) -> Rc<str> {
+        self.strings.get(string).cloned().unwrap_or_else(|| {
+            let shared = Rc::<str>::from(string);
+            self.strings.insert(shared.clone());
+            shared
+        })
+    }
+
+    /// Compares `report` with the earlier reports of its key, or stores it if there are none.
+    fn add(&mut self, report: &StateReport<'_>, node: &str, at_seconds: f64) {
+        let StateReport { broker, position, occasion, part, value, .. } = *report;
+        let is_loaded = occasion == Occasion::Loaded;
+        let key = (
+            position,
+            if is_loaded { Occasion::Saved } else { occasion },
+            part,
+            self.intern(broker),
+        );
+        let known = self.reports.get(&key).map_or(&[][..], Vec::as_slice);
+        let is_known = known.iter().any(|it| *it.value == *value);
+        if let Some(other) = known.last().filter(|_| occasion != Occasion::Saved) {
+            self.comparisons += 1;
+            if !is_known && self.divergence.is_none() {
+                self.divergence = Some(format!(
+                    "the {part} of {broker} differ at log offset {position} ({occasion:x?}): {node} \
+                     has `{}` at {at_seconds:.3} s, but {} had `{}` at {:.3} s",
+                    excerpt(value, &other.value),
+                    other.node,
+                    excerpt(&other.value, value),
+                    other.at_seconds
+                ));
+            }
+        } else if !is_known && !is_loaded {
+            let reported =
+                Reported { value: self.intern(value), node: self.intern(node), at_seconds };
+            self.reports.entry(key).or_default().push(reported);
+        }
+    }
+}
+
+/// Returns the characters of `value` around its first difference from `other`.
+fn excerpt(value: &str, other: &str) -> String {
+    const CONTEXT: usize = 160;
+    let common = value.chars().zip(other.chars()).take_while(|(a, b)| a == b).count();
+    value.chars().skip(common.saturating_sub(CONTEXT)).take(2 * CONTEXT).collect()
 }
 
 struct Site {
@@ -68,6 +137,17 @@ impl Probes {
         self.state.borrow().failed_assertion.clone()
     }
 
+    /// Describes the first difference between two states at the same log position. Faults beyond
+    /// what the cluster tolerates can cause such a difference.
+    pub fn divergence(&self) -> Option<String> {
+        self.state.borrow().replicas.divergence.clone()
+    }
+
+    /// Returns how many parts of a replica's state have been compared with an earlier report.
+    pub fn state_comparisons(&self) -> u64 {
+        self.state.borrow().replicas.comparisons
+    }
+
     /// Returns the counts of the `sometimes!` probes reached so far, by name.
     pub fn goals(&self) -> BTreeMap<&'static str, ProbeCount> {
         self.state.borrow().goals.clone()
@@ -97,6 +177,16 @@ impl Observer for Probes {
         state.records_assertions
     }
 
+    fn enables_checks(&self) -> bool {
+        true
+    }
+
+    fn replica_state(&self, report: &StateReport<'_>) {
+        let (node, at) = (self.control.here(), self.control.elapsed().as_secs_f64());
+        let name = node.as_ref().map_or("the world", |node| node.name());
+        self.state.borrow_mut().replicas.add(report, name, at);
+    }
+
     fn buggify(&self, name: &'static str) -> bool {
         let mut state = self.state.borrow_mut();
         let on = state.buggify;
@@ -107,6 +197,15 @@ impl Observer for Probes {
         let fires = on && site.enabled && site.rng.chance(FIRE_CHANCE);
         site.count.reached += 1;
         site.count.held += u64::from(fires);
+        drop(state);
+        if fires && self.control.trace().is_watched() {
+            self.control.note_of(
+                self.control.here().as_ref(),
+                "buggify",
+                [0, 0],
+                format_args!("{name}"),
+            );
+        }
         fires
     }
 }
