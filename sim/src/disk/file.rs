@@ -104,6 +104,8 @@ pub(crate) struct Content {
     /// Clean pages that were released from memory and not accessed since. Reads of them still
     /// return the cached bytes.
     cold: BTreeSet<u64>,
+    /// Whether a fault has ever changed or dropped written data.
+    is_faulty: bool,
 }
 
 impl Content {
@@ -211,6 +213,7 @@ impl Content {
 
     /// Writes a dirty page to the wrong position `onto` on the device.
     pub(crate) fn misdirect(&mut self, page: u64, onto: u64) {
+        self.is_faulty = true;
         if self.dirty.remove(&page) {
             self.commit_truncation();
             self.durable.misplace_page(page, &self.cache, onto);
@@ -260,6 +263,7 @@ impl Content {
 
     /// Marks a page as clean without writing it to the device.
     pub(crate) fn forget(&mut self, page: u64) {
+        self.is_faulty = true;
         self.dirty.remove(&page);
     }
 
@@ -312,6 +316,7 @@ impl Content {
 
     /// Flips one bit on the device. The cache also shows the flip unless the page is dirty.
     pub(crate) fn rot(&mut self, offset: u64, bit: u8) {
+        self.is_faulty = true;
         if offset < self.durable.len() {
             self.durable.flip(offset, bit);
             if !self.dirty.contains(&(offset / PAGE)) {
@@ -331,6 +336,23 @@ impl Content {
             evicted.copy_page(page, &self.cache);
         }
         self.cache = evicted;
+    }
+
+    /// Returns true if no fault has changed the file, dropped a write or made a page unreadable.
+    pub(crate) fn is_intact(&self) -> bool {
+        !self.is_faulty && self.bad.is_empty()
+    }
+
+    /// Returns true if all writes to `range` have reached the device.
+    pub(crate) fn is_durable(&self, range: &Range<u64>) -> bool {
+        self.dirty_in(range).into_iter().all(|page| {
+            // A write outside the range can have made the first or the last page dirty.
+            let from = range.start.max(page * PAGE);
+            let len = range.end.min((page + 1) * PAGE) - from;
+            len < PAGE
+                && from + len <= self.durable.len().min(self.len())
+                && self.cache.read(from, len) == self.durable.read(from, len)
+        })
     }
 
     pub(crate) fn is_dirty(&self, page: u64) -> bool {

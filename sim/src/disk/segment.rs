@@ -177,6 +177,17 @@ impl SegmentBackend for SimSegment {
         self.file.content().release(range);
     }
 
+    fn peek(&self, range: Range<u64>) -> Option<Bytes> {
+        let (content, len) = (self.file.content(), range.end.checked_sub(range.start)?);
+        (content.is_intact() && range.end <= content.len())
+            .then(|| content.read(range.start, len).into())
+    }
+
+    fn is_durable(&self, range: Range<u64>) -> Option<bool> {
+        let content = self.file.content();
+        content.is_intact().then(|| range.is_empty() || content.is_durable(&range))
+    }
+
     fn pin(&self, _pinned: bool) -> io::Result<()> {
         self.guard()
     }

@@ -285,3 +285,40 @@ fn only_the_named_task_starts_late_until_the_fault_ends() {
         assert_eq!(started.load(Ordering::Relaxed), 1 | 2 | 4);
     });
 }
+
+#[test]
+fn replica_states_are_compared_only_at_the_same_record() {
+    use runtime::probe::Occasion::{Applied, Loaded, Saved};
+    let compare = |reports: &[(&str, u64, runtime::probe::Occasion, &str)]| {
+        let world = World::new(1);
+        world.block_on(async {
+            for &(broker, position, occasion, value) in reports {
+                runtime::probe::report_state(broker, position, occasion, "topics", value);
+            }
+        });
+        (world.probes().state_comparisons(), world.probes().divergence())
+    };
+    let first = ("a", 8, Applied(1), "x");
+    let unrelated =
+        [("b", 8, Applied(1), "y"), ("a", 9, Applied(1), "y"), ("a", 8, Applied(2), "y")];
+    for other in unrelated {
+        assert_eq!(compare(&[first, other, first]), (1, None));
+    }
+    let divergence = compare(&[first, ("a", 8, Applied(1), "y")]).1.unwrap();
+    for expected in ["topics", "offset 8", "`x`", "`y`"] {
+        assert!(divergence.contains(expected), "{divergence}");
+    }
+    let load =
+        |value| compare(&[("a", 8, Saved, "x"), ("a", 8, Saved, "y"), ("a", 8, Loaded, value)]);
+    assert_eq!(load("x"), (1, None));
+    assert!(load("z").1.is_some());
+}
+
+#[test]
+fn simulator_assertions_are_evaluated_only_in_a_world() {
+    runtime::sim_assert!(false, "outside");
+    let world = World::new(1);
+    world.probes().record_assertions();
+    world.block_on(async { runtime::sim_assert!(false, "inside") });
+    assert!(world.probes().failed_assertion().is_some_and(|it| it.contains("inside")));
+}
