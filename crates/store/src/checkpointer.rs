@@ -137,6 +137,10 @@ impl Checkpointer {
         self.log.clock_steps().write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
         let written = self.disk.replace(&self.layout.checkpoint(), &page.encode()).await;
         written.map_err(CheckpointError::Checkpoint)?;
+        runtime::sim_assert!(
+            page.durable_to <= self.progress.position.reached(),
+            "a checkpoint covers undispatched records"
+        );
         self.checkpointed.raise_to(now.position);
         Ok(now.position)
     }

@@ -114,11 +114,23 @@ impl Progress {
         self.found_to.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Checks that the undispatched records before `end` are treated as recovered.
+    pub(crate) fn check_recovers_to(&self, end: u64) {
+        runtime::sim_assert!(
+            self.position.reached() >= end || *self.found_to() == Some(end),
+            "a new leader does not wait for dispatch to reach {end}"
+        );
+    }
+
     fn note_committed(&self, half: PhysicalOffset) {
         self.committed.lock().unwrap_or_else(PoisonError::into_inner).insert(half.0);
     }
 
     fn set(&self, snapshot: Snapshot) {
+        runtime::sim_assert!(
+            snapshot.position >= self.position.reached(),
+            "dispatch moved backwards"
+        );
         *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = snapshot;
         self.position.raise_to(snapshot.position);
     }
@@ -232,6 +244,9 @@ impl Dispatcher {
             match race(stop.stopped(), race(more, removals)).await {
                 Either::Right(Either::Left(Ok(())) | Either::Right(Ok(()))) => {}
                 _ => return,
+            }
+            if runtime::buggify!("store: dispatch is late") {
+                clock.sleep(WRITE_INTERVAL).await;
             }
             let caught_up = match self.remove_deleted_queues().await {
                 Ok(()) => self.catch_up(&clock, &stop).await,
@@ -437,6 +452,19 @@ impl Dispatcher {
         written?;
         self.at.index = committed?;
         reached.index = self.at.index;
+        runtime::sim_assert!(
+            self.unpublished.is_empty(),
+            "dispatch passed unpublished queue entries"
+        );
+        runtime::sim_assert!(
+            self.delay_events.is_empty(),
+            "dispatch passed unscheduled delayed messages"
+        );
+        runtime::sim_assert!(
+            self.unwritten.is_empty() || self.at.position > reached.position,
+            "dispatch passed unwritten queue entries"
+        );
+        runtime::sim_check!(self.log.check_watermarks());
         self.progress.set(reached);
         Ok(())
     }
@@ -523,6 +551,10 @@ impl Dispatcher {
 
     /// Buffers the queue entry of one record.
     fn record(&mut self, view: &View<'_>, tags: Option<&[u8]>) -> Result<(), DispatchError> {
+        runtime::sim_assert!(
+            self.at.position < self.log.visible().reached(),
+            "an invisible record was dispatched"
+        );
         if view.physical_offset.0 != self.at.position {
             return Err(
                 self.damaged(&format!("the record's offset field is {}", view.physical_offset))

@@ -162,6 +162,13 @@ impl Cleaner {
             if self.is_retained(&first) {
                 break;
             }
+            runtime::sim_check!(self.check_deletable(&first));
+            runtime::sim_assert!(
+                *reason != super::policy::Reason::Expired
+                    || self
+                        .has_expired_segment(conditions.now_ms.saturating_sub(policy.reserved_ms)),
+                "retention deleted a segment before it had expired"
+            );
             tracing::info!(base = first.base, ?reason, "deleting a CommitLog segment");
             if let Err(error) = self.log.remove_first().await {
                 self.failed("a CommitLog segment", error)?;
@@ -218,6 +225,55 @@ impl Cleaner {
                 Err(self.log.poison(&format!("failed to fsync the removal of {what}: {error}")))
             }
         }
+    }
+
+    /// Checks that neither recovery, a snapshot nor a delayed message needs `segment`.
+    fn check_deletable(&self, segment: &Segment) {
+        let (end, index) = (segment.end(), self.delays.index());
+        let retained = *self.state.retain_from.lock().unwrap_or_else(PoisonError::into_inner);
+        runtime::sim_assert!(
+            retained.is_none_or(|from| end <= from),
+            "retention passed the snapshot"
+        );
+        runtime::sim_assert!(
+            end <= self.checkpointer.checkpointed().reached(),
+            "retention passed the checkpoint"
+        );
+        runtime::sim_assert!(
+            end <= self.log.flushed().reached(),
+            "retention passed the flushed offset"
+        );
+        runtime::sim_assert!(
+            end <= self.log.visible().reached(),
+            "retention passed the commit point"
+        );
+        runtime::sim_assert!(
+            end <= self.delays.saved_to(),
+            "retention passed the saved delay index"
+        );
+        for offset in index.pending_in_memory(segment.base..end) {
+            let is_needed = |record: bytes::Bytes| {
+                let is_valid = |view: View<'_>| {
+                    message::record::body_crc(view.body) == view.body_crc
+                        && view.checksum(&record) != message::record::Checksum::Mismatch
+                };
+                View::parse(&record).is_ok_and(is_valid) && !index.router().drops(&record)
+            };
+            runtime::sim_assert!(
+                !self.log.peek(offset..end).is_some_and(is_needed),
+                "retention deleted the pending delayed message at {offset}"
+            );
+        }
+    }
+
+    /// Returns false if no segment after the oldest starts with a record from before `cutoff_ms`,
+    /// as far as the simulator can determine.
+    fn has_expired_segment(&self, cutoff_ms: u64) -> bool {
+        let segments = self.log.segments().all();
+        segments.iter().skip(1).filter(|it| it.base < self.log.peek_end()).any(|segment| {
+            let bytes = self.log.peek(segment.base..segment.end()).unwrap_or_default();
+            !View::parse(&bytes).is_ok_and(|view| view.store_timestamp >= cutoff_ms)
+        })
     }
 
     fn conditions(&self) -> Conditions {

@@ -270,6 +270,11 @@ impl Appender<'_> {
         if !queue.is_storable() {
             return Err(AppendError::Topic { topic: queue.topic().into() });
         }
+        runtime::sim_assert!(
+            !has_queue_offset || queue.next_offset() >= queue.min_offset() || !self.log.is_intact(),
+            "a message was appended before the start of {:?}",
+            message.queue
+        );
         self.write_record(&mut fields, len)?;
         // Advance the queue offset last, so that a rejected message does not consume one.
         if has_queue_offset {
@@ -327,6 +332,13 @@ impl Appender<'_> {
     /// Writes a record of `len` bytes at the log tail and sets its physical offset in `fields`.
     #[inline]
     fn write_record(&mut self, fields: &mut Fields<'_>, len: u64) -> Result<(), AppendError> {
+        runtime::sim_assert!(!self.tail.is_copy, "a follower appended its own record");
+        runtime::sim_assert!(!self.is_stale, "a role appended a record after it had ended");
+        runtime::sim_assert!(self.tail.refusal.is_none(), "a failed store appended a record");
+        runtime::sim_assert!(
+            self.tail.end >= self.log.appended.reached(),
+            "an append overwrites a record"
+        );
         let required_end = self.tail.end + len + BLANK_HEAD_LEN;
         if required_end > self.tail.segment.end() {
             self.roll(len)?;
@@ -404,6 +416,7 @@ impl Appender<'_> {
 
     /// Moves the tail to the start of `next`.
     pub(super) fn enter(&mut self, next: Segment) -> Result<(), AppendError> {
+        runtime::sim_assert!(next.base == self.tail.segment.end(), "the log skipped a segment");
         self.write_staged()?;
         self.tail.end = next.base;
         self.tail.allocated = next.allocated_to();

@@ -50,6 +50,10 @@ impl CommitLog {
         })?;
         tracing::info!(to = unsynced_tail.to, "the recovered log tail is durable");
         self.flushed.raise_to(unsynced_tail.to);
+        runtime::sim_assert!(
+            self.is_on_device(unsynced_tail.from..unsynced_tail.to) || !self.is_intact(),
+            "the recovered log tail is not durable"
+        );
         Ok(())
     }
 
@@ -78,6 +82,11 @@ impl CommitLog {
         }
         runtime::always!(to <= self.committed.reached(), "unwritten data was marked as flushed");
         self.flushed.raise_to(to);
+        runtime::sim_assert!(
+            self.is_on_device(from..to),
+            "the flushed range {from}..{to} is not durable"
+        );
+        runtime::sim_check!(self.check_watermarks());
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 mod allocate;
 mod append;
+mod checks;
 mod combine;
 mod commit;
 mod corruption;

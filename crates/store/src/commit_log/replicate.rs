@@ -264,6 +264,10 @@ impl Appender<'_> {
         deleted: &Deleted,
         bytes: &[u8],
     ) -> Result<usize, CopyError> {
+        runtime::sim_assert!(
+            !self.log.tenure().has_ended(),
+            "a record was replicated between two roles"
+        );
         self.leave_full_segment()?;
         let (at, segment_end) = (self.tail.end, self.tail.segment.end());
         let view = match View::parse(bytes) {

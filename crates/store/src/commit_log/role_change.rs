@@ -31,6 +31,10 @@ impl CommitLog {
         let _current = self.tenure();
         if !tenure.has_ended() {
             self.agree(to);
+            runtime::sim_assert!(
+                _current.number == tenure.number,
+                "a replaced role advanced the commit point"
+            );
             promised.raise_to(agreed.reached());
         }
     }
@@ -66,6 +70,11 @@ impl CommitLog {
 
     /// Starts a tenure after the previous tenure has ended. Returns `None` if the store has failed.
     pub(crate) fn begin_tenure(&self, copies: Copies) -> Option<Arc<Tenure>> {
+        runtime::sim_assert!(self.tenure().has_ended(), "two roles overlap");
+        runtime::sim_assert!(
+            self.tenure().promised.as_ref().is_none_or(|it| it.closed().is_some()),
+            "requests still wait for the commit point of the previous role"
+        );
         let mut tail = self.locked();
         if tail.refusal.is_some() {
             return None;

@@ -78,6 +78,14 @@ impl StateFeed {
 
     /// Queues an entry that ends at `end`. Call this under the append lock.
     pub(super) fn push(&self, end: u64, entry: StateEntry) {
+        runtime::sim_assert!(
+            self.locked().entries.back().is_none_or(|(last, _)| *last < end),
+            "the state record that ends at {end} was queued out of order"
+        );
+        runtime::sim_assert!(
+            end > self.locked().live_from,
+            "a state record is both replayed and queued"
+        );
         let mut queued = self.locked();
         if queued.reader.is_some() {
             queued.entries.push_back((end, entry));

@@ -59,10 +59,14 @@ impl StateReader {
                         queued.entries.pop_front_if(|(end, _)| *end <= visible)
                     {
                         if end > self.position {
+                            runtime::sim_check!(
+                                self.log.check_feed_entry(self.position..end, &entry)
+                            );
                             self.position = end;
                             return Ok(Some(entry));
                         }
                     }
+                    runtime::sim_check!(self.log.check_no_state_record(self.position..visible));
                     self.position = self.position.max(visible);
                     return Ok(None);
                 }
@@ -103,6 +107,10 @@ impl StateReader {
 
     /// Scans the log on disk and returns the first entry before `limit`.
     async fn replay(&mut self, limit: u64) -> io::Result<Option<StateEntry>> {
+        runtime::sim_assert!(
+            limit <= self.log.visible().reached(),
+            "a replay reads invisible records"
+        );
         let log = self.log.clone();
         let mut examined = None;
         while self.position < limit {
@@ -146,6 +154,7 @@ impl StateReader {
 
     /// Advances to `to` and returns the skipped range as a corrupt entry.
     fn skip_to(&mut self, to: u64) -> StateEntry {
+        runtime::sim_assert!(to > self.position, "the state reader skipped backwards to {to}");
         StateEntry::Corrupt(std::mem::replace(&mut self.position, to)..to)
     }
 }

@@ -567,6 +567,10 @@ impl Queue {
     /// Durably removes the oldest file. The file is unregistered before it is unlinked, so that a
     /// reader that gets `NotFound` knows it was deleted.
     pub(super) async fn remove_first(&self, first: Span) -> Result<(), RemoveError> {
+        runtime::sim_assert!(
+            first.end_offset() <= self.min_offset(),
+            "retention removed live queue entries"
+        );
         self.write_spans().retain(|span| *span != first);
         if let Err(error) = self.unlink(&first).await {
             self.write_spans().insert(0, first);

@@ -167,6 +167,23 @@ impl DelayIndex {
         self.changed.raise_to(self.changed.reached() + 1);
     }
 
+    /// Checks that delivery waits for the records before `end`.
+    pub(crate) fn check_recovers_to(&self, end: u64) {
+        runtime::sim_assert!(
+            self.is_catching_up() == (self.position() < end),
+            "a new leader's delay index does not wait for exactly the records before {end}"
+        );
+    }
+
+    /// Returns the log offsets in `range` of the pending messages that are not in a run.
+    pub(crate) fn pending_in_memory(&self, range: std::ops::Range<u64>) -> Vec<u64> {
+        let state = self.state();
+        let failing = state.failing.values().map(|failing| &failing.entry);
+        let all = state.waiting.iter().chain(state.taken.values()).chain(failing);
+        let offsets = all.filter(|entry| !state.is_below(entry)).map(|entry| entry.physical);
+        offsets.filter(|at| range.contains(at) && !state.done.contains(at)).collect()
+    }
+
     /// Returns the router that selects the destinations of the messages.
     pub(crate) fn router(&self) -> &Router {
         &self.router
@@ -319,6 +336,7 @@ impl DelayIndex {
                 }
             }
         }
+        runtime::sim_check!(state.check_deliverable(&due));
         due
     }
 
@@ -631,6 +649,29 @@ impl State {
         let has_failed = self.failing.remove(&physical).is_some();
         if !was_taken && !has_failed && physical >= self.floor {
             self.done.insert(physical);
+        }
+    }
+
+    /// Checks the entries that are about to be delivered.
+    fn check_deliverable(&self, due: &[Entry]) {
+        for entry in due {
+            let at = entry.physical;
+            runtime::sim_assert!(
+                self.taken.contains_key(&at),
+                "a save would omit the delayed message at {at}"
+            );
+            runtime::sim_assert!(
+                !self.held.contains(&at),
+                "the delayed message at {at} is being recalled or copied"
+            );
+            runtime::sim_assert!(
+                !self.done.contains(&at),
+                "the delayed message at {at} was already delivered"
+            );
+            runtime::sim_assert!(
+                !self.waiting.contains(entry),
+                "the delayed message at {at} is scheduled twice"
+            );
         }
     }
 

@@ -189,6 +189,30 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
 
     let log = Arc::new(CommitLog::new(disk.clone(), clock.clone(), config.clone(), opened));
     let queues = Arc::new(queues);
+    runtime::sim_check!(log.check_role_start(&queues, from));
+    runtime::sim_check!(log.check_queue_ends(&queues, from));
+    runtime::sim_assert!(end <= limit, "recovery kept records after the truncation offset {limit}");
+    runtime::sim_assert!(
+        from <= checkpointed,
+        "dispatch would skip the records after {checkpointed}"
+    );
+    runtime::sim_assert!(
+        log.is_on_device(checkpointed..log.flushed().reached()),
+        "recovered records are marked as flushed but are not durable"
+    );
+    runtime::sim_assert!(
+        config.shows_found
+            || config.copies == Copies::Ignored
+            || log.visible().reached() <= checkpointed,
+        "recovery made records visible that may not be committed"
+    );
+    runtime::sim_assert!(
+        log.segments().last().is_some_and(|last| last.base <= end),
+        "recovery kept a segment after the log's end {end}"
+    );
+    if unclean {
+        runtime::sim_check!(log.check_tail_is_zeroed());
+    }
     let store_timestamp = times.physic.min(times.logics);
     create_parent(disk, layout, &layout.checkpoint()).await?;
     if checkpoint.is_none() || is_cut {

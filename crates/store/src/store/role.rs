@@ -49,8 +49,29 @@ impl Store {
             });
             self.0.agreeing.get_or_init(|| task);
         }
+        runtime::sim_check!(self.check_new_role(copies));
         runtime::sometimes!("store: the role changed without a restart");
         Ok(Some(Store(self.0.clone(), tenure)))
+    }
+
+    /// Checks that a role change has established the same state as recovery.
+    fn check_new_role(&self, copies: Copies) {
+        let Shared { log, queues, progress, delays, checkpointer, .. } = &*self.0;
+        let (dispatched, end) = (progress.position.reached(), log.peek_end());
+        log.check_role_start(queues, dispatched);
+        runtime::sim_assert!(
+            !self.is_truncation_pending(),
+            "a role began before a pending truncation"
+        );
+        runtime::sim_assert!(
+            checkpointer.checkpointed().reached() <= end,
+            "the checkpoint is beyond the log"
+        );
+        if copies != Copies::Followed {
+            log.check_queue_ends(queues, dispatched);
+            progress.check_recovers_to(end);
+            delays.index().check_recovers_to(end);
+        }
     }
 
     /// Returns true if the role of this handle has ended.
@@ -100,6 +121,11 @@ impl Store {
             }
             progress.truncate(to, queues);
             delays.index().truncate(to);
+            runtime::sim_assert!(
+                log.peek_end() == to,
+                "the log does not end at its truncation offset {to}"
+            );
+            runtime::sim_check!(log.check_tail_is_zeroed());
             disk.remove_file(&plan).await?;
             disk.sync_dir(parent(&plan)).await?;
             runtime::sometimes!("store: the log was truncated without a restart");

@@ -32,6 +32,13 @@ impl Store {
         offsets.filter(|(_, next)| *next > 0).collect()
     }
 
+    /// Returns true if the log ends at `end` and has no corruption. Only the simulator's checks use
+    /// this method, which returns false on a real disk.
+    #[doc(hidden)]
+    pub fn is_intact_and_ends_at(&self, end: u64) -> bool {
+        self.0.log.peek_end() == end && self.0.log.is_intact()
+    }
+
     /// Returns a reader of the state records from log offset `from`, which must be a record boundary
     /// and may be beyond the log's end. The new reader replaces the previous reader.
     pub fn state_reader(&self, from: u64) -> StateReader {
