@@ -275,6 +275,7 @@ impl Ha {
             known.for_clients.clone_from(&welcome.address);
             known.outage_log.end();
         }
+        runtime::sim_check!(self.check_following(&hello, &welcome));
         runtime::sometimes!("ha: a follower saved its leader's epochs");
         tracing::info!(master, from = hello.end, "following the master");
         let (mut from, mut to) = split(stream);
@@ -287,6 +288,35 @@ impl Ha {
             Either::Left(ended) => ended,
             Either::Right(ended) => Ok(ended?),
         }
+    }
+
+    /// Checks that this follower may append the log of the leader that sent `welcome`.
+    fn check_following(&self, hello: &Hello, welcome: &Welcome) {
+        let store = &self.0.store;
+        runtime::sim_assert!(!self.0.config.leads, "a leader follows another leader");
+        runtime::sim_assert!(
+            self.state().epochs == welcome.epochs,
+            "a follower lacks its leader's epochs"
+        );
+        runtime::sim_assert!(
+            !store.is_truncation_pending(),
+            "a follower appends to a divergent log"
+        );
+        runtime::sim_assert!(
+            store.appended().reached() <= hello.end,
+            "the log grew during the handshake"
+        );
+        runtime::sim_assert!(
+            !welcome.epochs.is_older_than(&hello.epochs),
+            "a follower accepted a stale leader"
+        );
+        let common =
+            welcome.epochs.common(welcome.end.unwrap_or(u64::MAX), &hello.epochs, hello.end);
+        runtime::sim_assert!(
+            hello.first == hello.end || common == Some(hello.end),
+            "a follower's log ends at {}, but matches its leader's only up to {common:?}",
+            hello.end
+        );
     }
 
     /// Receives the snapshot that follows the handshake and installs it durably.
@@ -348,6 +378,10 @@ impl Ha {
              cut/"
         );
         runtime::sometimes!("ha: a slave's log was cut");
+        runtime::sim_assert!(
+            common < hello.end,
+            "a follower truncates a log that has not diverged"
+        );
         store.cut_at_next_open(common).await?;
         Err(FollowError::Changed)
     }
@@ -484,6 +518,14 @@ impl Ha {
             runtime::always!(
                 held <= store.held().reached(),
                 "a slave acknowledged data before it was durable"
+            );
+            runtime::sim_assert!(
+                shared
+                    .election
+                    .as_ref()
+                    .zip(following)
+                    .is_none_or(|(election, it)| election.leader().0 == it.term),
+                "a follower acknowledged data in a term that has ended"
             );
             let is_full = store.disk_full().is_some();
             frame::write(to, &Frame::Ack { appended, held, is_full }).await?;

@@ -239,6 +239,10 @@ impl Ha {
         epoch: u64,
         first_ack_within: Duration,
     ) -> io::Result<()> {
+        runtime::sim_assert!(
+            self.0.config.leads != hello.recovers_tail,
+            "a follower served another follower"
+        );
         let replicas = &self.0.replicas;
         let connection = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
         let (from, mut to) = split(stream);
@@ -248,6 +252,7 @@ impl Ha {
             replicas.join(connection, hello.id, &hello.address, hello.end);
             tracing::info!(slave = hello.address, from = hello.end, "a slave connected");
         }
+        runtime::sim_check!(replicas.check_joined(connection));
         let receiving = async {
             let mut timeout = first_ack_within;
             loop {
@@ -340,6 +345,16 @@ impl Ha {
                 }
             }
             let commit_point = store.visible().reached();
+            runtime::sim_assert!(
+                commit_point <= store.held().reached(),
+                "the leader sent a commit point beyond its own log"
+            );
+            runtime::sim_assert!(
+                part.as_ref().is_none_or(
+                    |(Part::Records { from, .. } | Part::Damaged { from, .. })| *from == at
+                ),
+                "the replication stream does not continue at {at}"
+            );
             match part {
                 Some(Part::Records { from, bytes, next }) => {
                     if !bytes.is_empty() {

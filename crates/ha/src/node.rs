@@ -297,6 +297,14 @@ impl Ha {
         self.update_state(|state| state.epochs.begin_term(term, writer, log)).await?;
         runtime::sometimes!("ha: a leader began its epoch");
         self.0.replicas.lead(term, log.1);
+        runtime::sim_assert!(
+            self.epoch() == crate::epochs::Epochs::of_term(term),
+            "the leader of term {term} writes in another epoch"
+        );
+        runtime::sim_assert!(
+            self.state().epochs.last().is_some_and(|it| it.writer == writer && it.start <= log.1),
+            "the leader of term {term} did not start its own epoch"
+        );
         tracing::info!(term, start = log.1, "this member is now the leader");
         Ok(true)
     }
@@ -304,6 +312,10 @@ impl Ha {
     /// Starts the replication tasks for this broker's role. The broker's tables must already be
     /// loaded.
     pub fn begin(&self) {
+        runtime::sim_assert!(
+            self.0.election.is_none() || self.0.config.leads == self.0.replicas.leads().is_some(),
+            "a replica's role disagrees with its term"
+        );
         self.0.begun.stop();
         if let Some(election) = &self.0.election {
             self.spawn("ha.obey", self.clone().watch_election(election.clone()));

@@ -155,9 +155,14 @@ impl Replicas {
     /// Records that this member leads `term`, whose epoch starts at `start`. All followers must
     /// reconnect, because their acknowledgements from an earlier term do not apply to this term.
     pub(crate) fn lead(&self, term: u64, start: u64) {
+        runtime::sim_assert!(
+            self.leads() < Some(term),
+            "a leader started term {term} twice or out of order"
+        );
         let since = self.clock.monotonic();
         self.followers().clear();
         *self.leadership() = Some(Leadership { term, start, since, is_settled: false });
+        runtime::sim_assert!(self.followers().is_empty(), "acknowledgements outlived their term");
     }
 
     fn leadership(&self) -> MutexGuard<'_, Option<Leadership>> {
@@ -254,6 +259,11 @@ impl Replicas {
                 return false;
             }
             let now = self.clock.monotonic();
+            runtime::sim_assert!(
+                held >= follower.held,
+                "the leader counted offset {} for a follower that has stored only {held}",
+                follower.held
+            );
             (follower.appended, follower.held, follower.acked_at) = (appended, held, now);
             follower.has_caught_up |= end - appended <= CAUGHT_UP_LAG_MAX;
             follower.behind_since = match appended < end {
@@ -315,11 +325,47 @@ impl Replicas {
                 if let Some(lead) = self.leadership().as_mut() {
                     lead.is_settled = true;
                 }
+                runtime::sim_check!(self.check_commit(replicated));
                 self.store.agree(replicated);
             }
             return;
         }
         self.store.agree(if in_sync < others { u64::MAX } else { replicated });
+    }
+
+    /// Checks that an elected leader may commit up to `offset`.
+    fn check_commit(&self, offset: u64) {
+        let Some(election) = &self.election else { return };
+        let (lead, followers) = (*self.leadership(), self.followers());
+        runtime::sim_assert!(
+            lead.is_some_and(|lead| lead.term == election.leader().0),
+            "a deposed leader committed offset {offset}"
+        );
+        runtime::sim_assert!(
+            lead.is_some_and(|lead| lead.start <= offset),
+            "offset {offset} was committed before a quorum had reached the leader's epoch"
+        );
+        let stored = followers.values().filter(|it| it.held >= offset).map(|it| it.id as u64);
+        let voters: std::collections::BTreeSet<u64> =
+            stored.filter(|id| election.votes(*id) && *id != election.id()).collect();
+        runtime::sim_assert!(
+            offset == 0 || voters.len() + 1 >= election.majority(),
+            "offset {offset} was committed with only the followers {voters:?}"
+        );
+    }
+
+    /// Checks the entry of a follower that has connected but has not acknowledged anything.
+    pub(crate) fn check_joined(&self, connection: u64) {
+        let followers = self.followers();
+        let Some(joined) = followers.get(&connection) else { return };
+        runtime::sim_assert!(
+            joined.held == 0,
+            "a follower's log was counted before its acknowledgement"
+        );
+        runtime::sim_assert!(
+            followers.values().filter(|it| it.address == joined.address).count() == 1,
+            "a follower is counted twice"
+        );
     }
 
     /// Returns true if enough slaves have the log up to `end`. Always returns true for asynchronous
