@@ -116,6 +116,14 @@ impl Broker {
         self.role.drain().await;
         self.role.stop().await;
         old.deduplicator.iter().for_each(|deduplicator| deduplicator.clear());
+        runtime::sim_assert!(
+            old.draining.is_stopped(),
+            "the requests of the previous role are still held"
+        );
+        runtime::sim_assert!(
+            !old.log.is_leading(),
+            "the previous role can still acknowledge changes"
+        );
         match self.start_next_role(&old.store).await {
             Ok(Some(role)) => self.role = role,
             Ok(None) => return false,

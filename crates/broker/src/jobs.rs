@@ -50,6 +50,8 @@ pub(crate) async fn write_snapshots(state: Arc<State>) {
     let quarantine = state.store.quarantine_changes();
     let mut quarantine_seen = quarantine.reached();
     loop {
+        let interval =
+            if runtime::buggify!("broker: a snapshot is early") { interval / 8 } else { interval };
         let far = state.store.visible().wait(state.store.visible().reached() + SNAPSHOT_DISTANCE);
         // Changes in a corrupt range remain only in memory until the next snapshot.
         let due = race(far, quarantine.wait(quarantine_seen + 1));
@@ -135,6 +137,10 @@ pub(crate) async fn sample_statistics(state: Arc<State>) {
 /// Delivers delayed messages when they are due.
 pub(crate) async fn deliver_delayed(state: Arc<State>) {
     if becomes_ready(&state).await {
+        runtime::sim_assert!(
+            state.log.is_ready(),
+            "delayed messages are delivered from an outdated state"
+        );
         let delivered = state.machine.compat_files.delivered();
         state.store.keep_delivering(&delivered, &state.draining).await;
     }
@@ -226,6 +232,10 @@ pub(crate) async fn unregister(
 /// Checks pending transactions until shutdown.
 pub(crate) async fn check_transactions(state: Arc<State>) {
     if becomes_ready(&state).await {
+        runtime::sim_assert!(
+            state.log.is_ready(),
+            "transactions are loaded from an outdated state"
+        );
         transactions::run_checks(&state.transaction_context()).await;
     }
 }

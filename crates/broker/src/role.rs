@@ -80,6 +80,7 @@ impl RunningRole {
             }
             (state, _) => Arc::new(state?),
         };
+        runtime::sim_check!(check_new_role(&state));
         tables.set(&state);
         let applier_stop = Stop::new();
         let applying = jobs::apply_records(state.clone(), applier_stop.clone());
@@ -211,4 +212,30 @@ async fn new_state(
         draining: Stop::new(),
         config,
     })
+}
+
+/// Checks that the state of a new leader describes a prefix of its log.
+fn check_new_role(state: &State) {
+    if state.config.is_slave() {
+        return;
+    }
+    let (lineage, start) = (*state.machine.lineage.lock(), state.log.start());
+    runtime::sim_assert!(
+        start == state.store.appended().reached(),
+        "a new leader would not wait for all records of earlier leaders"
+    );
+    runtime::sim_assert!(lineage.base.is_some(), "a leader's state has no base");
+    runtime::sim_assert!(
+        lineage.positions.max() <= start,
+        "a leader would skip its own state records"
+    );
+    runtime::sim_assert!(
+        state.machine.applied.reached() <= start,
+        "a leader's state is ahead of its log"
+    );
+    runtime::sim_assert!(
+        !state.store.is_truncation_pending(),
+        "a leader's log is about to be truncated"
+    );
+    state.machine.offsets.lock().check_no_redirections();
 }

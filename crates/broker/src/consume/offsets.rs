@@ -342,6 +342,55 @@ impl Offsets {
     }
 }
 
+/// The simulator-only reports and checks.
+impl Offsets {
+    /// Returns the name and the contents of each part that is equal on all replicas.
+    pub(crate) fn replicated(&self) -> [(&'static str, &dyn std::fmt::Debug); 3] {
+        [
+            ("consumer offsets", &self.stored.offset_table),
+            ("pending resets", &self.extra.pending_resets),
+            ("POP states", &self.extra.pops),
+        ]
+    }
+
+    /// Returns the number of subscriptions and leases.
+    pub(crate) fn entry_count(&self) -> usize {
+        let pops = self.extra.pops.values().flat_map(BTreeMap::values);
+        self.stored.offset_table.len() + pops.map(|it| it.leases.len()).sum::<usize>()
+    }
+
+    /// Checks that each POP state agrees with its group's committed offset.
+    pub(crate) fn check_pop_states(&self) {
+        for (key, queues) in &self.extra.pops {
+            for (id, state) in queues {
+                let (first, last) = (state.leases.first_key_value(), state.leases.last_key_value());
+                let oldest = first.map_or(state.next, |(offset, _)| *offset);
+                runtime::sim_assert!(
+                    find(&self.stored.offset_table, key, *id) == Some(oldest as i64),
+                    "the offset of {key}/{id} is not at its oldest unacknowledged message {oldest}"
+                );
+                runtime::sim_assert!(
+                    first.is_none_or(|(_, lease)| !lease.is_acknowledged),
+                    "an acknowledged message blocks {key}/{id}"
+                );
+                runtime::sim_assert!(
+                    last.is_none_or(|(offset, _)| *offset < state.next),
+                    "{key}/{id} has a lease on a message that it has not popped"
+                );
+                runtime::sim_assert!(
+                    find(&self.extra.pending_resets, key, *id).is_none(),
+                    "{key}/{id} has both leases and a pending reset"
+                );
+            }
+        }
+    }
+
+    /// Checks that a new leader will redirect the consumers of all pending resets.
+    pub(crate) fn check_no_redirections(&self) {
+        runtime::sim_assert!(self.redirected.is_empty(), "a redirection outlived its role");
+    }
+}
+
 fn find(table: &QueueTable, key: &str, queue_id: i32) -> Option<i64> {
     table.get(key)?.get(&queue_id).copied()
 }

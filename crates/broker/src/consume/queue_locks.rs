@@ -77,7 +77,41 @@ impl QueueLocks {
         if !self.is_loaded {
             self.load(&log.machine().extras.lock().locks);
         }
+        runtime::sim_check!(self.check_against(log));
         self
+    }
+
+    /// Checks that the leases agree with the committed owners.
+    fn check_against(&self, log: &StateLog) {
+        runtime::sim_assert!(
+            !log.is_leading() || log.is_ready(),
+            "locks are served from an outdated state"
+        );
+        let count: usize = self.held.values().map(BTreeMap::len).sum();
+        runtime::sim_assert!(
+            self.vacancies == LEASES_MAX.saturating_sub(count),
+            "the lock count is wrong"
+        );
+        if !log.is_quiescent() {
+            return;
+        }
+        let owners = &log.machine().extras.lock().locks;
+        runtime::sim_assert!(
+            owners.all().count() == count,
+            "the leader and the log have different locks"
+        );
+        for (group, (topic, name, id), client) in owners.all() {
+            let queue = MessageQueue::new(topic.as_str(), name.as_str(), *id);
+            let lease = self.held.get(group).and_then(|held| held.get(&queue));
+            runtime::sim_assert!(
+                lease.is_some_and(|it| it.client == *client),
+                "the leader lacks the lock of {client} on {topic}/{id}"
+            );
+        }
+        runtime::sim_assert!(
+            self.is_incomplete || owners.promotions >= self.promotions,
+            "a promoted slave ignores the locks that its master may have granted"
+        );
     }
 
     fn may_grant(&self, now: Monotonic) -> bool {
@@ -114,6 +148,12 @@ impl QueueLocks {
             };
             let old =
                 held.insert(queue.clone(), Lease { client: owner.clone(), renewed: now, granted });
+            runtime::sim_assert!(
+                old.as_ref().is_none_or(
+                    |it| it.client == owner || now.since(it.renewed.max(self.since)) >= lease
+                ),
+                "a lock changed its owner before its lease had expired"
+            );
             self.vacancies -= usize::from(old.is_none());
             acquired.push((queue, granted));
         }

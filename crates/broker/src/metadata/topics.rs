@@ -72,6 +72,17 @@ impl Topics {
         self.configs.values().cloned().collect()
     }
 
+    /// Returns the topics in name order, except those that a broker derives from its configuration.
+    pub(crate) fn replicated(&self, config: &BrokerConfig) -> Vec<Arc<TopicConfig>> {
+        let (mut all, system) = (self.all(), system_topics(config));
+        all.retain(|it| {
+            ![topic::AUTO_CREATE, topic::TRACE].contains(&it.topic_name.as_str())
+                && system.iter().all(|system| system.topic_name != it.topic_name)
+        });
+        all.sort_by(|a, b| a.topic_name.cmp(&b.topic_name));
+        all
+    }
+
     /// Returns the number of changes since startup that a registration must include.
     pub(crate) fn version(&self) -> u64 {
         self.version

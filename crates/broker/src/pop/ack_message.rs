@@ -106,6 +106,10 @@ impl Outcome {
         if let Some(ticket) = self.ticket {
             wait_until_durable(cx, ticket).await?;
         }
+        runtime::sim_assert!(
+            !cx.log.is_leading() || self.ticket.is_none_or(|it| cx.log.is_applied(it)),
+            "an acknowledgement was confirmed before it was committed"
+        );
         if self.has_stale_handle { Err(stale_handle()) } else { Ok(()) }
     }
 }
@@ -144,6 +148,14 @@ async fn acknowledge(
             wake(cx, queue);
         }
     }
+    runtime::sim_assert!(
+        offsets.iter().all(|it| !matches!(leases.check(*it, handle.popped_ms), Handle::Valid(_))),
+        "a lease survived its acknowledgement"
+    );
+    runtime::sim_assert!(
+        offsets.is_empty() || outcome.has_stale_handle || outcome.ticket.is_some(),
+        "an acknowledgement succeeds without waiting for the log"
+    );
     Ok(())
 }
 
@@ -173,6 +185,10 @@ pub(crate) async fn change_time(cx: &PopContext<'_>, request: &RemotingCommand) 
         }
         return Err(refusal);
     }
+    runtime::sim_assert!(
+        !cx.log.is_leading() || cx.log.is_applied(ticket),
+        "a receipt handle was returned before it was committed"
+    );
     // Clients compute the deadline as the sum of the pop time and the invisible time.
     let age_ms = (lease.since_ms as i64).saturating_sub(lease.handle_ms).max(0);
     let response = ChangeInvisibleTimeResponseHeader {

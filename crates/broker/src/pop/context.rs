@@ -71,6 +71,15 @@ impl GroupQueue<'_> {
             let (now_ms, now) = (cx.clock.now_ms(), cx.clock.monotonic());
             all.insert(id, Leases::restore(committed.clone(), now_ms, now));
         }
+        runtime::sim_assert!(
+            !cx.log.is_leading() || cx.log.is_ready(),
+            "leases are loaded from an outdated state"
+        );
+        runtime::sim_assert!(
+            !cx.log.is_quiescent() || all.get(&id).is_some_and(|it| it.matches(committed)),
+            "the leader's leases {:?} differ from the committed {committed:?}",
+            all.get(&id).map(Leases::state)
+        );
         all.get_mut(&id)
     }
 
@@ -81,6 +90,7 @@ impl GroupQueue<'_> {
         leases: &mut Leases,
         update: Update,
     ) -> Result<Ticket, Refusal> {
+        runtime::sim_check!(leases.check_update(&update, cx.clock.monotonic()));
         let action = Action::Update(update.clone());
         let ticket = self.queue_change(cx, leases.state().generation, action)?;
         leases.apply(&update, cx.clock.monotonic());

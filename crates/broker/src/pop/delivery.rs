@@ -139,6 +139,12 @@ pub(crate) async fn lease_messages(
         let id = selection.queue.queue_id();
         let Some(leases) = all.get_mut(&id) else { continue };
         selection.add_leases(pop, group, found.handle_ms, now_ms);
+        runtime::sim_check!(leases.check_delivery(
+            pop.mode,
+            &selection.delivered,
+            &selection.update,
+            cx.clock.monotonic()
+        ));
         if selection.update != leases.new_update() {
             match queue_of(pop, id).update(cx, leases, selection.update) {
                 Ok(ticket) => found.ticket = Some(ticket),
@@ -156,6 +162,14 @@ pub(crate) async fn lease_messages(
         found.rest += selection.queue.max_offset().0.saturating_sub(leases.state().next);
         found.wakeups.watch(selection.queue, leases, pop.mode);
     }
+    runtime::sim_assert!(
+        found.count <= pop.count_max,
+        "a pop returns more messages than requested"
+    );
+    runtime::sim_assert!(
+        found.count == 0 || found.ticket.is_some(),
+        "a pop returns messages without a record"
+    );
     match failure {
         Some(refusal) if found.count == 0 => Err(refusal),
         _ => Ok(found),
@@ -309,9 +323,17 @@ impl Selection {
         is_dead: bool,
         budget: &mut Budget,
     ) -> Result<(), Refusal> {
+        runtime::sim_assert!(
+            !is_dead || lease.deliveries.saturating_sub(1) > retry::retries_max(group),
+            "a message with {lease:?} became a dead letter before its last retry"
+        );
         let read = read_leased(cx, &self.queue, offset).await?;
         let earlier = lease.deliveries.saturating_sub(1);
         let Some(record) = redelivered_record(&read, offset, earlier) else {
+            runtime::sim_assert!(
+                offset < self.queue.max_offset().0 || self.queue.is_caught_up(),
+                "the lease of offset {offset} was dropped before dispatch had reached its message"
+            );
             // The message has been deleted from the store.
             self.update.remove.push(offset);
             return Ok(());

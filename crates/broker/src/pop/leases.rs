@@ -14,6 +14,8 @@ use crate::pop::state::{Lease, PopState, Update};
 /// The maximum number of unacknowledged messages per group and queue, which bounds the size of the
 /// state. At the limit, no new messages are delivered.
 const LEASES_MAX: usize = 250_000;
+/// The maximum number of leases that one simulator-only check visits.
+const CHECKED_MAX: usize = 64;
 
 /// One group's leases in one queue.
 #[derive(Debug)]
@@ -56,6 +58,11 @@ impl Leases {
         };
         let deadlines: BTreeMap<_, _> = pending.map(deadline).collect();
         let by_deadline = deadlines.iter().map(|(offset, at)| (*at, *offset)).collect();
+        runtime::sim_assert!(
+            deadlines.iter().all(|(offset, at)| at.since(now)
+                <= Duration::from_millis(state.leases[offset].invisible_ms)),
+            "a restored lease outlasts its invisible time"
+        );
         Self { state, deadlines, by_deadline }
     }
 
@@ -80,6 +87,7 @@ impl Leases {
             self.set_deadline(*offset, None);
         }
         self.state.apply(update);
+        runtime::sim_check!(self.check_indexes());
     }
 
     fn set_deadline(&mut self, offset: u64, deadline: Option<Monotonic>) {
@@ -149,6 +157,126 @@ impl Leases {
     /// all of its updates.
     pub(crate) fn is_idle(&self, committed: &PopState) -> bool {
         self.state.leases.is_empty() && self.state == *committed
+    }
+}
+
+/// The simulator-only checks.
+impl Leases {
+    /// Returns true if this view equals `committed`, comparing at most [`CHECKED_MAX`] leases.
+    pub(crate) fn matches(&self, committed: &PopState) -> bool {
+        let PopState { generation, next, attempt_id, leases } = &self.state;
+        (*generation, *next, leases.len())
+            == (committed.generation, committed.next, committed.leases.len())
+            && *attempt_id == committed.attempt_id
+            && leases.iter().zip(&committed.leases).take(CHECKED_MAX).all(|(a, b)| a == b)
+    }
+
+    /// Checks that exactly the unacknowledged messages have deadlines.
+    fn check_indexes(&self) {
+        runtime::sim_assert!(
+            self.deadlines.len() == self.by_deadline.len(),
+            "the lease indexes differ in size"
+        );
+        for (offset, lease) in self.state.leases.iter().take(CHECKED_MAX) {
+            runtime::sim_assert!(
+                self.deadlines.contains_key(offset) != lease.is_acknowledged,
+                "the deadline of offset {offset} disagrees with {lease:?}"
+            );
+        }
+        for (at, offset) in self.by_deadline.iter().take(CHECKED_MAX) {
+            runtime::sim_assert!(
+                self.deadlines.get(offset) == Some(at),
+                "offset {offset} has two deadlines"
+            );
+            runtime::sim_assert!(
+                self.state.leases.contains_key(offset),
+                "offset {offset} has a deadline but no lease"
+            );
+        }
+    }
+
+    /// Checks an update that is about to be queued at `now`.
+    pub(crate) fn check_update(&self, update: &Update, now: Monotonic) {
+        for (offset, new) in &update.put {
+            runtime::sim_assert!(
+                new.failures < new.deliveries,
+                "{new:?} has more failures than redeliveries"
+            );
+            let Some(old) = self.state.leases.get(offset) else {
+                runtime::sim_assert!(
+                    *offset >= self.state.next,
+                    "the acknowledged offset {offset} was leased again"
+                );
+                runtime::sim_assert!(
+                    new.deliveries == 1 && !new.is_acknowledged,
+                    "a first delivery has {new:?}"
+                );
+                continue;
+            };
+            let counted = (
+                new.deliveries.checked_sub(old.deliveries),
+                new.failures.checked_sub(old.failures),
+            );
+            runtime::sim_assert!(
+                matches!(counted, (Some(0), Some(0)) | (Some(1), Some(0 | 1))),
+                "the counts changed from {old:?} to {new:?}"
+            );
+            if new.deliveries > old.deliveries {
+                runtime::sim_assert!(
+                    !old.is_suspended,
+                    "a delivery of offset {offset} was returned but counted"
+                );
+                runtime::sim_assert!(
+                    self.deadlines.get(offset).is_none_or(|at| *at <= now),
+                    "offset {offset} was redelivered during its invisible time"
+                );
+            }
+        }
+    }
+
+    /// Checks the offsets and the leases of the messages that a pop delivers with `update`.
+    pub(crate) fn check_delivery(
+        &self,
+        mode: Mode<'_>,
+        delivered: &[(u64, Lease)],
+        update: &Update,
+        now: Monotonic,
+    ) {
+        let Some((last, _)) = delivered.last() else { return };
+        runtime::sim_assert!(
+            delivered.is_sorted_by(|a, b| a.0 < b.0),
+            "a pop delivers messages out of order"
+        );
+        for (offset, _) in delivered {
+            let new = update.put.iter().find(|(at, _)| at == offset).map(|(_, lease)| lease);
+            runtime::sim_assert!(
+                new.is_some_and(|it| !it.is_acknowledged && !it.is_suspended),
+                "offset {offset} is delivered with the lease {new:?}"
+            );
+            runtime::sim_assert!(
+                new.map(|it| it.handle_ms) > self.state.leases.get(offset).map(|it| it.handle_ms),
+                "an earlier receipt handle of offset {offset} remains valid"
+            );
+            runtime::sim_assert!(
+                !update.remove.contains(offset),
+                "offset {offset} is both delivered and removed"
+            );
+        }
+        if !mode.is_ordered {
+            return;
+        }
+        let is_repeated =
+            mode.attempt_id.is_some_and(|id| self.state.attempt_id.as_deref() == Some(id));
+        runtime::sim_assert!(
+            is_repeated || self.deadlines.values().all(|at| *at <= now),
+            "an ordered queue was popped while a consumer has a lease in it"
+        );
+        for (offset, _) in self.deadlines.range(..last) {
+            runtime::sim_assert!(
+                update.remove.contains(offset) || delivered.iter().any(|(at, _)| at == offset),
+                "an ordered pop skipped the unacknowledged offset {offset}"
+            );
+        }
     }
 }
 

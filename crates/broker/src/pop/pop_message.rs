@@ -72,6 +72,10 @@ pub(crate) async fn serve(
     match found.ticket.filter(|_| found.count > 0) {
         Some(ticket) => {
             commit_leases(cx, connection, &pop, &found, ticket, abandoned_at).await?;
+            runtime::sim_assert!(
+                !cx.log.is_leading() || cx.log.is_applied(ticket),
+                "messages were delivered before their leases were committed"
+            );
             let bytes = found.records.iter().map(|record| record.len() as u64).sum();
             let (delivered, now) = ((found.count as u64, bytes), cx.clock.monotonic());
             cx.statistics.lock().record_delivery(pop.group, pop.topic, delivered, now);

@@ -18,6 +18,8 @@ use crate::sync::Locked;
 const BACKOFF: Duration = Duration::from_secs(1);
 /// The number of records applied between yields.
 const RECORDS_PER_YIELD: u32 = 256;
+/// The delay with which the simulator widens the window between a commit and its effect.
+pub(super) const BUGGIFIED_DELAY: Duration = Duration::from_millis(20);
 
 /// The progress of a replica in applying its log. The lock on it excludes concurrent changes.
 pub(crate) struct Cursor {
@@ -29,6 +31,8 @@ pub(crate) struct Cursor {
     reconcile_at: Option<u64>,
     /// The end of the last record that was applied, or the start of the cursor.
     last_change: u64,
+    /// The end of the log when the cursor was created.
+    replay_end: u64,
 }
 
 impl Cursor {
@@ -43,6 +47,7 @@ impl Cursor {
             effects: Effects::default(),
             reconcile_at: Some(end.max(positions.topics)),
             last_change: from,
+            replay_end: end,
         }
     }
 
@@ -89,6 +94,9 @@ impl Applier<'_> {
     /// Returns [`ApplyError::Unknown`].
     pub(crate) async fn keep_applying(&self, start: u64, stop: &Stop) -> Result<(), ApplyError> {
         loop {
+            if runtime::buggify!("broker: state records are applied late") {
+                self.clock.sleep(BUGGIFIED_DELAY).await;
+            }
             let mut cursor = self.cursor.lock().await;
             let visible = self.store.visible().reached();
             match self.catch_up(&mut cursor).await {
@@ -131,9 +139,33 @@ impl Applier<'_> {
                         offset < self.store.visible().reached(),
                         "a state record was applied before it was committed"
                     );
+                    runtime::sim_assert!(
+                        offset >= cursor.last_change,
+                        "the state record at {offset} was applied twice"
+                    );
+                    runtime::sim_assert!(
+                        offset >= self.machine.applied.reached(),
+                        "the state record at {offset} was reported as applied too early"
+                    );
                     for change in changes {
+                        let mut checked = None;
+                        runtime::sim_check!(checked = Some(change.clone()));
                         self.machine.apply(change, (offset, store_timestamp), &mut cursor.effects);
+                        if let Some(change) = &checked {
+                            super::checks::check_effect(
+                                self.machine,
+                                change,
+                                offset,
+                                &cursor.effects,
+                            );
+                        }
                     }
+                    runtime::sim_check!(super::digest::applied(
+                        (self.machine, self.config, self.store),
+                        cursor.position(),
+                        (store_timestamp, &body),
+                        cursor.position() < cursor.replay_end
+                    ));
                 }
                 StateEntry::Corrupt(range) => {
                     tracing::error!(
@@ -161,6 +193,7 @@ impl Applier<'_> {
             cursor.reconcile_at.get_or_insert(0);
         }
         let effects = std::mem::take(&mut cursor.effects);
+        runtime::sim_check!(self.check_hidden(&effects.deleted_queues));
         for topic in &effects.deleted_topics {
             self.statistics.lock().forget_topic(topic);
         }
@@ -173,8 +206,24 @@ impl Applier<'_> {
         {
             cursor.reconcile_at = None;
         }
+        runtime::sim_assert!(
+            self.machine.applied.reached() <= position,
+            "the applied offset is ahead of the applier at {position}"
+        );
         self.machine.applied.raise_to(position);
         Ok(())
+    }
+
+    /// Checks that the store no longer serves the messages before `starts`.
+    fn check_hidden(&self, starts: &store::QueueStarts) {
+        for (topic, starts) in starts {
+            for (id, start) in starts {
+                runtime::sim_assert!(
+                    self.store.find_queue(topic, *id).is_none_or(|it| it.min_offset().0 >= *start),
+                    "{topic}/{id} serves deleted messages before offset {start}"
+                );
+            }
+        }
     }
 
     /// Makes the store's list of deleted queues agree with the state. They differ after a snapshot

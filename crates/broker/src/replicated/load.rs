@@ -129,6 +129,12 @@ pub(crate) async fn load(
         queue_end(store, topic::SCHEDULE, delay::queue_id(level))
     });
     saved.texts.extend(snapshot::encode_unmarked(&machine));
+    runtime::sim_check!(super::digest::loaded(&machine, config));
+    runtime::sim_check!(machine.offsets.lock().check_pop_states());
+    runtime::sim_assert!(
+        saved.position <= lineage.positions.min(),
+        "retention could delete records that the replay needs"
+    );
     Ok((machine, saved, found[0].is_none()))
 }
 

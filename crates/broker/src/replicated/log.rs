@@ -96,6 +96,34 @@ impl Backlog {
         }
     }
 
+    /// Checks that the tickets, the records and the merged commits agree.
+    fn check(&self) {
+        let mut previous = self.applied;
+        for record in &self.records {
+            runtime::sim_assert!(
+                previous.0 < record.0 && previous.1 < record.1,
+                "state records are out of order"
+            );
+            previous = *record;
+        }
+        runtime::sim_assert!(
+            previous.0 == Ticket(self.appended),
+            "an appended change has no record"
+        );
+        for ((key, queue), (offset, ticket)) in &self.commits {
+            runtime::sim_assert!(
+                *ticket > self.last_override,
+                "a commit of {key} can be merged across a reset"
+            );
+            let Some(at) = ticket.0.checked_sub(self.appended + 1) else { continue };
+            let queued = self.queued.get(at as usize);
+            runtime::sim_assert!(
+                matches!(queued, Some(Change::Commit(it)) if (it.queue, it.offset) == (*queue, *offset)),
+                "the commit of {key} at {offset} is queued as {queued:?}"
+            );
+        }
+    }
+
     /// Returns a log offset at or after the end of an appended change.
     fn end_of(&self, ticket: Ticket) -> u64 {
         if ticket <= self.applied.0 {
@@ -182,6 +210,10 @@ impl StateLog {
                 && backlog.last_override <= backlog.applied.0
                 && self.machine.offsets.lock().get(topic, group, queue) == Some(offset) =>
             {
+                runtime::sim_assert!(
+                    !backlog.queued.iter().any(Change::overrides_commits),
+                    "a commit was dropped although an earlier change can move the offset"
+                );
                 return Ok(backlog.applied.0);
             }
             _ => {}
@@ -260,11 +292,26 @@ impl StateLog {
         ticket.0 <= backlog.appended && backlog.end_of(ticket) <= reached
     }
 
+    /// Returns true if this role is the leader's and has not ended.
+    pub(crate) fn is_leading(&self) -> bool {
+        !self.config.is_slave() && self.store.promised().closed().is_none()
+    }
+
+    /// Returns true if this leader has applied all of its changes. Its tables in memory must then
+    /// equal the committed state.
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.is_leading() && self.is_applied(self.last())
+    }
+
     /// Checks that an applied change survives the promotion of a slave.
     ///
     /// # Errors
     /// Returns SLAVE_NOT_AVAILABLE if a synchronous master has no slave with the change.
     pub(crate) fn check_replicated(&self, ticket: Ticket) -> Result<(), Refusal> {
+        runtime::sim_assert!(
+            !self.is_leading() || self.is_applied(ticket),
+            "a change was confirmed before it was applied"
+        );
         let end = self.backlog.lock().end_of(ticket);
         if self.ha.as_ref().is_none_or(|ha| ha.is_replicated(end)) {
             return Ok(());
@@ -299,6 +346,7 @@ impl StateLog {
             Ok(flushed) => flushed.map_err(|closed| unknown(&closed.reason))?,
             Err(_) => return Err(unknown("it was not flushed in time")),
         }
+        runtime::sim_assert!(changes.is_empty(), "a submitted change was not appended");
         self.wait_until(ticket, deadline).await.map(|()| ticket)
     }
 
@@ -339,6 +387,11 @@ impl StateLog {
         }
         let backlog = &mut *self.backlog.lock();
         backlog.prune(self.machine.applied.reached());
+        runtime::sim_check!(backlog.check());
+        runtime::sim_assert!(
+            self.machine.lineage.lock().base.is_some() || !self.is_leading(),
+            "a leader without a base appends state records"
+        );
         let len_max = self.store.state_len_max().min(RECORD_LEN_MAX);
         while !backlog.queued.is_empty() {
             let (body, count) = change::encode(&backlog.queued, len_max);

@@ -13,6 +13,8 @@
 pub(crate) mod admin;
 pub(crate) mod applier;
 pub(crate) mod change;
+mod checks;
+mod digest;
 pub(crate) mod load;
 pub(crate) mod log;
 pub(crate) mod machine;

@@ -161,6 +161,7 @@ impl Snapshots<'_> {
             saved.texts.remove(MANIFEST_FILE);
             self.write_outdated(saved).await?;
         }
+        runtime::sim_assert!(!saved.has_stale_base, "a new base was saved under the old manifest");
         machine.lineage.lock().is_saved = true;
         Ok(())
     }
@@ -195,6 +196,7 @@ impl Snapshots<'_> {
         let position =
             if is_idle && tables.is_empty() { positions.rest.min(flushed) } else { positions.rest };
         let manifest = encode_manifest(machine, marked.clone().map(|it| it.position), position);
+        runtime::sim_check!(self.check_position(saved, &cursor, position));
         let mut texts = Vec::from(encode_unmarked(machine));
         texts.push((MANIFEST_FILE, manifest));
         drop(cursor);
@@ -202,22 +204,59 @@ impl Snapshots<'_> {
         if tables.is_empty() && texts.is_empty() {
             return Ok(());
         }
+        runtime::sim_check!(super::digest::saved(
+            machine,
+            self.applier.config,
+            if position < positions.rest { Positions::at(position) } else { positions }
+        ));
         let included = if position < positions.rest { position } else { positions.max() };
         if store.flushed().reached() < included.min(store.appended().reached()) {
             store.flush().await.map_err(io::Error::other)?;
         }
+        runtime::sim_assert!(
+            store.flushed().reached() >= position.min(store.visible().reached())
+                || position <= machine.lineage.lock().positions.max(),
+            "a snapshot at {position} includes records that are not durable"
+        );
         for (index, text) in tables {
             self.write(MARKED_FILES[index], &text).await?;
             saved.marked[index] = marked[index].clone();
             runtime::sometimes!("broker: a snapshot was partly written");
+            if runtime::buggify!("broker: a snapshot is written slowly") {
+                self.applier.clock.sleep(super::applier::BUGGIFIED_DELAY).await;
+            }
         }
         for (name, text) in texts {
             self.write(name, &text).await?;
             saved.texts.insert(name, text);
         }
         saved.position = positions.min().min(position);
+        runtime::sim_assert!(
+            saved.marked.iter().all(|file| file.copies > 0),
+            "a snapshot omits a table"
+        );
         store.retain_from(saved.position);
         Ok(())
+    }
+
+    /// Checks the position of a new manifest, and that the log continues the `saved` snapshot.
+    fn check_position(&self, saved: &Saved, cursor: &Cursor, position: u64) {
+        let Applier { store, machine, .. } = &self.applier;
+        let Lineage { has_gap, is_saved, positions, .. } = *machine.lineage.lock();
+        machine.offsets.lock().check_pop_states();
+        runtime::sim_assert!(
+            position >= cursor.last_change(),
+            "a replay from {position} would repeat records"
+        );
+        runtime::sim_assert!(
+            position <= cursor.position().max(positions.rest),
+            "a replay from {position} would skip records"
+        );
+        runtime::sim_assert!(
+            has_gap || !is_saved || store.min_offset().0 <= saved.position,
+            "retention deleted records after the snapshot at {}",
+            saved.position
+        );
     }
 
     async fn write(&self, name: &str, text: &[u8]) -> io::Result<()> {

@@ -65,6 +65,12 @@ impl Snapshots<'_> {
         let files: Files = (files.chain([(MANIFEST_FILE, manifest)]))
             .map(|(name, text)| (name.to_owned(), String::from_utf8_lossy(&text).into_owned()))
             .collect();
+        runtime::sim_check!(super::digest::transferred(
+            machine,
+            self.applier.config,
+            positions,
+            &files
+        ));
         Some(serde_json::to_vec(&files).expect("the files are strings").into())
     }
 
@@ -101,6 +107,7 @@ impl Snapshots<'_> {
         *machine.extras.lock() = manifest.extra.extras;
         machine.overrides_changed.raise_to(machine.overrides_changed.reached() + 1);
         load::add_defaults(machine, config, clock.now_ms());
+        runtime::sim_check!(super::digest::transferred(machine, config, positions, &files));
         // A leader that is still applying its log can be behind this follower's retention.
         let first = store.min_offset().0;
         let (base, has_gap) = (manifest.extra.base, positions.min() < first);
@@ -108,7 +115,20 @@ impl Snapshots<'_> {
         *machine.lineage.lock() = Lineage { base, has_gap, is_saved: false, positions };
         store.retain_from(positions.min().min(saved.position()));
         *cursor = Cursor::new(store, machine);
+        runtime::sim_assert!(
+            positions.min() == UNKNOWN || cursor.position() == positions.min(),
+            "the applier does not continue at the installed snapshot"
+        );
         drop(cursor);
+        runtime::sim_assert!(config.is_slave(), "a leader installed a snapshot");
+        runtime::sim_assert!(
+            machine.applied.reached() <= positions.min(),
+            "records after the installed snapshot are marked as applied"
+        );
+        runtime::sim_assert!(
+            !machine.lineage.lock().is_saved,
+            "the backups of the previous base would be kept"
+        );
         runtime::sometimes!("broker: a follower installed a snapshot");
         tracing::info!(position = positions.min(), "installed the leader's metadata snapshot");
         self.save_locked(&mut saved).await.map_err(text)

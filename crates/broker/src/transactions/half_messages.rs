@@ -77,6 +77,10 @@ impl HalfMessages {
     /// Adds a newly stored half message. Call it under the store's append lock, so that half
     /// messages are added in order and [`HalfMessages::progress`] never skips a missing entry.
     pub(crate) fn append(&mut self, queue_offset: u64, half: HalfMessage) {
+        runtime::sim_assert!(
+            queue_offset >= self.end,
+            "the half message {queue_offset} was stored out of order"
+        );
         self.end = queue_offset + 1;
         self.add(queue_offset, HalfMessage { ops_from: self.ops_end, ..half });
     }
@@ -107,6 +111,11 @@ impl HalfMessages {
     /// which ends at `end` in the log. Call it under the append lock, like
     /// [`HalfMessages::append`].
     pub(crate) fn mark_resolved(&mut self, queue_offset: u64, op: u64, end: u64) {
+        runtime::sim_assert!(op >= self.ops_end, "the op record {op} was stored out of order");
+        runtime::sim_assert!(
+            !self.pending.contains_key(&queue_offset),
+            "the half message {queue_offset} was resolved without a claim"
+        );
         self.ops_end = op + 1;
         if let Some(HalfMessage { ops_from, checks, .. }) = self.claimed.remove(&queue_offset) {
             self.not_durable.push_back(NotDurable { queue_offset, ops_from, checks, end });
@@ -206,6 +215,26 @@ impl HalfMessages {
         let known = known.map(|(queue_offset, half)| (*queue_offset, half.ops_from));
         let lost = self.not_durable.iter().map(|decided| (decided.queue_offset, decided.ops_from));
         known.chain(lost).chain(self.first_skipped).min().unwrap_or((self.end, self.ops_end))
+    }
+
+    /// Checks the schedule, and that a scan from the half offset `from` finds every transaction
+    /// that is not durably resolved.
+    pub(crate) fn check_progress(&self, from: u64) {
+        for (check_ms, offset) in &self.by_check {
+            runtime::sim_assert!(
+                self.pending.get(offset).is_some_and(|half| half.check_ms == *check_ms),
+                "the half message {offset} has an obsolete check"
+            );
+        }
+        let decided = self.not_durable.iter().map(|it| &it.queue_offset).chain(self.claimed.keys());
+        runtime::sim_assert!(
+            decided.clone().all(|offset| !self.pending.contains_key(offset)),
+            "a half message is both pending and resolved"
+        );
+        runtime::sim_assert!(
+            decided.chain(self.pending.keys()).all(|offset| *offset >= from),
+            "the transaction progress {from} passed a pending half message"
+        );
     }
 
     /// Returns the nonzero check counts by queue offset, including those of half messages whose op

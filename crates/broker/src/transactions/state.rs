@@ -89,6 +89,7 @@ impl Transactions {
             return Ok(());
         }
         let (half, op) = self.half_messages().progress(committed_to);
+        runtime::sim_check!(self.half_messages().check_progress(half));
         let mut changed = self.half_messages().checks();
         for (queue_offset, recorded) in log.machine().checks.lock().iter() {
             if *changed.entry(*queue_offset).or_insert(0) == *recorded {
