@@ -36,6 +36,11 @@ pub trait Host: Send + Sync + 'static {
     /// Returns the maximum size of a message body, in bytes.
     fn body_len_max(&self) -> usize;
 
+    /// Returns the memory that all calls may use, in bytes. It is read once, at startup.
+    fn budget_len(&self) -> usize {
+        crate::BUDGET_LEN
+    }
+
     /// Adds a denied request to the audit log.
     fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denied);
 

@@ -43,4 +43,4 @@ pub use client::{Client, ClientError, Commands, Responses};
 pub use handles::ReceiptHandle;
 pub use host::{Host, Leader};
 pub use pipeline::Pipeline;
-pub use server::{Server, ServerConfig};
+pub use server::{BUDGET_LEN, Server, ServerConfig};

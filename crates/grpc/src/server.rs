@@ -21,7 +21,7 @@ use crate::routes::Routes;
 use crate::sessions::Sessions;
 
 /// The memory that all calls may use for requests and received messages, in bytes.
-const BUDGET_LEN: usize = 512 << 20;
+pub const BUDGET_LEN: usize = 512 << 20;
 /// The backoff after a failure to accept a connection.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -61,13 +61,14 @@ impl Server {
     ) -> io::Result<Self> {
         let listener = runtime.net.listen(&config.listen).await?;
         let (local_addr, handles) = (listener.local_addr(), Handles::from(runtime));
+        let budget_len = host.budget_len();
         let endpoint = Arc::new(Endpoint {
             routes: Routes::new(handles.clone(), host.clone()),
             host,
             clock: runtime.clock.clone(),
             broker_name: config.broker_name.clone(),
             reply_topic: message::topic::reply(&config.cluster),
-            budget: Budget::new(BUDGET_LEN),
+            budget: Budget::new(budget_len),
             stop: Stop::new(),
         });
         let connections = watch::Sender::new(());

@@ -2,6 +2,7 @@
 
 pub(crate) mod dynamic;
 pub(crate) mod get;
+pub(crate) mod limits;
 pub(crate) mod settings;
 pub(crate) mod update;
 
@@ -220,6 +221,8 @@ pub struct BrokerConfig {
     pub slave_read: bool,
     /// The maximum number of client connections. Further connections are closed immediately.
     pub connections_max: usize,
+    /// The limits that have no setting.
+    pub limits: limits::Limits,
 }
 
 impl BrokerConfig {
@@ -295,6 +298,7 @@ impl BrokerConfig {
             ha_silence_ms_max: 20_000,
             slave_read: false,
             connections_max: 65_536,
+            limits: limits::Limits::default(),
         }
     }
 
