@@ -77,6 +77,10 @@ impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
         self.service.0.lock().access.as_ref().map(|access| access.acl())
     }
 
+    fn budget_len(&self) -> usize {
+        self.service.state().config.limits.grpc_budget_len
+    }
+
     fn body_len_max(&self) -> usize {
         self.service.0.lock().config.body_size_max
     }

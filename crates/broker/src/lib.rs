@@ -47,6 +47,7 @@ mod transactions;
 pub use broker::Broker;
 pub use cluster::namesrv_auth::authenticate as authenticate_to_namesrv;
 pub use cluster_auth::{AuthFailure, AuthMode, ClusterSecret};
+pub use config::limits::Limits;
 pub use config::{BrokerConfig, Peers, Role};
 pub use error::{RunError, ShutdownError, StartError};
 pub use security::access::read as read_accounts;

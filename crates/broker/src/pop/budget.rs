@@ -1,20 +1,22 @@
 //! The byte budget of one pop response. It applies before any lease is taken, because a response
 //! that exceeds the frame limit cannot be sent.
 
-/// The maximum total length of a response's records, unless it has only one.
-const BYTES_MAX: u64 = 4 << 20;
-
 /// The space that a response has used.
-#[derive(Default)]
 pub(super) struct Budget {
+    max: u64,
     used: u64,
     is_exhausted: bool,
 }
 
 impl Budget {
+    /// Creates a budget of `max` bytes.
+    pub(super) fn new(max: u64) -> Self {
+        Self { max, used: 0, is_exhausted: false }
+    }
+
     /// Returns the number of bytes that still fit.
     pub(super) fn left(&self) -> u64 {
-        BYTES_MAX.saturating_sub(self.used)
+        self.max.saturating_sub(self.used)
     }
 
     /// Returns true once a record has not fit.

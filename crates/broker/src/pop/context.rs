@@ -69,7 +69,8 @@ impl GroupQueue<'_> {
         };
         if all.get(&id).is_none_or(|it| it.state().generation != committed.generation) {
             let (now_ms, now) = (cx.clock.now_ms(), cx.clock.monotonic());
-            all.insert(id, Leases::restore(committed.clone(), now_ms, now));
+            let leases = Leases::restore(committed.clone(), now_ms, now);
+            all.insert(id, leases.limited_to(cx.config.limits.pop_leases_max));
         }
         runtime::sim_assert!(
             !cx.log.is_leading() || cx.log.is_ready(),

@@ -110,7 +110,8 @@ pub(crate) async fn lease_messages(
     let mut queues = queues.to_vec();
     // A repeated request must receive the same messages, so other queues must not fill it first.
     queues.sort_by_key(|id| !all.get(id).is_some_and(|leases| leases.is_repeated(pop.mode)));
-    let (mut selections, mut count, mut budget) = (Vec::new(), 0, Budget::default());
+    let (mut selections, mut count) = (Vec::new(), 0);
+    let mut budget = Budget::new(cx.config.limits.pop_bytes_max);
     for id in queues {
         let Some(leases) = all.get(&id) else {
             found.wakeups.wake_at(Some(cx.clock.monotonic() + RESET_BACKOFF));

@@ -11,9 +11,6 @@ use runtime::Monotonic;
 
 use crate::pop::state::{Lease, PopState, Update};
 
-/// The maximum number of unacknowledged messages per group and queue, which bounds the size of the
-/// state. At the limit, no new messages are delivered.
-const LEASES_MAX: usize = 250_000;
 /// The maximum number of leases that one simulator-only check visits.
 const CHECKED_MAX: usize = 64;
 
@@ -25,6 +22,8 @@ pub(crate) struct Leases {
     deadlines: BTreeMap<u64, Monotonic>,
     /// The entries of `deadlines`, earliest first.
     by_deadline: BTreeSet<(Monotonic, u64)>,
+    /// The number of leases at which no new messages are delivered.
+    count_max: usize,
 }
 
 /// How a request consumes a queue.
@@ -63,7 +62,12 @@ impl Leases {
                 <= Duration::from_millis(state.leases[offset].invisible_ms)),
             "a restored lease outlasts its invisible time"
         );
-        Self { state, deadlines, by_deadline }
+        Self { state, deadlines, by_deadline, count_max: usize::MAX }
+    }
+
+    /// Limits the number of leases.
+    pub(crate) fn limited_to(self, count_max: usize) -> Self {
+        Self { count_max, ..self }
     }
 
     pub(crate) fn state(&self) -> &PopState {
@@ -149,7 +153,7 @@ impl Leases {
     pub(crate) fn capacity(&self, mode: Mode<'_>) -> usize {
         match self.state.leases.len() {
             1.. if mode.is_ordered => 0,
-            count => LEASES_MAX.saturating_sub(count),
+            count => self.count_max.saturating_sub(count),
         }
     }
 

@@ -25,8 +25,6 @@ use crate::sync::Locked;
 pub(crate) const WRITE_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of queued changes. The queue grows only while the store rejects appends.
 const QUEUED_MAX: usize = 200_000;
-/// The size at which a record is split.
-const RECORD_LEN_MAX: usize = 64 << 10;
 /// The host in a state record, which has no producer and no message ID.
 const NO_HOST: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
@@ -392,7 +390,7 @@ impl StateLog {
             self.machine.lineage.lock().base.is_some() || !self.is_leading(),
             "a leader without a base appends state records"
         );
-        let len_max = self.store.state_len_max().min(RECORD_LEN_MAX);
+        let len_max = self.store.state_len_max().min(self.config.limits.state_record_len_max);
         while !backlog.queued.is_empty() {
             let (body, count) = change::encode(&backlog.queued, len_max);
             let end = self.store.state_appender().append_state(&body, NO_HOST)?;
