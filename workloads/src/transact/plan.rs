@@ -198,7 +198,12 @@ fn plan_op(rng: &Rng, mean_ms: u64, knobs: &Knobs) -> Op {
     let delay_ms = rng.chance(0.1).then(|| rng.below(10_000));
     let end = plan_end(rng);
     let others = if rng.chance(0.3) { 1 + rng.below(2) } else { 0 };
-    let others = (0..others).map(|_| plan_other(rng)).collect();
+    let mut others: Vec<Other> = (0..others).map(|_| plan_other(rng)).collect();
+    // A repetition that arrives before the first decision is durable must wait for that decision.
+    if matches!(end, End::Commit | End::RollBack) && rng.chance(0.4) {
+        let (after_ms, commits) = (rng.below(3), end == End::Commit);
+        others.push(Other { after_ms, commits, elsewhere: rng.chance(0.7) });
+    }
     Op { pause_ms, topic, tag, len, fill, takes_ms, immunity_s, delay_ms, end, others }
 }
 
