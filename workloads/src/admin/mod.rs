@@ -1,6 +1,6 @@
 //! An operator who administers and monitors brokers during faults, and sends invalid requests.
 //!
-//! The operator runs short procedures. Each procedure uses one connection and its own topic and
+//! The operator runs short procedures. Each procedure never reconnects, and uses its own topic and
 //! group, so it knows the correct response to each request and does not disturb other workloads.
 //! The first unexpected response ends the procedure and is recorded. Invariant A1 determines
 //! whether a fault excuses that response.
@@ -8,6 +8,8 @@
 mod accounts;
 mod clients;
 mod consumption;
+mod context;
+mod grpc;
 mod invalid;
 mod isolation;
 mod messages;
@@ -15,6 +17,8 @@ mod metadata;
 mod monitoring;
 mod pending;
 mod plan;
+mod pop;
+mod recreation;
 pub(crate) mod session;
 mod settings;
 
@@ -22,16 +26,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use hotfire_client::Client;
 use invariants::history::{Administered, What};
-use runtime::Boxed;
 use runtime::sync::{Either, race};
+use runtime::{Boxed, Rng};
 
+use self::context::Context;
+pub(crate) use self::context::at_least;
 pub use self::monitoring::METRICS_PORT;
 pub use self::plan::{Op, Plan, Procedure, plan};
+pub(crate) use self::pop::consumer::{Delivery, deliveries, receipt};
 use self::session::{Failure, Session, Step};
 use crate::smaller::{Number, Planned, remove_ops};
 use crate::stage::{Stage, Workload};
+
+/// The number of unacknowledged messages per group and queue that a broker must allow.
+pub const POP_LEASES_MIN: usize = 6;
+/// The time in which a broker checkpoints the last message, which the final checks require.
+pub(crate) const CHECKPOINT_TIME: Duration = Duration::from_secs(13);
+/// The time that the cluster has to recover before the final operations, in ms.
+const RECOVERY_MS: u64 = 8_000;
 
 /// A workload that runs the operator of a [`Plan`].
 struct Admin(Arc<Operator>);
@@ -56,11 +71,12 @@ impl Planned for Plan {
     }
 
     fn operations(&self) -> usize {
-        self.ops.len()
+        self.ops.len() + self.final_ops.len()
     }
 
     fn remove_operations(&mut self, should_remove: &mut dyn FnMut() -> bool) {
         remove_ops(&mut self.ops, |_| should_remove());
+        self.final_ops.retain(|_| !should_remove());
     }
 
     fn retain_topics(&mut self, _kept: &[bool]) {}
@@ -68,6 +84,7 @@ impl Planned for Plan {
     fn retain_clients(&mut self, keep: &dyn Fn(&str) -> bool) {
         if !keep(&self.name()) {
             self.ops.clear();
+            self.final_ops.clear();
         }
     }
 
@@ -78,7 +95,7 @@ impl Planned for Plan {
 
 impl Workload for Admin {
     fn clients(&self) -> Vec<String> {
-        if self.0.plan.ops.is_empty() { Vec::new() } else { vec![self.0.plan.name()] }
+        if self.0.plan.operations() == 0 { Vec::new() } else { vec![self.0.plan.name()] }
     }
 
     fn drive(&self, _client: usize, stage: Stage) -> Boxed<'static, ()> {
@@ -96,6 +113,7 @@ impl Workload for Admin {
                 operator.execute(&stage, &client, op, name).await;
             }
             client.shutdown().await;
+            operator.finish(&stage).await;
         })
     }
 
@@ -109,31 +127,61 @@ impl Workload for Admin {
 }
 
 impl Operator {
+    /// Runs the final operations once the faults have ended.
+    async fn finish(&self, stage: &Stage) {
+        if self.plan.final_ops.is_empty() {
+            return;
+        }
+        stage.quiet.stopped().await;
+        // A new client has no connections that a fault has broken.
+        let client = &stage.client(format!("{}.{}.final", self.plan.name(), stage.incarnation));
+        let (clock, mut running) = (&stage.runtime.clock, Vec::new());
+        for (index, op) in self.plan.final_ops.iter().enumerate() {
+            let name = format!("Admin-{}-final-{index}-{}", self.plan.number, stage.incarnation);
+            running.push(async move {
+                clock.sleep(Duration::from_millis(RECOVERY_MS + op.pause_ms)).await;
+                self.execute(stage, client, op, name).await;
+            });
+        }
+        join_all(running).await;
+        client.shutdown().await;
+        clock.sleep(CHECKPOINT_TIME).await;
+    }
+
     /// Runs one operation, and records its result unless a fault interrupted it.
     async fn execute(&self, stage: &Stage, client: &Client, op: &Op, name: String) {
-        let Some((broker_name, address)) = select_broker(client, op).await else { return };
+        let Some((broker_name, address, entry)) = select_broker(client, op).await else { return };
         let started_ms = stage.recorder.now_ms();
         let Some(mut session) = Session::connect(stage, &broker_name, address, name).await else {
             return;
         };
-        let result = self.run(&mut session, op.procedure).await;
+        let result = self.run(&mut session, (client, entry), op).await;
         session.close().await;
         let mismatch = match result {
             Ok(()) => None,
             Err(Failure::Mismatch(mismatch)) => Some(mismatch),
-            Err(Failure::Interrupted(cause)) => return stage.recorder.refused(cause),
+            Err(Failure::Interrupted(cause)) => {
+                return stage.recorder.refused(format!("{:?}: {cause}", op.procedure));
+            }
         };
         let procedure = format!("{:?}", op.procedure);
         let event = Administered { procedure, broker_name, started_ms, mismatch };
         stage.recorder.record(What::Administered(event));
     }
 
-    async fn run(&self, session: &mut Session, procedure: Procedure) -> Step {
+    async fn run(
+        &self,
+        session: &mut Session,
+        (client, entry): (&Client, String),
+        op: &Op,
+    ) -> Step {
         session.read_role().await?;
-        let session = &*session;
+        let (session, procedure) = (&*session, op.procedure);
         if procedure.needs_leader() && !session.is_leader {
             return Err(Failure::Interrupted("the broker is no longer the leader".to_owned()));
         }
+        let rng = Rng::from_seed([0; 32]).stream(&op.seed.to_string());
+        let cx = &Context { session, client, entry, rng };
         // Boxing keeps the size of this future independent of the procedures.
         let steps: Boxed<'_, Step> = match procedure {
             Procedure::Topics => Box::pin(metadata::change_topic(session, &self.topics)),
@@ -151,20 +199,33 @@ impl Operator {
             Procedure::Accounts => Box::pin(accounts::manage_accounts(session)),
             Procedure::Monitoring => Box::pin(monitoring::monitor(session)),
             Procedure::Invalid => Box::pin(invalid::send_invalid_requests(session)),
+            Procedure::PopSequence => cx.run(pop::walk::walk(cx)),
+            Procedure::LargeBacklog => cx.run(pop::large::pop_backlog(cx)),
+            Procedure::Recreation => cx.run(recreation::recreate_topic(cx)),
+            Procedure::LongPolls => cx.run(pop::long_poll::wake_consumer(cx)),
+            Procedure::Redrive => cx.run(pop::redrive::redrive(cx)),
+            Procedure::GrpcRoutes => cx.run(grpc::routes::query_routes(cx)),
+            Procedure::GrpcSends => cx.run(grpc::send::send_messages(cx)),
+            Procedure::GrpcPending => cx.run(grpc::pending::resolve_pending(cx)),
+            Procedure::GrpcPush => cx.run(grpc::push::renew_leases(cx)),
         };
         steps.await
     }
 }
 
-/// Returns the name and address of the broker for `op`, or `None` if no name server lists one.
-async fn select_broker(client: &Client, op: &Op) -> Option<(String, String)> {
+/// Returns the name and address of the broker for `op`, and the address of the replica to which its
+/// producers and consumers connect. Returns `None` if no name server lists a broker.
+async fn select_broker(client: &Client, op: &Op) -> Option<(String, String, String)> {
     let cluster = client.admin().clusters().await.ok()?;
     let mut brokers = Vec::new();
     // A name with `#` is a write name, which is an alias of a replica group.
     for (name, broker) in cluster.broker_addr_table.iter().filter(|(name, _)| !name.contains('#')) {
         for (id, address) in &broker.broker_addrs {
             if *id == 0 || !op.procedure.needs_leader() {
-                brokers.push((name.clone(), address.clone()));
+                // The leader is selected in at least half of the cases.
+                let replica = op.seed as usize % (2 * broker.broker_addrs.len() - 1);
+                let entry = broker.broker_addrs.values().nth(replica).unwrap_or(address);
+                brokers.push((name.clone(), address.clone(), entry.clone()));
             }
         }
     }

@@ -40,10 +40,29 @@ pub enum Procedure {
     Monitoring,
     /// Sends invalid requests.
     Invalid,
+    /// Compares a random sequence of POP requests with a model, over remoting or gRPC.
+    PopSequence,
+    /// Pops a backlog that is larger than a frame.
+    LargeBacklog,
+    /// Deletes a topic with pending messages and leases, and creates it again.
+    Recreation,
+    /// Wakes a waiting POP consumer with each kind of event.
+    LongPolls,
+    /// Retries and resends the dead letters of a POP group, and resets the group.
+    Redrive,
+    /// Queries routes, assignments and settings over gRPC.
+    GrpcRoutes,
+    /// Sends normal, FIFO and invalid messages over gRPC.
+    GrpcSends,
+    /// Ends transactions and recalls delayed messages over gRPC.
+    GrpcPending,
+    /// Keeps, returns, forwards and abandons messages as gRPC push consumers.
+    GrpcPush,
 }
 
 impl Procedure {
-    const ALL: [Self; 15] = [
+    /// The procedures that can run during faults. A repeated entry is drawn more often.
+    const ALL: [Self; 20] = [
         Self::Topics,
         Self::Groups,
         Self::Offsets,
@@ -59,6 +78,27 @@ impl Procedure {
         Self::Accounts,
         Self::Monitoring,
         Self::Invalid,
+        Self::PopSequence,
+        Self::PopSequence,
+        Self::PopSequence,
+        Self::LargeBacklog,
+        Self::Recreation,
+    ];
+
+    /// The procedures that can run after the faults, concurrently with each other.
+    const FINAL: [Self; 12] = [
+        Self::Offsets,
+        Self::DeadLetters,
+        Self::PopSequence,
+        Self::PopSequence,
+        Self::LargeBacklog,
+        Self::Recreation,
+        Self::LongPolls,
+        Self::Redrive,
+        Self::GrpcRoutes,
+        Self::GrpcSends,
+        Self::GrpcPending,
+        Self::GrpcPush,
     ];
 
     /// Returns true if the procedure reads its own replicated changes, which a follower may not
@@ -80,6 +120,9 @@ pub struct Op {
     pub procedure: Procedure,
     /// Selects the broker, modulo the number of suitable brokers that the name server lists.
     pub broker: u64,
+    /// The seed of the procedure's own random decisions.
+    #[serde(default)]
+    pub seed: u32,
 }
 
 impl Operation for Op {
@@ -95,6 +138,9 @@ pub struct Plan {
     pub number: u32,
     /// The operations, in execution order.
     pub ops: Vec<Op>,
+    /// The operations that run concurrently after the faults have ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub final_ops: Vec<Op>,
 }
 
 impl Plan {
@@ -104,15 +150,19 @@ impl Plan {
     }
 }
 
-/// Draws a plan with a number of operations from `procedures`, spread over about `lasts_ms`.
+/// Draws a plan with a number of operations from `procedures`, spread over about `lasts_ms`. A third
+/// as many follow after the faults.
 pub fn plan(rng: &Rng, number: u32, procedures: Span, lasts_ms: u64) -> Plan {
     let count = procedures.draw(rng);
-    let op = |_| Op {
-        pause_ms: rng.below(3 * lasts_ms / (2 * count) + 1),
-        procedure: Procedure::ALL[rng.below(Procedure::ALL.len() as u64) as usize],
+    let op = |choices: &[Procedure], pause_ms_max: u64| Op {
+        pause_ms: rng.below(pause_ms_max + 1),
+        procedure: choices[rng.below(choices.len() as u64) as usize],
         broker: rng.below(60),
+        seed: rng.next_u64() as u32,
     };
-    Plan { number, ops: (0..count).map(op).collect() }
+    let ops = (0..count).map(|_| op(&Procedure::ALL, 3 * lasts_ms / (2 * count))).collect();
+    let final_ops = (0..count.div_ceil(3)).map(|_| op(&Procedure::FINAL, 1_000)).collect();
+    Plan { number, ops, final_ops }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use invariants::history::{Basis, Mismatch};
 use protocol::{BodyError, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
 use runtime::Boxed;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::stage::Stage;
@@ -16,7 +17,7 @@ use crate::stage::Stage;
 /// The time limit of each request.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 /// How often a pop is retried after a failed read, which a `buggify!` site can cause at any time.
-const POP_RETRIES_MAX: usize = 12;
+pub(super) const POP_RETRIES_MAX: usize = 12;
 
 /// The time after which a follower reports a forwarded change without having applied it; see
 /// "Exceptions" in guarantees.md. The documented wait is 1 s, and the margin allows for clock drift.
@@ -77,6 +78,27 @@ impl Service for Callbacks {
     }
 }
 
+/// The role of a replica.
+#[derive(Deserialize)]
+pub(crate) struct ReplicaStatus {
+    pub(crate) leads: bool,
+    pub(crate) epoch: u64,
+    /// The replica's number in its replica group.
+    number: Option<u64>,
+}
+
+impl ReplicaStatus {
+    /// Parses the body of a response to GET_BROKER_HA_STATUS.
+    pub(crate) fn parse(body: &[u8]) -> Option<Self> {
+        Self::deserialize(serde_json::from_slice::<Value>(body).ok()?.get("hotfire")?).ok()
+    }
+
+    /// Returns true if the replica belongs to a replica group.
+    pub(crate) fn is_elected(&self) -> bool {
+        self.number.is_some()
+    }
+}
+
 /// One connection to one broker. It never reconnects, so a broker restart interrupts the procedure.
 pub(crate) struct Session {
     pub(crate) broker_name: String,
@@ -117,10 +139,26 @@ impl Session {
 
     /// Opens another connection to the same broker.
     pub(crate) async fn connect_again(&self) -> Step<Self> {
-        let (address, name) = (self.address.clone(), self.name.clone());
-        let session = Self::connect(&self.stage, &self.broker_name, address, name).await;
-        let unreachable = || Failure::Interrupted(format!("failed to connect to {}", self.address));
-        Ok(Self { is_leader: self.is_leader, ..session.ok_or_else(unreachable)? })
+        self.connect_to(&self.address).await
+    }
+
+    /// Opens a connection to a replica of the same broker name.
+    pub(crate) async fn connect_to(&self, address: &str) -> Step<Self> {
+        let (is_leader, name) = (self.is_leader && address == self.address, self.name.clone());
+        let session = Self::connect(&self.stage, &self.broker_name, address.to_owned(), name).await;
+        let unreachable = || Failure::Interrupted(format!("failed to connect to {address}"));
+        Ok(Self { is_leader, ..session.ok_or_else(unreachable)? })
+    }
+
+    /// Waits until the connection has ended.
+    pub(crate) async fn closed(&self) {
+        self.connection.closed().await;
+    }
+
+    /// Queries the broker's replication status.
+    pub(crate) async fn replica_status(&self) -> Step<ReplicaStatus> {
+        let response = self.get(RequestCode::GET_BROKER_HA_STATUS, json!({})).await?;
+        ReplicaStatus::parse(&response.command.body).ok_or_else(|| response.interrupted())
     }
 
     /// Closes the connection.
@@ -165,14 +203,18 @@ impl Session {
 
     /// Sends a request and returns the response, unless the response reports a transient failure.
     pub(crate) async fn call(&self, request: RemotingCommand) -> Step<Response> {
-        let mut response = self.call_as(self.stage.credentials.as_ref(), request.clone()).await?;
         for _ in 0..POP_RETRIES_MAX {
-            let remark = response.command.remark.as_deref().unwrap_or_default();
-            if response.request != RequestCode::POP_MESSAGE || !remark.ends_with("from the disk") {
-                break;
+            let response = self.call_once(request.clone()).await?;
+            if !response.is_failed_pop() {
+                return Ok(response);
             }
-            response = self.call_as(self.stage.credentials.as_ref(), request.clone()).await?;
         }
+        self.call_once(request).await
+    }
+
+    /// Like [`Session::call`], but does not retry a pop that failed to read a message.
+    pub(crate) async fn call_once(&self, request: RemotingCommand) -> Step<Response> {
+        let response = self.call_as(self.stage.credentials.as_ref(), request).await?;
         match response.is_transient() {
             true => Err(response.interrupted()),
             false => Ok(response),
@@ -243,6 +285,12 @@ impl Response {
         self.command.remark.as_deref().unwrap_or_default()
     }
 
+    /// Returns true for a POP request that failed to read a message.
+    pub(crate) fn is_failed_pop(&self) -> bool {
+        [RequestCode::POP_MESSAGE, RequestCode::DEAD_LETTER_POPPED].contains(&self.request)
+            && self.remark().ends_with("from the disk")
+    }
+
     fn is_transient(&self) -> bool {
         // A forwarded request that times out, or a write without a quorum, returns SYSTEM_ERROR.
         TRANSIENT.contains(&self.code()) || self.remark().contains("outcome is unknown")
@@ -285,6 +333,11 @@ impl Response {
     pub(crate) fn field(&self, name: &str) -> Step<&str> {
         let value = self.command.ext_fields.get(name);
         value.ok_or_else(|| self.malformed(format!("{name} is missing")))
+    }
+
+    /// Returns a numeric header field that the response must have.
+    pub(crate) fn number(&self, name: &str) -> Step<u64> {
+        self.field(name)?.parse().map_err(|error| self.malformed(format!("{name}: {error}")))
     }
 
     /// Checks the value of a header field.

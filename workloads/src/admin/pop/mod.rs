@@ -1,0 +1,8 @@
+//! The procedures that verify docs/pop.md, over remoting and over gRPC.
+
+pub(super) mod consumer;
+pub(super) mod large;
+pub(super) mod long_poll;
+mod model;
+pub(super) mod redrive;
+pub(super) mod walk;
