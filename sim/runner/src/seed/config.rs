@@ -6,7 +6,7 @@ use runtime::Rng;
 use sim::Node;
 use sim_capsule::{BrokerPlan, Flush, Replication};
 use store::{Copies, FlushMode, Hours, PoolConfig, Retention, StoreConfig};
-use workloads::admin::METRICS_PORT;
+use workloads::admin::{METRICS_PORT, POP_LEASES_MIN};
 
 /// The port of every name server.
 pub(crate) const NAMESRV_PORT: u16 = 9876;
@@ -49,7 +49,7 @@ fn pool(plan: &BrokerPlan) -> PoolConfig {
 
 /// The path of the ACL file on brokers that have access control enabled.
 pub(crate) const ACL_FILE: &str = "accounts.yml";
-/// The contents of the ACL file. All clients except the `admin` workload share one account.
+/// The contents of the ACL file. All clients except operators and auditors share one account.
 pub(crate) const ACCOUNTS: &str = "accounts:
 - {accessKey: everybody, secretKey: 12345678, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}
 - {accessKey: operator, secretKey: 12345678, admin: true, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}
@@ -59,7 +59,8 @@ pub(crate) const ACCOUNTS: &str = "accounts:
 /// messages may be stored.
 pub(crate) fn credentials(client: &str) -> Credentials {
     let secret_key = if client == "producer-0" { "87654321" } else { "12345678" };
-    let access_key = if client.starts_with("admin-") { "operator" } else { "everybody" };
+    let is_operator = client.starts_with("admin-") || client.starts_with("auditor-");
+    let access_key = if is_operator { "operator" } else { "everybody" };
     Credentials { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() }
 }
 
@@ -137,14 +138,45 @@ pub(crate) fn broker_config(
     }
 }
 
-/// Opens a broker's HTTP endpoints, and enables a random subset of the features that change no
-/// guarantee. Only runs with the `admin` workload use this configuration.
+/// Opens a broker's HTTP and gRPC endpoints, and enables a random subset of the features that
+/// change no guarantee. Only runs with the `admin` workload use this configuration.
 pub(crate) fn enable_optional_features(config: &mut BrokerConfig, node: &Node, rng: &Rng) {
     config.metrics_listen = Some(format!("{}:{METRICS_PORT}", node.ip()));
+    config.grpc_listen = Some(format!("{}:{}", node.ip(), workloads::grpc::PORT));
     config.advertise = rng.chance(0.3).then(|| config.listen.clone());
     config.store.warm = rng.chance(0.3);
     config.store_replies = rng.chance(0.7);
     config.trace_topic = rng.chance(0.3);
+}
+
+/// Lowers a random subset of the size limits in some seeds, so that ordinary traffic reaches them.
+pub(crate) fn lower_limits(config: &mut BrokerConfig, rng: &Rng) {
+    if !rng.chance(0.4) {
+        return;
+    }
+    // Draws from `low` to `low << doublings`, with a preference for small values.
+    let draw = |low: u64, doublings: u64| {
+        let base = low << rng.below(doublings);
+        rng.chance(0.6).then(|| base + rng.below(base))
+    };
+    let (limits, segment) = (&mut config.limits, config.store.segment_size);
+    if let Some(bytes) = draw(256, 6) {
+        // Every record fits in a segment, so this frame has space for one record and a header.
+        limits.pop_frame_len_max = limits.pop_frame_len_max.min(segment as usize + 512);
+        limits.pop_bytes_max = bytes.min(segment);
+    }
+    for (limit, low, doublings) in [
+        (&mut limits.pop_leases_max, POP_LEASES_MIN as u64, 2),
+        (&mut limits.state_record_len_max, 128, 3),
+        (&mut limits.grpc_budget_len, 4 << 10, 4),
+    ] {
+        *limit = draw(low, doublings).map_or(*limit, |it| it as usize);
+    }
+    for (limit, low, doublings) in
+        [(&mut config.pull_count_max, 2, 3), (&mut config.pull_bytes_max, 1 << 10, 4)]
+    {
+        *limit = draw(low, doublings).map_or(*limit, |it| it as u32);
+    }
 }
 
 /// Configures a broker as a member of a replica group. `own` is the broker's node, and `all` are
