@@ -135,6 +135,7 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
         if plan.traffic.iter().any(|traffic| matches!(traffic, Traffic::Grpc(_))) {
             config.grpc_listen = Some(format!("{}:{}", node.ip(), workloads::grpc::PORT));
         }
+        super::config::lower_limits(&mut config, &control.stream("limits"));
         if let Some(bytes) = broker.disk_bytes {
             sim::fault::full_disk::capacity(control, &node, bytes);
         }
