@@ -25,8 +25,10 @@ pub struct Tables {
     pub is_ahead_of_log: bool,
     /// The target of each pending reset, by topic, group and queue.
     resets: BTreeMap<(String, String, u32), u64>,
-    /// The groups that had a POP change or a reset.
-    inexact: BTreeSet<String>,
+    /// The groups that had an offset reset.
+    reset_groups: BTreeSet<String>,
+    /// The groups that had a POP change.
+    pub(crate) pop_groups: BTreeSet<String>,
 }
 
 impl Tables {
@@ -65,7 +67,8 @@ impl Tables {
         for (kind, change) in changes.filter_map(Value::as_object).flatten() {
             match kind.as_str() {
                 "deleteTopic" => self.deleted_topics.insert(text(&change["topic"])),
-                "pop" | "reset" => self.inexact.insert(text(&change["group"])),
+                "pop" => self.pop_groups.insert(text(&change["group"])),
+                "reset" => self.reset_groups.insert(text(&change["group"])),
                 _ => false,
             };
             if record.address >= from[0] {
@@ -84,7 +87,7 @@ impl Tables {
     /// Returns false if a group's offsets depend on leases or pending resets, whose snapshots are
     /// not decoded.
     pub(crate) fn is_exact(&self, group: &str) -> bool {
-        !self.inexact.contains(group)
+        !self.pop_groups.contains(group) && !self.reset_groups.contains(group)
     }
 
     /// Returns a group's committed offset in a queue.

@@ -1,9 +1,9 @@
 //! R11: the broker applies each group's configured retry limit.
 
-use super::{DEAD, RETRY, attempts, is_pop_group};
-use crate::disk::{Delayed, NodeDisk};
+use super::{DEAD, RETRY, attempts};
+use crate::disk::{Delayed, NodeDisk, Tables};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::{Recovery, World};
+use crate::model::Model;
 
 /// Checks invariant R11; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -23,16 +23,13 @@ impl Invariant for GroupRetryLimit {
         &CLAIM
     }
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| check(&log.complete, found));
     }
 }
 
-fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+fn check(disk: &NodeDisk, found: &mut Found) {
+    let tables = std::cell::LazyCell::new(|| Tables::of(disk).unwrap_or_default());
     let delayed = Delayed::of(&disk.log);
     let retries = delayed.waiting.values().filter_map(|waiting| {
         let group = waiting.topic.strip_prefix(RETRY)?;
@@ -40,7 +37,11 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     });
     let dead = disk.log.records.iter().filter(|record| record.is_sound()).filter_map(|record| {
         let group = record.topic.strip_prefix(DEAD)?;
-        Some((group, record, record.failures >= attempts(group) || is_pop_group(world, group)))
+        Some((
+            group,
+            record,
+            record.failures >= attempts(group) || tables.pop_groups.contains(group),
+        ))
     });
     for (group, record, holds) in retries.chain(dead) {
         found.check(holds, [], || {

@@ -32,7 +32,7 @@ pub(crate) fn outcome(
     let mut violations = watch.violations();
     // List the earliest violation first, because the others may be its consequences.
     violations.sort_by_key(|violation| failed.is_none_or(|(_, first)| violation.id != first));
-    let assertion = failed_assertion(world);
+    let assertion = failed_assertion(world).or_else(|| divergence(world, watch));
     let has_failed = !violations.is_empty() || !stalls.is_empty() || assertion.is_some();
     let culprit = has_failed.then(|| diagnosis::of(director, log, violations.first()));
     let mut broken: Vec<BrokenInvariant> =
@@ -40,7 +40,11 @@ pub(crate) fn outcome(
     broken.extend(stalls);
     broken.extend(assertion);
     broken.extend(check_probe_counter(world));
-    let checks = watch.found().map(|found| (found.claim().id.to_owned(), found.checks())).collect();
+    let checks = watch
+        .found()
+        .map(|found| (found.claim().id.to_owned(), found.checks()))
+        .chain([("STATE".to_owned(), world.probes().state_comparisons())])
+        .collect();
     let goals = world.probes().goals().into_iter();
     let class = |sent: &invariants::history::Sent| sent.class() == invariants::outcome::Class::Ok;
     let processed = |event: &&invariants::history::Event| {
@@ -122,6 +126,16 @@ fn failed_assertion(world: &World) -> Option<BrokenInvariant> {
         id: "RUN".to_owned(),
         sentence: "No assertion in the product fails.".to_owned(),
         details: world.probes().failed_assertion()?,
+        events: Vec::new(),
+    })
+}
+
+/// Returns the first difference between the states of two replicas, within the fault budget.
+fn divergence(world: &World, watch: &invariants::Watch) -> Option<BrokenInvariant> {
+    Some(BrokenInvariant {
+        id: "STATE".to_owned(),
+        sentence: "Replicas at the same log offset have equal state.".to_owned(),
+        details: world.probes().divergence().filter(|_| watch.beyond_budget().is_none())?,
         events: Vec::new(),
     })
 }
