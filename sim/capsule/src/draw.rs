@@ -187,6 +187,8 @@ fn stay_dead(plan: &Plan, rng: &Rng) -> Vec<String> {
             clients.into_iter().filter(|name| !name.contains("-member-")).collect();
         kill_some(&others, 0);
     }
+    // These clients run their final checks after the heal.
+    dead.retain(|name| !name.starts_with("admin-") && !name.starts_with("auditor-"));
     dead
 }
 
